@@ -88,6 +88,9 @@ impl Fleet {
             _ => {}
         }
         bundle.rollout = Some(Arc::new(rollout));
+        if matches!(action, RolloutAction::Retry { cluster: Some(_) }) {
+            self.restart_untried(&mut bundle);
+        }
         if matches!(action, RolloutAction::Supersede) && bundle.queued.is_none() {
             return Err(Refused::Invalid(format!("no newer release is queued behind the rollout of {name}")));
         }

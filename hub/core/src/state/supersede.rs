@@ -89,6 +89,7 @@ impl Fleet {
         let release = self.release_of(bundle);
         let revision = bundle.revisions.newest().map(|newest| newest.id);
         let mut next = Rollout { goal: self.goal_digest(bundle), release, revision, ..rollout.clone() };
+        next.skipped = self.still_skipped(bundle, rollout);
         next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
         bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
         let is_changed = changed(self, before, bundle).next().is_some();
@@ -168,7 +169,7 @@ impl Fleet {
             rollout.commit = commit.into();
             // Clusters that were skipped for this release stay skipped.
             let last = bundle.rollout.as_ref().filter(|last| last.release == release && !last.is_rollback);
-            rollout.skipped = last.map(|last| last.skipped.clone()).unwrap_or_default();
+            rollout.skipped = last.map(|last| self.still_skipped(bundle, last)).unwrap_or_default();
             // An unfinished rollout proved nothing, so a rollback must return to what the clusters ran before it.
             let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
             rollout.previous_pairs = unfinished.map(|last| last.previous_pairs.clone()).unwrap_or_default();
@@ -196,6 +197,25 @@ impl Fleet {
             bundle.unrestored.clear();
         }
         bundle.queued = None;
+    }
+
+    /// From level 10, a skip ends when the cluster's variables change, as it does with new content.
+    fn still_skipped(&self, bundle: &Bundle, last: &Rollout) -> Bits {
+        let revision = last.revision.filter(|_| self.supports(Feature::Guarantees) && !last.skipped.is_empty());
+        let Some(goal) = revision.and_then(|id| self.goal_at(bundle, &id)) else { return last.skipped.clone() };
+        let is_same = |cluster: &u32| goal.get(cluster).map(|(pair, _)| *pair) == self.goal(bundle, *cluster);
+        Bits(last.skipped.0.iter().filter(is_same).collect())
+    }
+
+    /// Starts a stage's rollout again if it ended with every changing cluster skipped. A cluster that merely caught up
+    /// would prove the commit without a soak.
+    pub(super) fn restart_untried(&self, bundle: &mut Bundle) {
+        let Some(last) = bundle.rollout.clone().filter(|last| last.approval_scope.is_some()) else { return };
+        let is_untried =
+            last.state == State::Done && !last.is_rollback && last.without_exempt(&last.moved.0).is_empty();
+        if is_untried && bundle.stage.is_some() && bundle.queued.is_none() {
+            self.begin_rollout(bundle, &last.commit);
+        }
     }
 
     /// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.
