@@ -1,8 +1,13 @@
 //! What an operator should know before approving a rollout: that Git has reverted it, or that nothing has tested it.
 
-use super::rollout_stop::active_rollout;
+use proto_model::Digest;
+
+use super::rollout_stop::{active_rollout, with_more};
 use crate::state::command::RolloutAction;
 use crate::state::{Bundle, Candidate, Fleet};
+
+/// Further clusters are only counted.
+const NAMED_MAX: usize = 10;
 
 /// Set if a newer commit takes back the change that a bundle is about to make.
 #[must_use]
@@ -26,14 +31,28 @@ pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<St
     Some(format!("warning: commit {:.8} was reverted by commit {:.8}; {way_out}", rollout.commit, revert.commit()))
 }
 
-/// The [`approval_warning`] for the rollout that an action would start or approve.
+/// The [`approval_warning`] for the rollout that an action would start or approve, or the clusters that a rollback
+/// leaves alone.
 #[must_use]
 pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Option<String> {
+    if let RolloutAction::RollBack { to } = action {
+        return rollback_warning(fleet, name, to);
+    }
     if !matches!(action, RolloutAction::Approve { .. } | RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
         return None;
     }
     let after = fleet.after_action(name, action)?;
     approval_warning(&after, name, after.bundles.get(name)?)
+}
+
+fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
+    let unreached = fleet.rollback_target(fleet.bundles.get(name)?, to)?.unreached;
+    let names = unreached.iter().filter_map(|cluster| fleet.names.get(&cluster).map(String::as_str));
+    let names: Vec<&str> = names.take(NAMED_MAX).collect();
+    let listed = with_more(names.join(", "), unreached.len() - names.len() as u64);
+    (!names.is_empty()).then(|| {
+        format!("warning: not changed, because that release neither ran there nor passed their wave: {listed}")
+    })
 }
 
 /// Set while a change is in a later stage or wave although no earlier one has run it.
