@@ -107,8 +107,10 @@ fn bundle_plans<'a, 'b>(
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
     index.update(fleet, facts);
     while let Some(name) = names.pop() {
-        // A rollout from before a hub recovery takes no steps either.
-        let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| !bundle.stale);
+        let can_move = |bundle: &crate::state::Bundle| {
+            !bundle.stale || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
+        };
+        let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| can_move(bundle));
         let Some((name, bundle)) = known.filter(|_| seen.insert(name)) else { continue };
         let members = index.members(name, bundle, &mut cache);
         // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.

@@ -263,7 +263,7 @@ fn validate_bundle(
         if known.is_undeclared() && (keeps_assignment(known, bundle) || !is_approved(bundle, cluster)) {
             errors.push(InvalidMove::Undeclared { bundle: name(), cluster });
         }
-        if fleet.recovery.is_some() || bundle.stale || !fleet.is_resynced(known) {
+        if fleet.recovery.is_some() || bundle.stale && !bundle.must_release(known.number) || !fleet.is_resynced(known) {
             errors.push(InvalidMove::Recovering { bundle: name(), cluster });
         }
         if fleet.suspension(cluster_name, &moves.bundle).is_some() {

@@ -52,7 +52,10 @@ impl Subject<'_> {
         }
         let mut hold = |reason: Reason, held: &RoaringBitmap| holds.add(reason, held & off_goal);
         // A goal from before a hub recovery would redeploy old content.
-        hold(Reason::Recovery, if fleet.recovery.is_some() || bundle.stale { off_goal } else { &clusters.unsynced });
+        hold(Reason::Recovery, if fleet.recovery.is_some() { off_goal } else { &clusters.unsynced });
+        if bundle.stale {
+            hold(Reason::Recovery, &off_goal.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
+        }
         hold(Reason::Rendering, &members.pending);
         hold(Reason::ClusterValue, &members.withheld);
         hold(Reason::WrongBackend, &members.with_wrong_backend(clusters));

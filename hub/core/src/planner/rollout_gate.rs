@@ -50,7 +50,8 @@ pub(super) fn evaluate_plan(inputs: &PlannerInputs, clusters: &ClusterIndex, pla
         (Route::Observe, observing & &members.off_goal),
     ]);
     plan.holds = holds;
-    plan.steps = steps;
+    // A rollout from before a hub recovery takes no steps.
+    plan.steps = if bundle.stale { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
 }

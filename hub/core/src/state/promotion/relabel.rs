@@ -16,6 +16,14 @@ impl Bundle {
     pub(crate) fn is_in_other_stage(&self, cluster: u32) -> bool {
         self.stage.as_ref().is_some_and(|stage| stage.other_stages.contains(cluster))
     }
+
+    /// Whether a stage has to give a cluster up. That cannot wait for its first promotion after a hub recovery, which
+    /// may need this very cluster in an earlier stage.
+    pub(crate) fn must_release(&self, cluster: u32) -> bool {
+        self.stage.as_ref().is_some_and(|stage| !stage.is_held)
+            && self.is_in_other_stage(cluster)
+            && !self.goal.contains_key(&cluster)
+    }
 }
 
 impl Fleet {
@@ -45,7 +53,7 @@ impl Fleet {
     pub(super) fn release_relabelled(&mut self, name: &str) {
         let Some(known) = self.bundles.get(name) else { return };
         let mut bundle = Bundle::clone(known);
-        if bundle.queued.is_some() {
+        if bundle.queued.is_some() || bundle.stale {
             for cluster in known.goal.keys().filter(|cluster| known.is_in_other_stage(**cluster)) {
                 bundle.goal.remove(cluster);
             }
