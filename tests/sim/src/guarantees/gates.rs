@@ -20,7 +20,7 @@ pub(super) const RULES: &[Rule] = &[
 
 /// Guarantees 3 and 5 apply the same gates to rollbacks and first installs.
 fn is_update(past: &Past, delivery: &Delivery) -> bool {
-    delivery.is_new && delivery.previous.is_some() && !past.is(Condition::Pinned(delivery.bundle))
+    delivery.is_new && delivery.previous.is_some() && !past.was_pinned(delivery.bundle, past.now)
 }
 
 /// Succeeds if any commit that explains the delivery passes. Otherwise it gives the objection to the newest.
@@ -80,7 +80,7 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
     let since = past.origin(push, bundle.app).at;
     let revision = push.tree.revision(bundle.app, cluster);
     past.is_steady(cluster, since)
-        && !past.was_ordered(bundle, since, |verb| verb == Verb::Skip(cluster))
+        && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
 }
 

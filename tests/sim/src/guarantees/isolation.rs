@@ -3,7 +3,7 @@
 //! A new cluster gets what its peers run, with its own values. Dependencies and transfers work across stages.
 
 use super::command::Verb;
-use super::event::Views;
+use super::event::{DeploymentRow, Views};
 use super::git::{App, Cluster, Labels};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Run};
 use super::setup::{Bundle, Dependency, SOAK_MILLIS};
@@ -36,7 +36,7 @@ fn has_own_values(past: &Past, delivery: &Delivery) -> Verdict {
     Ok(())
 }
 
-fn new_cluster_is_installed(past: &Past, _: &Views) -> Verdict {
+fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
     if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
         return Ok(());
@@ -46,7 +46,12 @@ fn new_cluster_is_installed(past: &Past, _: &Views) -> Verdict {
             let bundle = past.setup.bundle(*app, past.labels(cluster).env);
             let is_ready =
                 |other| past.current(other, App::Db).is_some_and(Run::is_healthy) && past.is_steady(other, since);
+            // A restored hub cannot know whether the release in its backup has been withdrawn since.
+            let is_unknown = |row: &DeploymentRow| {
+                row.cluster == cluster && row.hold == Some("recovery") && !past.restores.is_empty()
+            };
             if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
+                || views.deployments.iter().any(is_unknown)
                 || past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster))
                 || !dependencies(past, cluster, *app).into_iter().all(is_ready)
             {
@@ -77,7 +82,7 @@ fn missing_value_holds_one_cluster(past: &Past, views: &Views) -> Verdict {
 fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
     for row in &views.rollouts {
         let bundle = Bundle::named(&row.bundle);
-        let has_failed = row.state == "failed" || row.is_rollback && !past.was(Condition::Pinned(bundle), 0);
+        let has_failed = row.state == "failed" || row.is_rollback && !past.was_pinned(bundle, 0);
         if has_failed && !past.had_failure(bundle, 0) {
             return Err(format!("{} failed, although all its workloads were healthy: {}", row.bundle, row.message));
         }
@@ -99,7 +104,7 @@ fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Cluster> {
 }
 
 fn waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
-    let is_rollback = delivery.undoes.is_some() || past.is(Condition::Pinned(delivery.bundle));
+    let is_rollback = delivery.undoes.is_some() || past.was_pinned(delivery.bundle, past.now);
     let Some(previous) = delivery.previous.filter(|_| delivery.is_new && !is_rollback) else { return Ok(()) };
     let Some(push) = past.commits_of(delivery).next() else { return Ok(()) };
     // Both sides of a transfer change together.

@@ -54,6 +54,8 @@ pub(super) struct Run {
     pub(super) revision: Revision,
     pub(super) from: u64,
     pub(super) until: u64,
+    /// Later than `from` if a renamed bundle has taken the workload over.
+    pub(super) written_at: u64,
     /// If the cluster went back to this revision, the first commit of the one that it left.
     pub(super) undoes: Option<usize>,
 }
@@ -95,6 +97,7 @@ pub(super) struct Order {
     pub(super) at: u64,
     pub(super) bundle: Bundle,
     pub(super) verb: Verb,
+    pub(super) answer: String,
     pub(super) rollout: RolloutRow,
 }
 
@@ -109,7 +112,8 @@ pub(super) enum Condition {
     Relabelled(Cluster),
     Frozen(Scope),
     FrozenInGit(Scope),
-    Pinned(Bundle),
+    /// With the number at the end of the name, because each name of a renamed bundle has its own pin.
+    Pinned(Bundle, Option<u32>),
     /// From a restore until `drover hub resume`.
     HubPaused,
 }
@@ -203,6 +207,12 @@ impl Past {
         self.was(condition, self.now)
     }
 
+    pub(super) fn was_pinned(&self, bundle: Bundle, from: u64) -> bool {
+        self.periods.iter().any(|period| {
+            matches!(period.condition, Condition::Pinned(pinned, _) if pinned == bundle) && period.until >= from
+        })
+    }
+
     /// Whether a cluster has been reachable, declared and unchanged since `from`.
     pub(super) fn is_steady(&self, cluster: Cluster, from: u64) -> bool {
         use Condition::{Joined, Offline, Relabelled, Suspended, SuspendedOnSite, Undeclared};
@@ -228,6 +238,15 @@ impl Past {
 
     pub(super) fn was_ordered(&self, bundle: Bundle, from: u64, is_meant: impl Fn(Verb) -> bool) -> bool {
         self.orders_for(bundle).any(|order| order.at >= from && is_meant(order.verb))
+    }
+
+    /// Whether an operator left a cluster out of a rollout since `from`, or of one that had the same revision for it.
+    pub(super) fn was_skipped(&self, bundle: Bundle, cluster: Cluster, push: &Push, from: u64) -> bool {
+        let is_same = |commit: usize| {
+            self.pushes[commit].tree.revision(bundle.app, cluster) == push.tree.revision(bundle.app, cluster)
+        };
+        let mut skips = self.orders_for(bundle).filter(|order| order.verb == Verb::Skip(cluster));
+        skips.any(|order| order.at >= from || order.rollout.commit.is_some_and(is_same))
     }
 
     pub(super) fn shown(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = Shown<'_>> {

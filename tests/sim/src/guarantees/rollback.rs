@@ -15,7 +15,7 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 fn gives_only_what_ran_or_passed(past: &Past, delivery: &Delivery) -> Verdict {
-    if !delivery.is_new || delivery.previous.is_none() || !past.is(Condition::Pinned(delivery.bundle)) {
+    if !delivery.is_new || delivery.previous.is_none() || !past.was_pinned(delivery.bundle, past.now) {
         return Ok(());
     }
     gates::approval(past, delivery)
@@ -32,7 +32,7 @@ fn goes_back_only_when_asked(past: &Past, delivery: &Delivery) -> Verdict {
         }
         _ => false,
     };
-    let is_asked = past.was(Condition::Pinned(delivery.bundle), since)
+    let is_asked = past.was_pinned(delivery.bundle, since)
         || past.was_ordered(delivery.bundle, delivery.previous.map_or(since, |run| run.from), names_commit)
         || past.setup.rolls_back && past.had_failure(delivery.bundle, since);
     if is_asked { Ok(()) } else { Err(format!("{delivery}, which is older than what it ran, without a rollback")) }
@@ -50,7 +50,8 @@ fn moves_a_cluster(past: &Past, views: &Views) -> Verdict {
         let Some(order) = last_rollback(past, &row.bundle) else { continue };
         // Repeating a rollback changes nothing.
         let is_first = !past.shown(order.bundle).any(|shown| shown.at <= order.at && shown.rollout.is_rollback);
-        let has_moved = past.runs_of(order.bundle).any(|run| run.from >= order.at);
+        let has_moved =
+            past.runs_of(order.bundle).any(|run| run.from >= order.at || run.undoes.is_some() && run.until > order.at);
         if order.verb == Verb::RollBack(None) && is_first && !has_moved && has_way_back(past, order.bundle) {
             return Err(format!("{} is shown as rolled back, but no cluster changed", row.bundle));
         }
@@ -65,7 +66,11 @@ fn names_the_others(past: &Past, views: &Views) -> Verdict {
         for cluster in past.members(order.bundle) {
             let Some(run) = past.current(cluster, order.bundle.app) else { continue };
             let is_back = past.commits_of(run).any(|push| push.number == target);
-            if run.bundle == order.bundle && !is_back && !row.not_rolled_back.iter().any(|name| name == cluster) {
+            if run.bundle == order.bundle
+                && !is_back
+                && !order.answer.contains(cluster)
+                && !row.not_rolled_back.iter().any(|name| name == cluster)
+            {
                 return Err(format!("the rollback of {} neither restores nor names {cluster}", row.bundle));
             }
         }
@@ -86,8 +91,12 @@ fn keeps_the_way_back(past: &Past, exchange: &Exchange) -> Verdict {
 /// Whether some cluster has moved on from a release that succeeded.
 fn has_way_back(past: &Past, bundle: Bundle) -> bool {
     let has_moved_on = |earlier: &Run| {
-        past.current(earlier.cluster, bundle.app)
-            .is_some_and(|run| run.revision != earlier.revision && run.undoes.is_none() && !past.is_forgotten(run.from))
+        past.current(earlier.cluster, bundle.app).is_some_and(|run| {
+            run.bundle == bundle
+                && run.revision != earlier.revision
+                && run.undoes.is_none()
+                && !past.is_forgotten(run.from)
+        })
     };
     past.runs_of(bundle)
         .any(|run| has_moved_on(run) && past.is_steady(run.cluster, run.until) && past.has_succeeded(run))

@@ -33,7 +33,7 @@ fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
 fn causes_are_true(past: &Past, views: &Views) -> Verdict {
     for row in &views.deployments {
         let is_false = match row.hold {
-            Some("pinned") => !past.is(Condition::Pinned(Bundle::named(&row.bundle))),
+            Some("pinned") => !past.was_pinned(Bundle::named(&row.bundle), past.now),
             Some(cause) => is_true(past, row.cluster, cause) == Some(false),
             None => false,
         };
@@ -105,9 +105,16 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
         for cluster in push.tree.clusters.keys() {
             for app in past.setup.apps() {
                 let asked = push.tree.revision(*app, cluster);
-                // A later commit stands in for this one only if it deployed something. A revert may not have.
-                let has_commit =
-                    |run: &Run| run.revision == asked || run.from >= push.at && includes(past, run, wait.commit);
+                let is_change = push
+                    .ancestors
+                    .last()
+                    .is_none_or(|parent| past.pushes[*parent].tree.revision(*app, cluster) != asked);
+                // A later commit stands in for a change only if it deployed something. A revert may not have.
+                let needs_write = is_change && !past.was(Condition::HubPaused, push.at);
+                let has_commit = |run: &Run| {
+                    run.revision == asked
+                        || (!needs_write || run.written_at >= push.at) && includes(past, run, wait.commit)
+                };
                 if !past.current(cluster, *app).is_some_and(|run| run.is_healthy() && has_commit(run)) {
                     return Err(format!(
                         "wait succeeds for c{:03}, but {cluster} lacks its {}",

@@ -30,7 +30,9 @@ fn withdrawals(past: &Past, bundle: Bundle) -> impl Iterator<Item = Withdrawal> 
     let failures = past.shown(bundle).filter(|shown| shown.rollout.state == "failed" && !shown.rollout.is_rollback);
     let failures =
         failures.filter_map(|shown| Some(Withdrawal { at: shown.at, commit: shown.rollout.commit?, cause: "failed" }));
-    let rollbacks = past.runs_of(bundle);
+    // A restored pin takes clusters back, but nobody has withdrawn what they ran.
+    let is_pin_restored = past.orders_for(bundle).any(|order| order.verb == Verb::Unpin && past.is_forgotten(order.at));
+    let rollbacks = past.runs_of(bundle).filter(move |_| !is_pin_restored);
     let rollbacks =
         rollbacks.filter_map(|run| Some(Withdrawal { at: run.from, commit: run.undoes?, cause: "was rolled back" }));
     aborts.chain(failures).chain(rollbacks)
@@ -48,7 +50,7 @@ fn is_return(past: &Past, delivery: &Delivery) -> bool {
     let last = past.runs_in(delivery.cluster, delivery.bundle.app).next_back();
     delivery.undoes.is_some()
         || last.is_some_and(|run| run.revision == delivery.revision)
-        || !delivery.is_new && past.is(Condition::Pinned(delivery.bundle))
+        || !delivery.is_new && past.was_pinned(delivery.bundle, past.now)
 }
 
 /// Whether a commit had passed all waves of the bundle. Late clusters then get what their peers run.
@@ -69,7 +71,14 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
             for Withdrawal { at, commit, cause } in withdrawals(past, stage) {
                 let withdrawn = &past.pushes[commit];
                 let is_same = |cluster| push.tree.revision(app, cluster) == withdrawn.tree.revision(app, cluster);
+                // A rollback can undo several commits for the fault of the last, so a return to the others is a fix.
+                let is_last = past
+                    .pushes
+                    .iter()
+                    .rfind(|other| other.at <= at)
+                    .is_some_and(|head| head.tree.content(app) == withdrawn.tree.content(app));
                 let applies = push.number >= commit
+                    && (is_last || push.at < at)
                     && push.tree.content(app) == withdrawn.tree.content(app)
                     && withdrawn.tree.targets(stage).all(is_same);
                 let is_lifted = [stage, delivery.bundle].iter().any(|bundle| past.was_ordered(*bundle, at, overrides));

@@ -397,9 +397,9 @@ impl World {
         }
         if self.script.is_active {
             let next_tick = (self.now + 1).next_multiple_of(super::scripted::TICK_MILLIS);
-            self.serve_backfills();
+
             self.queue.put(next_tick, SimEvent::PollRepository { replica, term });
-            return self.wake_hub();
+            return self.tick();
         }
         self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });
         // Suspensions expire and rollouts advance with time.

@@ -10,6 +10,7 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::state::command::Command;
+use hub_core::state::rollout::State;
 
 use super::World;
 use crate::guarantees::event::{Event, Record, Workload};
@@ -18,6 +19,7 @@ use crate::guarantees::setup::Setup;
 
 /// The interval at which the leader looks at its timers and connections.
 pub(super) const TICK_MILLIS: u64 = 2_000;
+const IDLE_TICK_MILLIS: u64 = 60_000;
 /// Enough for an election, or for all spokes to connect.
 const START_MILLIS: u64 = 4_000;
 /// Clusters that keep changing for this long will never stop.
@@ -34,7 +36,9 @@ pub(super) struct Script {
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
     pub(super) answer: Option<Result<String, String>>,
-    /// The time of the last request to any cluster that changed an object.
+    /// The revision of the fleet at the last tick.
+    ticked_revision: u64,
+    /// When a workload last changed in any cluster.
     changed_at: u64,
 }
 
@@ -75,6 +79,24 @@ impl World {
                 self.record_violation("liveness", "the clusters never stop changing".into());
             }
             self.run_until(end);
+        }
+    }
+
+    /// Most of a history is idle, so the leader is woken only if time or a new state can make a difference.
+    pub(super) fn tick(&mut self) {
+        let fleet = &self.hub.committed;
+        let is_changed = std::mem::replace(&mut self.script.ticked_revision, fleet.revision) != fleet.revision;
+        let mut rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
+        let has_timer = rollouts.any(|rollout| {
+            rollout.in_flight() > 0 || rollout.state == State::Running && !rollout.is_awaiting_approval()
+        });
+        let is_due =
+            has_timer || !self.script.offline.is_empty() || fleet.freezes.values().any(|freeze| freeze.is_active());
+        if is_changed {
+            self.serve_backfills();
+        }
+        if is_changed || is_due || self.now.is_multiple_of(IDLE_TICK_MILLIS) {
+            self.wake_hub();
         }
     }
 

@@ -21,7 +21,15 @@ impl Past {
         if previous.is_some_and(|run| run.revision == workload.revision) {
             return None;
         }
-        let mut run = Run { cluster, bundle, revision: workload.revision, from: self.now, until: OPEN, undoes: None };
+        let mut run = Run {
+            cluster,
+            bundle,
+            revision: workload.revision,
+            from: self.now,
+            until: OPEN,
+            written_at: self.now,
+            undoes: None,
+        };
         run.undoes = previous.and_then(|previous| self.undone_commit(&previous, &run));
         let is_new = self.runs_in(cluster, bundle.app).all(|earlier| earlier.revision != run.revision);
         Some(Delivery { run, previous, is_new, store_id: workload.store_id.clone(), sent_after: self.sent_after(&run) })
@@ -61,7 +69,13 @@ impl Past {
             Event::Viewed(views) => self.readings.push(Reading { at: self.now, views: Rc::clone(views) }),
             Event::BackedUp => self.backed_up_at = self.now,
             Event::Restored => self.add_restore(),
-            Event::Answered(_) | Event::Deployed(..) | Event::Ended => {}
+            Event::Deployed(cluster, workload) => {
+                let bundle = Bundle::named(&workload.owner);
+                if let Some(run) = self.runs.iter_mut().rfind(|run| run.cluster == *cluster && run.bundle == bundle) {
+                    run.written_at = self.now;
+                }
+            }
+            Event::Answered(_) | Event::Ended => {}
         }
     }
 
@@ -91,14 +105,16 @@ impl Past {
             Command::Unfreeze => self.end_all(|condition| matches!(condition, Condition::Frozen(_))),
             Command::Replace(_) => {}
             Command::Steer { verb, bundle } => {
+                let suffix = bundle.rsplit('-').next().and_then(|suffix| suffix.parse().ok());
                 let bundle = Bundle::named(bundle);
                 match verb {
-                    Verb::RollBack(_) => self.begin(Condition::Pinned(bundle), OPEN),
-                    Verb::Unpin => self.end(Condition::Pinned(bundle)),
+                    Verb::RollBack(_) => self.begin(Condition::Pinned(bundle, suffix), OPEN),
+                    Verb::Unpin => self.end(Condition::Pinned(bundle, suffix)),
                     _ => {}
                 }
                 let rollout = exchange.rollout.clone().unwrap_or_default();
-                self.orders.push(Order { at: self.now, bundle, verb: *verb, rollout });
+                let answer = exchange.answer.clone().unwrap_or_default();
+                self.orders.push(Order { answer, at: self.now, bundle, verb: *verb, rollout });
             }
         }
     }
@@ -124,7 +140,7 @@ impl Past {
     /// The conditions that only the hub stores return to their state at the backup.
     fn add_restore(&mut self) {
         let is_stored =
-            |condition| matches!(condition, Condition::Suspended(_) | Condition::Frozen(_) | Condition::Pinned(_));
+            |condition| matches!(condition, Condition::Suspended(_) | Condition::Frozen(_) | Condition::Pinned(..));
         let at_backup = self.periods.iter().filter(|period| (period.from..period.until).contains(&self.backed_up_at));
         let restored: Vec<Condition> =
             at_backup.map(|period| period.condition).filter(|kept| is_stored(*kept)).collect();
