@@ -241,10 +241,10 @@ impl Fleet {
         if !bundle.assigned.contains_key(&cluster) {
             fill(&mut bundle.proven, proven);
         }
-        // An automatic rollback passes every gate, and its revision may never have completed.
-        let is_automatic = bundle.pinned.is_none() && bundle.rollout.as_ref().is_some_and(|last| last.is_rollback);
+        // A rollback passes every gate, and its revision may never have completed.
+        let is_unproven = bundle.pinned.is_none() && bundle.is_rolling_back() || bundle.is_pinned_to_unproven();
         // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
-        let current = in_revision(bundle.current_revision()).filter(|_| !is_automatic).or(proven);
+        let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
         let newest = in_revision(bundle.revisions.newest()).or(current);
         let completed = in_revision(bundle.revisions.completed().next());
         fill(&mut bundle.goal, current);

@@ -176,6 +176,12 @@ impl Bundle {
         (last.is_rollback && matches!(last.state, State::Running | State::Done)).then_some(last)
     }
 
+    /// Whether the pinned revision has not passed all waves, so that a new cluster must not get it. From level 10.
+    pub(super) fn is_pinned_to_unproven(&self) -> bool {
+        let rollback = self.rollout.as_ref().filter(|last| self.pinned.is_some() && last.approval_scope.is_some());
+        rollback.and_then(|last| last.revision).is_some_and(|id| self.revisions.completed().all(|done| done.id != id))
+    }
+
     /// Whether a rollback to this revision would change nothing.
     pub(super) fn is_pinned_to(&self, revision: Digest) -> bool {
         !self.revisions.is_empty() && self.pinned_rollback().is_some_and(|last| last.revision == Some(revision))

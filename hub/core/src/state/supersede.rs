@@ -67,7 +67,7 @@ impl Fleet {
                 bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into() }));
                 // Not during an automatic rollback, whose goal can include failed content for clusters with nothing to
                 // return to.
-                if before.pinned.is_some() || !rollout.is_rollback {
+                if before.pinned.is_some() && !before.is_pinned_to_unproven() || !rollout.is_rollback {
                     self.add_new_clusters(&mut bundle);
                 }
             }
