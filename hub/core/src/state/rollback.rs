@@ -42,7 +42,9 @@ impl Fleet {
             return Ok(results::already_pinned(name, release_name));
         }
         let was_rejected = bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));
-        if !last.is_rollback {
+        // A pin to the release that the clusters already run undoes nothing.
+        let only_pins = self.supports(Feature::Guarantees) && last.state == State::Done && goal == bundle.goal;
+        if !last.is_rollback && !only_pins {
             let deployed = bundle.goal.clone();
             self.reject(&mut bundle, &deployed, &last);
         }
