@@ -81,7 +81,9 @@ impl<'a> BundlePlan<'a> {
 
     /// The off-goal clusters that no cause of their own keeps from moving.
     pub(super) fn available(&self) -> RoaringBitmap {
-        let deferred = self.holds.deferred() & self.holds.deferred_on(Route::ClusterRemoval);
+        let deferred = self.holds.deferred()
+            & self.holds.deferred_on(Route::ClusterRemoval)
+            & self.holds.deferred_on(Route::Transfer);
         &self.members.off_goal - deferred - &self.members.pending
     }
 

@@ -161,7 +161,7 @@ decision_table! {
     /// A dependency is not ready on another spoke of the site
     SiteDependency: Waits, Runs, [Rollback, Transfer, Prepull];
     /// The rollout of such a dependency has gone on without the cluster or site
-    DependencyLeftBehind: Defers, Runs, [Rollback, Prepull];
+    DependencyLeftBehind: Defers, Runs, [Rollback, Transfer, Prepull];
     /// The spoke waits for a dependency in its cluster
     DependencyInCluster: Waits, Stops, [Wave, Rollback, AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// Objects move to or from a bundle whose turn has not come

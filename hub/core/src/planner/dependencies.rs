@@ -54,19 +54,26 @@ pub(super) fn hold(
 ) -> Vec<DependencyWait> {
     let Subject { fleet, name, bundle, members, .. } = *subject;
     let updates = || &members.off_goal & &members.targeted;
+    // These install what their peers run, so no pending change of a dependency is meant for them.
+    let installing = || {
+        let new = updates() - &members.deployed;
+        bundle.rollout.as_ref().map(|rollout| &new - rollout.without_exempt(&new)).unwrap_or_default()
+    };
     let mut waits = Vec::new();
     for (dependency, other) in site_dependencies(fleet, bundle) {
         let unready = unready(fleet, dependency, other, behind(fleet, name, bundle, &dependency.bundle, other));
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
-        holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &clusters));
+
         // A new cluster may install what its peers run, which needs the dependency only to be healthy.
         let mut newcomers = &clusters - &members.deployed;
         if !newcomers.is_empty() {
             newcomers -= at_sites_of(fleet, dependency, &(unready - other.settled()), &newcomers);
         }
+        let clusters = clusters - (installing() & &newcomers);
+        holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &clusters));
         holds.add(Reason::SiteDependency, &clusters - &newcomers);
-        holds.add(Reason::Dependency, newcomers);
+        holds.add(Reason::Dependency, newcomers & &clusters);
         waits.push(DependencyWait {
             bundle: dependency.bundle.clone(),
             site_label: Some(dependency.label.clone()),
@@ -75,7 +82,7 @@ pub(super) fn hold(
     }
     for (other_name, dependents) in members.current_dependencies() {
         let Some(other) = fleet.bundles.get(other_name) else { continue };
-        let clusters = behind(fleet, name, bundle, other_name, other) & dependents & updates();
+        let clusters = behind(fleet, name, bundle, other_name, other) & dependents & (updates() - installing());
         holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, other_name, other, &clusters));
         holds.add(Reason::Dependency, clusters.clone());
         waits.push(DependencyWait { bundle: other_name.to_owned(), site_label: None, clusters });

@@ -141,15 +141,22 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
             stalled.extend(connected(links, later).into_iter().filter(is_awaited));
         }
     }
+    let bundles: BTreeMap<&str, &Bundle> = plans.iter().map(|plan| (plan.name, plan.bundle)).collect();
     for (at, plan) in plans.iter_mut().enumerate() {
+        // A dependency that is busy with an older commit can be superseded, which skips no wave.
+        let awaits_older_rollout = |cluster: u32| {
+            let waits = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
+            waits.filter_map(|wait| bundles.get(&*wait.bundle)).any(|other| other.has_goal(cluster))
+        };
         let dependents =
             (plan.holds.of(Reason::Dependency) | plan.holds.of(Reason::SiteDependency)) - plan.holds.of(Reason::Wave);
-        let awaits_dependency = dependents.iter().any(|cluster| !links.contains_key(&cluster))
-            || plan
-                .bundle
-                .rollout
-                .as_ref()
-                .is_some_and(|rollout| !rollout.blocked.0.is_disjoint(&plan.holds.of(Reason::DependencyInCluster)));
+        let awaits_dependency =
+            dependents.iter().any(|cluster| !links.contains_key(&cluster) && !awaits_older_rollout(cluster))
+                || plan
+                    .bundle
+                    .rollout
+                    .as_ref()
+                    .is_some_and(|rollout| !rollout.blocked.0.is_disjoint(&plan.holds.of(Reason::DependencyInCluster)));
         plan.is_stalled = stalled.contains(&at) || awaits_dependency;
     }
 }

@@ -197,9 +197,13 @@ impl<S: StatusSource> Summarizer<'_, S> {
     /// The state of a rollout that needs no operator.
     fn activity(&self) -> (RolloutState, String) {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        if let Some(message) =
-            super::freeze_wait(fleet, name, bundle).or_else(|| wave_activity(fleet, replica, self.inputs, name, bundle))
-        {
+        let waves = || {
+            Some(
+                wave_activity(fleet, replica, self.inputs, name, bundle)?
+                    + &supersede_advice(fleet, name, bundle).unwrap_or_default(),
+            )
+        };
+        if let Some(message) = super::freeze_wait(fleet, name, bundle).or_else(waves) {
             return (RolloutState::Running, message);
         }
         if let Some(from) =
@@ -227,6 +231,16 @@ impl<S: StatusSource> Summarizer<'_, S> {
             false => (RolloutState::Incomplete, causes.join(", ")),
         }
     }
+}
+
+/// A stage that cannot start its wave may be waiting for a bundle that needs the stage's next commit.
+fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let next = fleet.next_candidate(bundle)?;
+    let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
+    let open = &rollout.members.0 - &rollout.deferred.0 - &rollout.skipped.0;
+    let is_waiting = rollout.in_flight() == 0 && open.iter().any(|cluster| !bundle.has_goal(cluster));
+    is_waiting
+        .then(|| format!("; `drover rollout supersede {name}` starts the newer commit {:.8} instead", next.commit()))
 }
 
 /// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
