@@ -25,6 +25,8 @@ use crate::state::{Bundle, Fleet};
 pub(super) struct Pull {
     /// The pulling bundle has several waves, possibly in a different order than the other bundle.
     has_waves: bool,
+    /// Whether one of them is a stage, whose rollout paces a takeover even with a single wave.
+    is_stage: bool,
     /// The pulling bundle has an open window in the cluster, which may never overlap with the other bundle's.
     in_window: bool,
 }
@@ -32,7 +34,11 @@ pub(super) struct Pull {
 impl Pull {
     /// Combines the pulls of two bundles that move together.
     pub(super) fn and(self, other: Self) -> Self {
-        Self { has_waves: self.has_waves || other.has_waves, in_window: self.in_window || other.in_window }
+        Self {
+            is_stage: self.is_stage || other.is_stage,
+            has_waves: self.has_waves || other.has_waves,
+            in_window: self.in_window || other.in_window,
+        }
     }
 }
 
@@ -124,7 +130,7 @@ impl<'a> BundlePlan<'a> {
     pub(super) fn pull(&self, cluster: u32) -> Pull {
         let is_running = self.bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running);
         let has_waves = is_running && self.members.groups().len() > 1;
-        Pull { has_waves, in_window: self.in_window.contains(cluster) }
+        Pull { has_waves, is_stage: self.bundle.stage.is_some(), in_window: self.in_window.contains(cluster) }
     }
 
     /// The route on which a cluster moves together with a bundle that this one exchanges objects with.
@@ -145,7 +151,7 @@ impl<'a> BundlePlan<'a> {
         // A removal or a rollback brings no new revision, so an earlier wave has nothing to test.
         let may_skip_waves = self.is_stalled || route != Route::Transfer || is_rollback;
         let can_lift = |reason: &Reason| match reason {
-            Reason::Wave => pull.has_waves && may_skip_waves,
+            Reason::Wave => pull.has_waves && may_skip_waves || pull.is_stage && !self.bundle.declared,
             Reason::Window => pull.in_window || is_rollback,
             _ => false,
         };

@@ -212,7 +212,9 @@ impl Fleet {
         let mut has_proof = false;
         let mut rejections = Vec::new();
         let pairs = self.retained_pairs(bundle, id);
-        for (cluster, pair) in pairs.iter().filter(|(cluster, _)| bundle.assigned.contains_key(cluster)) {
+        // A renamed bundle has inherited proofs before it has assignments.
+        let is_peer = |cluster: &u32| bundle.assigned.contains_key(cluster) || bundle.proven.contains_key(cluster);
+        for (cluster, pair) in pairs.iter().filter(|(cluster, _)| is_peer(cluster)) {
             let mut rejected = bundle.rejected_in.range((*cluster, 0)..=(*cluster, u32::MAX));
             let is_rejected = rejected.any(|(_, number)| self.pairs.pair(*number) == Some(*pair));
             if !is_rejected && self.pair_of(bundle.proven.get(cluster).copied()) == Some(*pair) {

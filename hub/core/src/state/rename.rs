@@ -25,6 +25,21 @@ impl Fleet {
         self.bundles.insert(head.bundle.clone(), Arc::new(renamed));
     }
 
+    /// The former names of a bundle that clusters still run. They share revisions with it.
+    pub(super) fn renamed_from<'a>(
+        &'a self,
+        bundle: &'a Bundle,
+    ) -> impl Iterator<Item = (&'a String, &'a Arc<Bundle>)> {
+        let is_inherited = |old: &Bundle| {
+            old.revisions
+                .completed()
+                .any(|revision| bundle.revisions.get(&revision.id).is_some_and(|own| own.release == revision.release))
+        };
+        self.bundles
+            .iter()
+            .filter(move |(_, old)| bundle.declared && !old.declared && !old.assigned.is_empty() && is_inherited(old))
+    }
+
     /// The clusters for which Git asks a replaced bundle for withdrawn content. Call it before [`Self::inherit_history`].
     pub(super) fn withdrawn_before_rename(&self, head: &BundleHead) -> RoaringBitmap {
         let mut clusters = RoaringBitmap::new();

@@ -47,6 +47,14 @@ impl Fleet {
         }
         let text = text.trim().to_ascii_lowercase();
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
+        // The old name hands nothing over while it is pinned or busy.
+        if let Some((old, _)) =
+            self.renamed_from(bundle).find(|(_, old)| text.is_empty() && found.is_none() || old.queued.is_some())
+        {
+            return Err(format!(
+                "clusters still run this bundle as {old}; roll that back with `drover rollback {old}`"
+            ));
+        }
         found.map_or_else(|| self.find_old_release(bundle, &text), |revision| Ok(revision.id))
     }
 
