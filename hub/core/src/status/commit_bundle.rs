@@ -57,7 +57,7 @@ impl Position<'_> {
     fn reverted_in(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
         let is_own = |commit: &String| self.is_included_in(commit) && !self.is_before(commit);
         let changed = bundle.behind_since.clusters_where(is_own) & clusters;
-        let unreached = changed & bundle.commits.clusters_where(|commit| !self.is_included_in(commit));
+        let unreached = changed - bundle.commits.clusters_where(|commit| self.is_included_in(commit));
         let is_reverted = |cluster: &u32| {
             let is_kept = [bundle.latest_goal(), &bundle.goal]
                 .iter()
