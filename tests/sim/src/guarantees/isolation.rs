@@ -12,7 +12,8 @@ use super::{Rule, Verdict, gates};
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("first-install", first_install_gets_what_passed),
     Rule::Delivery("own-values", has_own_values),
-    Rule::Views("left-empty", new_cluster_is_installed),
+    Rule::Views("left-empty", |past, views| new_cluster_is_installed(past, views, Objects::InPlace)),
+    Rule::Views(super::KNOWN_LIMITATION, |past, views| new_cluster_is_installed(past, views, Objects::InTransfer)),
     Rule::Views("held-by-other", missing_value_holds_one_cluster),
     Rule::Views("false-failure", good_release_does_not_fail),
     Rule::Delivery("dependency", waits_for_dependency),
@@ -36,7 +37,29 @@ fn has_own_values(past: &Past, delivery: &Delivery) -> Verdict {
     Ok(())
 }
 
-fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Objects {
+    InPlace,
+    /// Their owner is changing: the new cluster and its peer disagree on it, or a rename has not been promoted.
+    InTransfer,
+}
+
+fn objects(past: &Past, views: &Views, cluster: Cluster, peer: &Run) -> Objects {
+    let is_old_name = |row: &&DeploymentRow| row.bundle != past.head.tree.name(Bundle::named(&row.bundle));
+    let is_unpromoted =
+        views.rollouts.iter().any(|row| row.bundle == past.head.tree.name(peer.bundle) && row.state.is_empty());
+    let mut renamed = views.deployments.iter().filter(is_old_name);
+    let has_moved = past
+        .current(cluster, peer.bundle.app)
+        .is_some_and(|run| run.revision.has_config_map != peer.revision.has_config_map);
+    if has_moved || renamed.any(|row| row.cluster == cluster || is_unpromoted) {
+        Objects::InTransfer
+    } else {
+        Objects::InPlace
+    }
+}
+
+fn new_cluster_is_installed(past: &Past, views: &Views, case: Objects) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
     if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
         return Ok(());
@@ -58,7 +81,9 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                 continue;
             }
             let mut peers = past.members(bundle).filter_map(|peer| past.current(peer, *app));
-            if let Some(peer) = peers.find(|run| run.bundle == bundle && run.from < since && past.has_succeeded(run)) {
+            if let Some(peer) = peers.find(|run| run.bundle == bundle && run.from < since && past.has_succeeded(run))
+                && objects(past, views, cluster, peer) == case
+            {
                 return Err(format!(
                     "{cluster} does not get {}, which {} runs",
                     past.head.tree.name(bundle),

@@ -54,8 +54,7 @@ pub(super) struct Run {
     pub(super) revision: Revision,
     pub(super) from: u64,
     pub(super) until: u64,
-    /// Later than `from` if a renamed bundle has taken the workload over.
-    pub(super) written_at: u64,
+
     /// If the cluster went back to this revision, the first commit of the one that it left.
     pub(super) undoes: Option<usize>,
 }

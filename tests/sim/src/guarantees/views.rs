@@ -110,10 +110,10 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
                     .last()
                     .is_none_or(|parent| past.pushes[*parent].tree.revision(*app, cluster) != asked);
                 // A later commit stands in for a change only if it deployed something. A revert may not have.
-                let needs_write = is_change && !past.was(Condition::HubPaused, push.at);
+                // A rename deploys without changing the revision, and a restore forgets the commits in between.
+                let needs_write = is_change && past.head.tree.renames == 0 && !past.was(Condition::HubPaused, push.at);
                 let has_commit = |run: &Run| {
-                    run.revision == asked
-                        || (!needs_write || run.written_at >= push.at) && includes(past, run, wait.commit)
+                    run.revision == asked || (!needs_write || run.from >= push.at) && includes(past, run, wait.commit)
                 };
                 if !past.current(cluster, *app).is_some_and(|run| run.is_healthy() && has_commit(run)) {
                     return Err(format!(

@@ -6,7 +6,7 @@
 use super::command::{Command, Verb};
 use super::event::Exchange;
 use super::gates::for_some_commit;
-use super::past::{Condition, Delivery, Past, Push};
+use super::past::{Delivery, Past, Push};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
 

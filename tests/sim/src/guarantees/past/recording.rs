@@ -21,15 +21,7 @@ impl Past {
         if previous.is_some_and(|run| run.revision == workload.revision) {
             return None;
         }
-        let mut run = Run {
-            cluster,
-            bundle,
-            revision: workload.revision,
-            from: self.now,
-            until: OPEN,
-            written_at: self.now,
-            undoes: None,
-        };
+        let mut run = Run { cluster, bundle, revision: workload.revision, from: self.now, until: OPEN, undoes: None };
         run.undoes = previous.and_then(|previous| self.undone_commit(&previous, &run));
         let is_new = self.runs_in(cluster, bundle.app).all(|earlier| earlier.revision != run.revision);
         Some(Delivery { run, previous, is_new, store_id: workload.store_id.clone(), sent_after: self.sent_after(&run) })
@@ -69,13 +61,7 @@ impl Past {
             Event::Viewed(views) => self.readings.push(Reading { at: self.now, views: Rc::clone(views) }),
             Event::BackedUp => self.backed_up_at = self.now,
             Event::Restored => self.add_restore(),
-            Event::Deployed(cluster, workload) => {
-                let bundle = Bundle::named(&workload.owner);
-                if let Some(run) = self.runs.iter_mut().rfind(|run| run.cluster == *cluster && run.bundle == bundle) {
-                    run.written_at = self.now;
-                }
-            }
-            Event::Answered(_) | Event::Ended => {}
+            Event::Answered(_) | Event::Deployed(..) | Event::Ended => {}
         }
     }
 
