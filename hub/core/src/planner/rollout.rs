@@ -302,7 +302,11 @@ impl<'a> Evaluator<'a> {
     /// The end of the soak, assuming that all members stay healthy; `None` if no member was updated.
     fn soaks_until(&self, members: &RoaringBitmap) -> Option<u64> {
         let at = self.rollout.current.as_ref()?;
-        let has_moved = !members.is_disjoint(&self.rollout.moved.0);
+        // A soak goes on if its clusters are relabelled, because an emptied wave proves nothing.
+        let was_emptied = members.is_empty()
+            && self.rollout.approval_scope.is_some()
+            && !self.rollout.moved.0.is_subset(&self.rollout.passed.0);
+        let has_moved = was_emptied || !members.is_disjoint(&self.rollout.moved.0);
         has_moved.then_some(self.rollout.soak_start + self.soak_millis(at))
     }
 
