@@ -232,6 +232,8 @@ impl ProposalQueue {
             Some(Command::Publish(publish)) => {
                 let head = fleet.sources.get(&publish.source).and_then(|source| source.head.as_ref());
                 self.all_dirty |= head.and_then(|head| head.gap.as_ref()) != publish.gap.as_ref();
+                // A force-push also withdraws the commits of stages that it leaves unchanged.
+                self.all_dirty |= fleet.sources.get(&publish.source).is_some_and(|source| source.rewind.is_some());
                 self.dirty.append(&mut self.publishing);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
