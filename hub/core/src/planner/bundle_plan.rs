@@ -122,7 +122,13 @@ impl<'a> BundlePlan<'a> {
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
         // may have forgotten.
         let needs_approval = (undeclared | (&bundle.discovered.0 - &self.members.targeted)) & available;
-        held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
+        let changes_stage = |cluster: u32| {
+            bundle.is_in_other_stage(cluster)
+                && removals.get(&cluster).is_some_and(|removals| removals.objects.is_empty())
+        };
+        held.extend(
+            needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster) && !changes_stage(*cluster)),
+        );
         // Do not ask for approval to delete objects that will be transferred.
         self.holds.add(Reason::Guard, held - self.holds.of(Reason::Transfer));
     }

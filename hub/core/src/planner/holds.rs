@@ -89,7 +89,13 @@ impl Subject<'_> {
             let other = self.fleet.bundles.get(other);
             let is_later_stage =
                 other.is_some_and(|other| self.fleet.earlier_stages(other).any(|name| name == self.name));
-            holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, clusters & off_goal);
+            // Once a relabelled cluster has a bundle of its new stage, that bundle's later commits are not for this one.
+            let has_arrived = |cluster: &u32| {
+                self.bundle.is_in_other_stage(*cluster)
+                    && other.is_some_and(|other| other.assigned.contains_key(cluster))
+            };
+            let waiting = (clusters & off_goal).iter().filter(|cluster| !has_arrived(cluster)).collect();
+            holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, waiting);
         }
         Decision { holds, dependencies, queued_transfers }
     }
