@@ -26,7 +26,7 @@ impl Fleet {
     }
 
     /// The former names of a bundle that clusters still run. They share revisions with it.
-    pub(super) fn renamed_from<'a>(
+    pub(crate) fn renamed_from<'a>(
         &'a self,
         bundle: &'a Bundle,
     ) -> impl Iterator<Item = (&'a String, &'a Arc<Bundle>)> {

@@ -1,6 +1,7 @@
 //! What an operator should know before approving a rollout: that Git has reverted it, or that nothing has tested it.
 
 use proto_model::Digest;
+use roaring::RoaringBitmap;
 
 use super::rollout_stop::{active_rollout, with_more};
 use crate::state::command::RolloutAction;
@@ -46,13 +47,22 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
 }
 
 fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
-    let unreached = fleet.rollback_target(fleet.bundles.get(name)?, to)?.unreached;
-    let names = unreached.iter().filter_map(|cluster| fleet.names.get(&cluster).map(String::as_str));
-    let names: Vec<&str> = names.take(NAMED_MAX).collect();
-    let listed = with_more(names.join(", "), unreached.len() - names.len() as u64);
-    (!names.is_empty()).then(|| {
+    let bundle = fleet.bundles.get(name)?;
+    let unreached = fleet.rollback_target(bundle, to)?.unreached;
+    let unreached = list_clusters(fleet, &unreached).map(|listed| {
         format!("warning: not changed, because that release neither ran there nor passed their wave: {listed}")
-    })
+    });
+    let renamed = fleet.renamed_from(bundle).filter_map(|(old_name, old)| {
+        let listed = list_clusters(fleet, &old.assigned.keys().copied().collect())?;
+        Some(format!("warning: still deployed as {old_name} in {listed}"))
+    });
+    unreached.into_iter().chain(renamed).reduce(|all, next| format!("{all}; {next}"))
+}
+
+fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
+    let names = clusters.iter().filter_map(|cluster| fleet.names.get(&cluster).map(String::as_str));
+    let names: Vec<&str> = names.take(NAMED_MAX).collect();
+    (!names.is_empty()).then(|| with_more(names.join(", "), clusters.len() - names.len() as u64))
 }
 
 /// Set while a change is in a later stage or wave although no earlier one has run it.

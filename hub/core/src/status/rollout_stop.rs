@@ -102,7 +102,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
             let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, "this release was stopped earlier"));
-            let next = format!("Git still asks for that release; push a fix or run `drover rollout retry {name}`");
+            let retry = match fleet.withdrawn_by(bundle) {
+                Some(earlier) => format!("retry it in {earlier} first"),
+                None => format!("run `drover rollout retry {name}`"),
+            };
+            let next = format!("Git still asks for that release; push a fix or {retry}");
             Stop { message: format!("{}; {next}", stop.message), ..stop }
         }
         State::Failed(group) => {

@@ -249,7 +249,11 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> 
     let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
     let retry = || format!("; push a fix or run `drover rollout retry {name}`");
     match rollout.state {
-        _ if bundle.is_withdrawn() => fleet.withdrawal(bundle).is_none().then(retry),
+        _ if bundle.is_withdrawn() && fleet.withdrawal(bundle).is_none() => Some(retry()),
+        _ if bundle.is_withdrawn() => {
+            let earlier = fleet.bundles.get(fleet.withdrawn_by(bundle)?)?;
+            active_rollout(earlier).is_none().then(|| "; push a fix".into())
+        }
         _ if !bundle.is_at_goal() => None,
         State::Paused(_) => Some(format!("; continue it with `drover rollout resume {name}`")),
         State::Aborted(_) | State::Failed(_) if bundle.stage.is_some() && !rollout.is_rollback => Some(retry()),

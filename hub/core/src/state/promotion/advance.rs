@@ -109,7 +109,7 @@ impl Fleet {
     }
 
     /// The earlier stage that rolled back the goal in force before this stage had proven it.
-    pub(super) fn withdrawn_by<'a>(&'a self, bundle: &'a Bundle) -> Option<&'a str> {
+    pub(crate) fn withdrawn_by<'a>(&'a self, bundle: &'a Bundle) -> Option<&'a str> {
         let current = bundle.current_candidate()?;
         if current.outcome == Outcome::Proven || current.hotfix.is_some() {
             return None;

@@ -110,7 +110,10 @@ impl Fleet {
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
         match eligibility {
-            Eligibility::Eligible if bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) => {
+            Eligibility::Eligible
+                if !bundle.is_held_back()
+                    && bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) =>
+            {
                 format!(
                     "proven by {name}, but made before this stage stopped; start it with `drover rollout approve \
                      {stage_name} --commit {:.10}`",
