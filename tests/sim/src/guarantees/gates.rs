@@ -101,12 +101,10 @@ fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster
         && past.clusters.iter().all(|cluster| past.is_steady(cluster, push.at))
         && !past.was(Condition::HubPaused, push.at)
         && !past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
-    let is_canary = |run: &&Run| {
-        run.cluster != delivery.cluster
-            && past.setup.first_wave(past.labels(run.cluster)) == Wave::Canary
-            && past.commits_of(run).next().is_some_and(|first| first.number == push.number)
-    };
-    past.runs_of(bundle).filter(|_| is_undisturbed).find(is_canary).map(|run| run.cluster)
+    let is_store = |run: &&Run| past.setup.first_wave(past.labels(run.cluster)) == Wave::Canary;
+    let first = past.runs_of(bundle).filter(is_store).find(|run| run.from >= push.at)?;
+    let is_of_commit = past.commits_of(first).next()?.number == push.number;
+    (is_undisturbed && is_of_commit && first.cluster != delivery.cluster).then_some(first.cluster)
 }
 
 /// The clusters that were certainly in an earlier wave for the commit.

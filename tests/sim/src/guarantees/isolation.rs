@@ -80,7 +80,11 @@ fn new_cluster_is_installed(past: &Past, views: &Views, case: Objects) -> Verdic
             {
                 continue;
             }
-            let mut peers = past.members(bundle).filter_map(|peer| past.current(peer, *app));
+            // A peer that a rollback could not restore runs a withdrawn release.
+            let is_stranded =
+                |peer: &str| views.rollouts.iter().flat_map(|row| &row.not_rolled_back).any(|name| name == peer);
+            let mut peers =
+                past.members(bundle).filter(|peer| !is_stranded(peer)).filter_map(|peer| past.current(peer, *app));
             if let Some(peer) = peers.find(|run| run.bundle == bundle && run.from < since && past.has_succeeded(run))
                 && objects(past, views, cluster, peer) == case
             {

@@ -52,7 +52,13 @@ fn moves_a_cluster(past: &Past, views: &Views) -> Verdict {
         let is_first = !past.shown(order.bundle).any(|shown| shown.at <= order.at && shown.rollout.is_rollback);
         let has_moved =
             past.runs_of(order.bundle).any(|run| run.from >= order.at || run.undoes.is_some() && run.until > order.at);
-        if order.verb == Verb::RollBack(None) && is_first && !has_moved && has_way_back(past, order.bundle) {
+        // Undoing a rename changes no workload.
+        if order.verb == Verb::RollBack(None)
+            && past.head.tree.names(order.bundle).len() == 1
+            && is_first
+            && !has_moved
+            && has_way_back(past, order.bundle)
+        {
             return Err(format!("{} is shown as rolled back, but no cluster changed", row.bundle));
         }
     }

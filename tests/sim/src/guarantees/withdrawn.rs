@@ -25,6 +25,12 @@ struct Withdrawal {
 
 fn withdrawals(past: &Past, bundle: Bundle) -> impl Iterator<Item = Withdrawal> {
     let aborts = past.orders_for(bundle).filter(|order| order.verb == Verb::Abort && !order.rollout.is_rollback);
+    // A rollout that only adds a cluster has the commit of a release that succeeded.
+    let aborts = aborts.filter(move |order| {
+        !past.shown(bundle).any(|shown| {
+            shown.at < order.at && shown.rollout.status == "succeeded" && shown.rollout.commit == order.rollout.commit
+        })
+    });
     let aborts = aborts
         .filter_map(|order| Some(Withdrawal { at: order.at, commit: order.rollout.commit?, cause: "was aborted" }));
     let failures = past.shown(bundle).filter(|shown| shown.rollout.state == "failed" && !shown.rollout.is_rollback);
