@@ -360,7 +360,10 @@ impl ProposalQueue {
             // rest, a queued goal can start.
             let needs_replan =
                 |one: &BundleMoves| !one.steps.is_empty() || !one.fallbacks.is_empty() || !one.held.is_empty();
-            if clusters > 0 || moves.iter().any(needs_replan) {
+            // The end of a guard hold can free another bundle's first install.
+            let was_held =
+                |moves: &BundleMoves| fleet.bundles.get(&moves.bundle).is_some_and(|bundle| !bundle.held.is_empty());
+            if clusters > 0 || moves.iter().any(|moves| needs_replan(moves) || was_held(moves)) {
                 self.replan.extend(moves.iter().map(|one| one.bundle.clone()));
             }
             self.planned.pop_front();
