@@ -40,7 +40,7 @@ use decision::{AdmittedMoves, Reason};
 use holds::Subject;
 pub(crate) use rollout_gate::TakeChoice;
 
-pub(crate) use handover::{PendingTransfers, connected, is_step_back, pending_transfers};
+pub(crate) use handover::{PendingTransfers, awaits_first_install, connected, is_step_back, pending_transfers};
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::{check_rollback, wave_groups};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tests_sim::guarantees::{Guarantee, KNOWN_LIMITATION};
+use tests_sim::guarantees::Guarantee;
 use tests_sim::team::{Action, Month, report, shrink};
 
 fn env_number(name: &str) -> Option<u64> {
@@ -27,10 +27,9 @@ fn generated_months_keep_the_guarantees() {
     let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(tests_tools::quick_or_full(20, 60));
     let mut by_guarantee: BTreeMap<Guarantee, u64> = BTreeMap::new();
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-    let mut limited = 0;
+
     for seed in first..first + count {
-        let mut breaches = Month::generate(seed).play().breaches;
-        limited += breaches.extract_if(.., |breach| breach.rule == KNOWN_LIMITATION).count();
+        let breaches = Month::generate(seed).play().breaches;
         for guarantee in Guarantee::ALL {
             let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
@@ -44,7 +43,6 @@ fn generated_months_keep_the_guarantees() {
     for (guarantee, histories) in by_guarantee {
         println!("guarantee {} ({guarantee:?}): violated in {histories} of {count} histories", guarantee as u8);
     }
-    println!("known limitation {KNOWN_LIMITATION}: in {limited} of {count} histories");
     by_rule.iter().for_each(|(rule, seeds)| println!("rule {rule}: the first breach in {} histories", seeds.len()));
     for (rule, seeds) in &by_rule {
         seeds
@@ -53,6 +51,15 @@ fn generated_months_keep_the_guarantees() {
             .for_each(|(seed, _)| print_shrunk(*seed, rule));
     }
     assert!(by_rule.is_empty(), "a guarantee is violated; set DROVER_SIM_SEED to replay one seed");
+}
+
+/// Each combines a transfer, a rename, a restore or an empty stage with a rollback or a new cluster. A change to the
+/// generator gives these seeds other histories.
+#[test]
+fn rare_months_keep_the_guarantees() {
+    for seed in [3228, 4062, 5038, 5039, 5040, 5092, 5094, 5192, 5870, 7564, 7587, 7667, 7947, 8111, 8347, 8542, 9607] {
+        assert_eq!(Month::generate(seed).play().breaches, [], "seed {seed}");
+    }
 }
 
 #[test]

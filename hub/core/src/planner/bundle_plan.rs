@@ -150,6 +150,13 @@ impl<'a> BundlePlan<'a> {
         }
     }
 
+    /// The clusters that lose the bundle only when another one takes its objects over.
+    pub(super) fn handed_over(&self) -> RoaringBitmap {
+        let pending = self.removals.iter().filter(|(_, removals)| !removals.pending_owners.is_empty());
+        (pending.map(|(cluster, _)| *cluster).collect::<RoaringBitmap>() | self.holds.of(Reason::Transfer))
+            - &self.members.targeted
+    }
+
     /// Tries to move in a cluster together with a bundle that it exchanges objects with, and returns whether it may.
     pub(super) fn try_joint_move(&mut self, cluster: u32, pull: Pull) -> bool {
         let route = self.joint_route(cluster);
@@ -189,7 +196,7 @@ impl<'a> BundlePlan<'a> {
             !removals.transferred.is_empty() || removals.counted > 0 && self.bundle.is_rolling_back()
         };
         let waits = |(cluster, removals): (&u32, &Arc<Removals>)| is_open(removals) && !self.moves_in(*cluster);
-        let reasons = [Reason::Transfer, Reason::TransferLeftBehind, Reason::MissingContent];
+        let reasons = [Reason::Owned, Reason::Transfer, Reason::TransferLeftBehind, Reason::MissingContent];
         self.fallback.awaits_other_bundle
             || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
             || self.removals.iter().any(waits)

@@ -164,6 +164,8 @@ decision_table! {
     DependencyLeftBehind: Defers, Runs, [Rollback, Transfer, Prepull];
     /// The spoke waits for a dependency in its cluster
     DependencyInCluster: Waits, Stops, [Wave, Rollback, AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// An older revision claims an object that another bundle has now
+    Owned: Defers, Runs, [FirstInstall, CatchUp, Prepull];
     /// Objects move to or from a bundle whose turn has not come
     Transfer: Waits, Runs, [FirstInstall, Prepull];
     /// Objects move to or from a bundle whose rollout goes on without the cluster

@@ -17,7 +17,7 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report};
 
 pub(crate) use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer, possible_transfers};
-pub(crate) use queued_transfers::QueuedTransfers;
+pub(crate) use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
 pub use removals::Removals;
 

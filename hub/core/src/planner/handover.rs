@@ -111,15 +111,39 @@ pub(crate) fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bu
 /// so a stalled rollout is pulled along, though never past a missing approval. A bundle without windows waits for the
 /// other's window. Both wait if either rollout is stopped.
 pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) -> bool {
-    let links = links(plans);
+    let mut links = links(plans);
     if !links.is_empty() {
+        link_new_clusters(plans, &mut links);
         mark_stalled(plans, &links);
     }
     let mut has_held = false;
     for (cluster, links) in links {
+        start_awaited_rollbacks(plans, cluster, &links);
         has_held |= align_in_cluster(plans, cluster, &links);
     }
     has_held
+}
+
+/// A cluster that is about to install the previous owner takes part in the transfer like its peers.
+fn link_new_clusters(plans: &[BundlePlan<'_>], links: &mut BTreeMap<u32, Vec<(usize, usize)>>) {
+    for link in links.values().flatten().copied().collect::<BTreeSet<_>>() {
+        let Some((old, new)) = plans.get(link.0).zip(plans.get(link.1)) else { continue };
+        for cluster in (&old.members.targeted - &old.members.deployed) & &new.members.off_goal {
+            if awaits_first_install(old.bundle, new.bundle, cluster) && !old.is_left_behind(cluster) {
+                links.entry(cluster).or_default().push(link);
+            }
+        }
+    }
+}
+
+/// Whether the new owner's goal could keep a cluster from installing what the previous owner's peers run.
+pub(crate) fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: u32) -> bool {
+    let is_updating = |bundle: &Bundle| {
+        let is_unfinished =
+            bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress() && !rollout.is_rollback);
+        is_unfinished && !bundle.proven.is_empty() && bundle.goal.contains_key(&cluster)
+    };
+    !old.assigned.contains_key(&cluster) && is_updating(old) && is_updating(new)
 }
 
 fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, usize)>>) {
@@ -134,9 +158,10 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
                     !is_deferred && !plan.is_left_behind(*cluster)
                 })
         };
-        // A bundle that is only being removed follows at any time.
-        let blocks =
-            |at: &usize| is_later(at) && plans.get(*at).is_some_and(|plan| plan.members.targeted.contains(*cluster));
+        // A bundle that is only being removed or rolled back follows at any time.
+        let brings_revision =
+            |plan: &BundlePlan<'_>| plan.members.targeted.contains(*cluster) && !plan.bundle.is_rolling_back();
+        let blocks = |at: &usize| is_later(at) && plans.get(*at).is_some_and(brings_revision);
         for later in links.iter().flat_map(|(old, new)| [*old, *new]).filter(blocks) {
             stalled.extend(connected(links, later).into_iter().filter(is_awaited));
         }
@@ -146,7 +171,9 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
         // A dependency that is busy with an older commit can be superseded, which skips no wave.
         let awaits_older_rollout = |cluster: u32| {
             let waits = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
-            waits.filter_map(|wait| bundles.get(&*wait.bundle)).any(|other| other.has_goal(cluster))
+            waits
+                .filter_map(|wait| bundles.get(&*wait.bundle))
+                .any(|other| other.has_goal(cluster) && *other.latest_goal() != other.goal)
         };
         let dependents =
             (plan.holds.of(Reason::Dependency) | plan.holds.of(Reason::SiteDependency)) - plan.holds.of(Reason::Wave);
@@ -158,6 +185,21 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
                     .as_ref()
                     .is_some_and(|rollout| !rollout.blocked.0.is_disjoint(&plan.holds.of(Reason::DependencyInCluster)));
         plan.is_stalled = stalled.contains(&at) || awaits_dependency;
+    }
+}
+
+/// A rollback goes through the waves in reverse. Where a bundle waits for it as a dependency and so cannot pull it
+/// along, it takes that bundle's turn.
+fn start_awaited_rollbacks(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) {
+    for (dependent, rollback) in links.iter().flat_map(|(old, new)| [(*old, *new), (*new, *old)]) {
+        let is_due = |plan: &&BundlePlan<'_>| {
+            !plan.holds.has(Reason::Wave, cluster)
+                && plan.dependencies.iter().any(|wait| wait.clusters.contains(cluster))
+        };
+        let pull = plans.get(dependent).filter(is_due).map(|plan| plan.pull(cluster));
+        if let Some((plan, pull)) = plans.get_mut(rollback).filter(|plan| plan.bundle.is_rolling_back()).zip(pull) {
+            plan.try_joint_move(cluster, pull);
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Holds, Reason, Route};
 use super::dependencies::{self, DependencyWait};
-use super::guard::{Facts, QueuedTransfers};
+use super::guard::{Claim, Facts, QueuedTransfers};
 use super::index::BundleIndex;
 use crate::feature::Feature;
 use crate::state::{Bundle, Fleet};
@@ -30,6 +30,7 @@ pub(crate) struct Decision {
     pub(crate) dependencies: Vec<DependencyWait>,
     /// The bundles whose side of a transfer is queued or not promoted, each with the clusters that wait for it.
     pub(crate) queued_transfers: Vec<(String, RoaringBitmap)>,
+    pub(crate) claims: Vec<Claim>,
 }
 
 impl Subject<'_> {
@@ -80,7 +81,7 @@ impl Subject<'_> {
         let mut holds = self.own_holds();
         let off_goal = &self.members.off_goal;
         if off_goal.is_empty() {
-            return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new() };
+            return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new(), claims: Vec::new() };
         }
         let dependencies = dependencies::hold(self, facts, offline, &mut holds);
         let queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
@@ -97,7 +98,9 @@ impl Subject<'_> {
             let waiting = (clusters & off_goal).iter().filter(|cluster| !has_arrived(cluster)).collect();
             holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, waiting);
         }
-        Decision { holds, dependencies, queued_transfers }
+        let claims = queued.claims(self.fleet, facts, self.name, self.bundle, off_goal);
+        claims.iter().for_each(|claim| holds.add(Reason::Owned, claim.clusters.clone()));
+        Decision { holds, dependencies, queued_transfers, claims }
     }
 }
 

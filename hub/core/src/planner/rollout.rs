@@ -34,6 +34,8 @@ pub struct RolloutInputs<'a> {
     pub off_goal: &'a RoaringBitmap,
     /// Clusters whose goal is not the bundle's removal.
     pub targeted: &'a RoaringBitmap,
+    /// Clusters whose removal follows the new owner's rollout, and so needs only that one's approvals.
+    pub handed_over: &'a RoaringBitmap,
     pub holds: &'a Holds,
     pub connectivity: &'a Connectivity,
     /// Clusters that reported their goal as Applied and Healthy.
@@ -279,8 +281,9 @@ impl<'a> Evaluator<'a> {
         let scope = self.rollout.approval_scope.as_ref()?;
         let is_needless = self.rollout.missing_approval(current).is_some() && {
             // A cluster that lacks a value has no content to approve.
-            let changing =
-                self.rollout.without_exempt(self.inputs.off_goal) - self.inputs.holds.of(Reason::ClusterValue);
+            let changing = self.rollout.without_exempt(self.inputs.off_goal)
+                - self.inputs.holds.of(Reason::ClusterValue)
+                - self.inputs.handed_over;
             self.inputs.groups.range::<WaveGroup, _>(current..).all(|(_, members)| members.is_disjoint(&changing))
         };
         (is_needless != scope.is_waived).then_some(Step::WaiveApproval(is_needless))
@@ -292,7 +295,6 @@ impl<'a> Evaluator<'a> {
         let mut pending = members & inputs.off_goal;
         pending -= inputs.holds.left_behind();
         pending -= &rollout.deferred.0;
-
         pending -= rollout.left_to_pull();
         // Do not wait for a cluster that failed by being offline.
         pending -= &(&rollout.failed.0 & &inputs.connectivity.offline);

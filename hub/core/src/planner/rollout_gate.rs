@@ -29,6 +29,7 @@ pub(super) fn evaluate_plan(inputs: &PlannerInputs, clusters: &ClusterIndex, pla
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
         targeted: &members.targeted,
+        handed_over: &plan.handed_over(),
         holds: &plan.holds,
         connectivity: &inputs.connectivity,
         healthy: &((bundle.settled() - &clusters.unsynced) | removed),

@@ -56,7 +56,8 @@ impl AppliedContent {
     }
 
     /// Those of `clusters` that have not begun to apply their assignment.
-    pub(crate) fn not_started(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+    #[must_use]
+    pub fn not_started(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
         clusters - &self.current.0 - &self.started.0
     }
 

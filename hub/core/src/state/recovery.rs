@@ -159,6 +159,7 @@ impl Fleet {
             let mut bundle = self.bundle_or_new(name);
             bundle.mark_removed(number);
             bundle.drop_rejected_goal(number);
+            self.forget_missing(&mut bundle, number);
             self.update_exemptions(&mut bundle);
             if bundle.queued.is_some() {
                 // This may have been the last cluster that the rollback waited for.

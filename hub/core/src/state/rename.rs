@@ -13,7 +13,7 @@ impl Fleet {
     pub(super) fn inherit_history(&mut self, head: &BundleHead, commit: &str) {
         let mut replaced = head.replaces.iter().filter_map(|name| self.bundles.get(name)).filter(|old| old.declared);
         let (Some(old), None) = (replaced.next(), replaced.next()) else { return };
-        if self.bundles.contains_key(&head.bundle) {
+        if !self.is_new_name(&head.bundle) {
             return;
         }
         // Revisions lead back from the bundle's goal, which is empty at first.
@@ -21,8 +21,14 @@ impl Fleet {
         self.archive_rollout(&mut emptied);
         self.record_revision(&mut emptied, Some(old), commit);
         let Bundle { revisions, history, proven, rejected, rejected_in, charts, .. } = emptied;
-        let renamed = Bundle { revisions, history, proven, rejected, rejected_in, charts, ..Bundle::new() };
+        let renamed =
+            Bundle { revisions, history, proven, rejected, rejected_in, charts, ..self.bundle_or_new(&head.bundle) };
         self.bundles.insert(head.bundle.clone(), Arc::new(renamed));
+    }
+
+    /// A recovered hub can find a bundle in the clusters before it reads the commit that declares it.
+    fn is_new_name(&self, name: &str) -> bool {
+        self.bundles.get(name).is_none_or(|bundle| !bundle.declared && bundle.revisions.is_empty())
     }
 
     /// The former names of a bundle that clusters still run. They share revisions with it.
@@ -44,7 +50,7 @@ impl Fleet {
     pub(super) fn withdrawn_before_rename(&self, head: &BundleHead) -> RoaringBitmap {
         let mut clusters = RoaringBitmap::new();
         let replaced = head.replaces.iter().filter_map(|name| self.bundles.get(name));
-        for old in replaced.filter(|old| old.declared && !self.bundles.contains_key(&head.bundle)) {
+        for old in replaced.filter(|old| old.declared && self.is_new_name(&head.bundle)) {
             let latest = old.latest_goal();
             let rejected = old.rejected_in.iter().filter(|(cluster, pair)| latest.get(cluster) == Some(pair));
             clusters.extend(rejected.map(|(cluster, _)| *cluster));

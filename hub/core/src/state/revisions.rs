@@ -217,7 +217,11 @@ impl Fleet {
 
     /// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
     pub(super) fn record_behind(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
-        let Some(before) = before.filter(|before| self.supports(Feature::Guarantees) && !before.stale) else { return };
+        let knows_last_head =
+            |before: &Bundle| !before.stale || before.stage.as_ref().is_some_and(|stage| stage.latest().is_some());
+        let Some(before) = before.filter(|before| self.supports(Feature::Guarantees) && knows_last_head(before)) else {
+            return;
+        };
         let Some(bundle) = self.bundles.get_mut(name).map(Arc::make_mut) else { return };
         let changed = before.latest_goal().changed_keys(bundle.latest_goal());
         let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();

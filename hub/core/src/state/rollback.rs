@@ -38,7 +38,10 @@ impl Fleet {
         let is_pinned = bundle.pinned_rollback().is_some();
         let revision = (!bundle.revisions.is_empty()).then_some(to);
         let release_name = stored_text::release_name(target.release, &target.commit);
-        if bundle.is_pinned_to(to) {
+        // After a hub recovery, a pinned bundle can have clusters that have moved on.
+        let has_moved_on = self.supports(Feature::Guarantees)
+            && goal.changed_keys(&bundle.goal).any(|cluster| bundle.discovered.contains(cluster));
+        if bundle.is_pinned_to(to) && !has_moved_on {
             return Ok(results::already_pinned(name, release_name));
         }
         let was_rejected = bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));

@@ -41,6 +41,7 @@ impl Fleet {
         let mut bundle = (**known).clone();
         self.record_revision(&mut bundle, before, commit);
         bundle.follow_new_goal_after_recovery(before);
+        self.identify_adopted(&mut bundle);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
         let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
         let can_continue = |before: &Bundle, rollout: &Rollout| {
@@ -158,10 +159,11 @@ impl Fleet {
         let has_unproven = bundle.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
         // Otherwise a reverted rollout would run through its empty waves, and be recorded as done.
         let replaces_last = self.supports(Feature::Guarantees)
-            && bundle
-                .rollout
-                .as_ref()
-                .is_some_and(|last| last.state != State::Done && !last.is_rollback && last.revision != revision);
+            && bundle.rollout.as_ref().is_some_and(|last| match last.is_rollback {
+                // The rollback has not taken the content out, but only a retry lifts its block.
+                true => self.is_rejected(bundle, &bundle.goal),
+                false => last.state != State::Done && last.revision != revision,
+            });
         let policy = bundle.policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
         let rollout = policy.map(|policy| {
             let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
@@ -220,14 +222,15 @@ impl Fleet {
 
     /// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.
     fn prove_assigned(&self, bundle: &mut Bundle) {
-        let is_inherited = self.supports(Feature::Guarantees) && bundle.assigned.is_empty();
-        if !is_inherited {
+        if !self.supports(Feature::Guarantees) {
             bundle.proven = bundle.assigned.clone();
+            return;
         }
-        if self.supports(Feature::Guarantees) {
-            for cluster in &bundle.unproven.0 {
-                bundle.proven.remove(&cluster);
-            }
+        let trusted = bundle.assigned.iter().filter(|(cluster, _)| !bundle.unproven.contains(**cluster));
+        let trusted: Column<u32> = trusted.map(|(cluster, pair)| (*cluster, *pair)).collect();
+        // A renamed bundle keeps the proofs that it has inherited.
+        if trusted.iter().any(|(cluster, pair)| bundle.proven.get(cluster) != Some(pair)) {
+            bundle.proven = trusted;
         }
     }
 
@@ -376,11 +379,11 @@ impl Bundle {
             self.proven.extend(proven);
             self.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
         } else {
-            self.proven = self.goal.clone();
+            let earlier = std::mem::replace(&mut self.proven, self.goal.clone());
             let is_completed = self.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
             if rollout.is_rollback && rollout.approval_scope.is_some() && !is_completed {
                 // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
-                self.unproven.0 |= &rollout.moved.0;
+                self.unproven.0 |= earlier.changed_keys(&self.goal).collect::<RoaringBitmap>() & &rollout.moved.0;
             }
         }
         let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);

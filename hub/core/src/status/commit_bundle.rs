@@ -11,6 +11,7 @@ use super::rollout_stop::{
 };
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
+use crate::state::backfill::GoalId;
 use crate::state::rollout::State;
 use crate::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
 
@@ -68,16 +69,25 @@ impl Position<'_> {
     }
 
     /// Clusters that are assigned content of this commit or a later one, other than the newest.
-    fn assigned_meanwhile(&self, bundle: &Bundle) -> RoaringBitmap {
+    fn assigned_meanwhile(&self, fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
         let mut assigned = RoaringBitmap::new();
         let rollout = bundle.rollout.as_deref();
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
             assigned |= compare(bundle, bundle.goal.iter()).1;
         }
-        let all = bundle.history.iter().map(|record| (&record.state, &record.commit));
-        let mut all = all.chain(rollout.map(|rollout| (&rollout.state, &rollout.commit)));
-        if all.rfind(|(state, _)| **state == State::Done).is_some_and(|(_, commit)| self.is_included_in(commit)) {
-            assigned |= compare(bundle, bundle.proven.iter()).1;
+        let last_done = records(fleet, bundle).into_iter().rfind(|record| record.state == State::Done);
+        if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
+            let proven = compare(bundle, bundle.proven.iter()).1;
+            // A rollback leaves the clusters alone that its target had not reached.
+            let target =
+                done.revision.filter(|_| done.is_rollback).map(|id| fleet.retained_pairs(bundle, GoalId::Revision(id)));
+            let has_target = |cluster: &u32| {
+                target
+                    .as_ref()
+                    .and_then(|pairs| pairs.get(cluster))
+                    .is_none_or(|pair| fleet.assigned(bundle, *cluster) == Some(*pair))
+            };
+            assigned.extend(proven.iter().filter(has_target));
         }
         assigned
     }
@@ -140,7 +150,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
         let is_replaced = position.is_replaced_in(bundle);
         if is_replaced {
-            ready |= settled & position.assigned_meanwhile(bundle);
+            ready |= settled & position.assigned_meanwhile(self.fleet, bundle);
             // A later commit does not count while it is being rolled back.
             if bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) {
                 ready &= compare(bundle, bundle.goal.iter()).1;

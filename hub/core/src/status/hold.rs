@@ -292,6 +292,7 @@ fn describe(
         Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(decision, target))
         }
+        Reason::Owned => of_claim(decision, target),
         Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
@@ -312,6 +313,7 @@ fn when_admitted(
     let found = outgoing.flatten().or_else(|| of_state(target, view)).or(slot);
     found
         .or_else(|| of_incoming_transfer(fleet, replica, holds, target))
+        .or_else(|| holds.first_install_hold(replica, target))
         .or_else(|| pinned_hold(target).filter(|_| !view.is_at_goal))
 }
 
@@ -360,6 +362,17 @@ fn of_dependency(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold
         ),
     };
     Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
+}
+
+fn of_claim(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let guard::Claim { object, owner, .. } =
+        decision.claims.iter().find(|claim| claim.clusters.contains(target.record.number))?;
+    let next_step = match target.bundle.is_rolling_back() {
+        true => "roll that bundle back too, or push a fix",
+        false => "the cluster waits for the newer commit, which leaves it there",
+    };
+    let message = format!("this older release has {object}, which now belongs to bundle {owner}; {next_step}");
+    Some(Hold { bundle: Some(owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
 pub(super) fn gone_back_message(bundle: &str) -> String {

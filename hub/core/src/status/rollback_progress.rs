@@ -11,7 +11,7 @@ use crate::planner::guard::QueuedTransfers;
 use crate::planner::holds::Decider;
 use crate::state::command::RolloutAction;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Fleet, RollbackTarget, RolloutRecord};
+use crate::state::{Bundle, Fleet, Goal, RollbackTarget, RolloutRecord};
 
 /// Clusters that one sentence names; the rest are counted.
 const NAMED_MAX: usize = 3;
@@ -129,6 +129,7 @@ impl Obstacle {
             | Reason::Dependency
             | Reason::SiteDependency
             | Reason::DependencyLeftBehind
+            | Reason::Owned
             | Reason::Transfer
             | Reason::TransferLeftBehind => Self::Held,
             Reason::Rendering
@@ -227,12 +228,12 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let obstacle = |cluster: u32| {
             let (is_waiting, can_restore) = (bundle.awaits_restore(cluster), bundle.can_restore(cluster));
             match held(cluster) {
-                _ if is_waiting && bundle.has_goal(cluster) => Obstacle::NothingToReturnTo,
+                _ if is_waiting && bundle.has_goal(cluster) && !bundle.discovered.contains(cluster) => {
+                    Obstacle::NothingToReturnTo
+                }
                 _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
                 Some(obstacle) => obstacle,
-
                 None if !can_restore => Obstacle::Unhealthy,
-
                 None => Obstacle::Updating,
             }
         };
@@ -292,7 +293,11 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let is_stranded = |cluster: &u32| is_rollback && bundle.awaits_restore(*cluster) && bundle.has_goal(*cluster);
         let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
         let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
-        check.list(transitions.iter().filter_map(obstacle).chain(stranded))
+        // A cluster that lacks a value has no transition.
+        let lacks_value =
+            |cluster: &u32| rollout.is_some() && matches!(fleet.goal_in(&bundle.goal, *cluster), Goal::Withheld { .. });
+        let withheld = bundle.goal.keys().copied().filter(lacks_value).map(|cluster| (Obstacle::Held, cluster));
+        check.list(transitions.iter().filter_map(obstacle).chain(stranded).chain(withheld))
     }
 
     /// Looks up what holds each of `clusters`. An unavailable one cannot even apply what it has been assigned.

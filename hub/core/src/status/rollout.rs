@@ -134,6 +134,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let window_closed =
             if rollout.skips_gates() { RoaringBitmap::new() } else { inputs.window_closed(&rollout.policy, &groups) };
         let rollout_inputs = RolloutInputs {
+            handed_over: &RoaringBitmap::new(),
             groups: &groups,
             off_goal: &off_goal,
             targeted: &bundle.goal.keys().copied().collect(),

@@ -30,6 +30,8 @@ pub(super) struct RolloutHolds<'a> {
     window_closed: RefCell<BTreeMap<String, Arc<RoaringBitmap>>>,
     awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
     transfers: OnceCell<PendingTransfers<'a>>,
+    /// The distinct values of `transfers`.
+    links: OnceCell<BTreeSet<(&'a str, &'a str)>>,
     decider: RefCell<Decider<'a>>,
     /// The clusters that `decisions` cover.
     scope: RefCell<RoaringBitmap>,
@@ -52,6 +54,7 @@ impl<'a> RolloutHolds<'a> {
             window_closed: RefCell::default(),
             awaited: RefCell::default(),
             transfers: OnceCell::new(),
+            links: OnceCell::new(),
             decider: RefCell::new(Decider::new(fleet, QueuedTransfers::default())),
             scope: RefCell::default(),
             decisions: RefCell::default(),
@@ -240,13 +243,16 @@ impl<'a> RolloutHolds<'a> {
     pub(super) fn queued_goal_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let name = target.name;
         let rollout = target.bundle.rollout.as_ref().filter(|_| target.bundle.queued.is_some())?;
-        Some(pinned_hold(target).unwrap_or_else(|| if rollout.is_rollback {
-let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback has finished";
-self.with_rollback_cause(target, hold(HoldKind::Failed, None, message))
-} else {
-let next_step = format!("run `drover rollout supersede {name}` to start it now");
-hold(HoldKind::Wave, None, format!("a newer release is queued behind the current rollout; {next_step}"))
-}))
+        if target.bundle.pinned.is_some() {
+            return pinned_hold(target);
+        }
+        if rollout.is_rollback {
+            let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
+                           has finished";
+            return Some(self.with_rollback_cause(target, hold(HoldKind::Failed, None, message)));
+        }
+        let next_step = format!("run `drover rollout supersede {name}` to start it now");
+        Some(hold(HoldKind::Wave, None, format!("a newer release is queued behind the current rollout; {next_step}")))
     }
 
     fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<String> {
@@ -280,6 +286,32 @@ hold(HoldKind::Wave, None, format!("a newer release is queued behind the current
         };
         let message =
             format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
+        Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
+    }
+
+    /// The hold of a new cluster in which two bundles wait for each other, because they exchange objects in its peers.
+    pub(super) fn first_install_hold(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let links = || {
+            self.links.get_or_init(|| {
+                self.transfers
+                    .get_or_init(|| pending_transfers(self.fleet, replica))
+                    .values()
+                    .flatten()
+                    .copied()
+                    .collect()
+            })
+        };
+        let number = target.record.number;
+        let (other, _) = self.fleet.bundles.iter().filter(|(name, _)| *name != target.name).find(|(name, other)| {
+            let gives =
+                planner::awaits_first_install(other, target.bundle, number) && links().contains(&(name, target.name));
+            gives
+                || planner::awaits_first_install(target.bundle, other, number) && links().contains(&(target.name, name))
+        })?;
+        let next_step = self.next_step(replica, target, other);
+        let message = format!(
+            "objects move between this bundle and {other}, which has not been updated in this cluster yet; {next_step}"
+        );
         Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
     }
 

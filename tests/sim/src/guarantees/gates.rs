@@ -79,7 +79,9 @@ pub(super) fn required_stage(past: &Past, bundle: Bundle, push: &Push) -> Option
 fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> bool {
     let since = past.origin(push, bundle.app).at;
     let revision = push.tree.revision(bundle.app, cluster);
-    past.is_steady(cluster, since)
+    // A wave goes on without a site whose dependency is unavailable.
+    let needed = super::isolation::dependencies(past, cluster, bundle.app);
+    needed.into_iter().chain([cluster]).all(|cluster| past.is_steady(cluster, since))
         && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
 }

@@ -12,8 +12,7 @@ use super::{Rule, Verdict, gates};
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("first-install", first_install_gets_what_passed),
     Rule::Delivery("own-values", has_own_values),
-    Rule::Views("left-empty", |past, views| new_cluster_is_installed(past, views, Objects::InPlace)),
-    Rule::Views(super::KNOWN_LIMITATION, |past, views| new_cluster_is_installed(past, views, Objects::InTransfer)),
+    Rule::Views("left-empty", new_cluster_is_installed),
     Rule::Views("held-by-other", missing_value_holds_one_cluster),
     Rule::Views("false-failure", good_release_does_not_fail),
     Rule::Delivery("dependency", waits_for_dependency),
@@ -37,29 +36,16 @@ fn has_own_values(past: &Past, delivery: &Delivery) -> Verdict {
     Ok(())
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Objects {
-    InPlace,
-    /// Their owner is changing: the new cluster and its peer disagree on it, or a rename has not been promoted.
-    InTransfer,
+/// Whether a rollback has withdrawn what a cluster still runs. After a retry, that has to pass its gates again.
+fn was_withdrawn(past: &Past, run: &Run) -> bool {
+    let is_own = |commit: usize| past.commits_of(run).any(|push| push.number == commit);
+    let is_retested =
+        |at: u64| past.shown(run.bundle).any(|shown| shown.at > at && shown.rollout.status == "succeeded");
+    past.runs_of(run.bundle)
+        .any(|other| other.from > run.from && other.undoes.is_some_and(is_own) && !is_retested(other.from))
 }
 
-fn objects(past: &Past, views: &Views, cluster: Cluster, peer: &Run) -> Objects {
-    let is_old_name = |row: &&DeploymentRow| row.bundle != past.head.tree.name(Bundle::named(&row.bundle));
-    let is_unpromoted =
-        views.rollouts.iter().any(|row| row.bundle == past.head.tree.name(peer.bundle) && row.state.is_empty());
-    let mut renamed = views.deployments.iter().filter(is_old_name);
-    let has_moved = past
-        .current(cluster, peer.bundle.app)
-        .is_some_and(|run| run.revision.has_config_map != peer.revision.has_config_map);
-    if has_moved || renamed.any(|row| row.cluster == cluster || is_unpromoted) {
-        Objects::InTransfer
-    } else {
-        Objects::InPlace
-    }
-}
-
-fn new_cluster_is_installed(past: &Past, views: &Views, case: Objects) -> Verdict {
+fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
     if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
         return Ok(());
@@ -85,9 +71,9 @@ fn new_cluster_is_installed(past: &Past, views: &Views, case: Objects) -> Verdic
                 |peer: &str| views.rollouts.iter().flat_map(|row| &row.not_rolled_back).any(|name| name == peer);
             let mut peers =
                 past.members(bundle).filter(|peer| !is_stranded(peer)).filter_map(|peer| past.current(peer, *app));
-            if let Some(peer) = peers.find(|run| run.bundle == bundle && run.from < since && past.has_succeeded(run))
-                && objects(past, views, cluster, peer) == case
-            {
+            if let Some(peer) = peers.find(|run| {
+                run.bundle == bundle && run.from < since && past.has_succeeded(run) && !was_withdrawn(past, run)
+            }) {
                 return Err(format!(
                     "{cluster} does not get {}, which {} runs",
                     past.head.tree.name(bundle),
@@ -120,7 +106,7 @@ fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
 }
 
 /// The clusters whose `db` an application in this cluster waits for.
-fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Cluster> {
+pub(super) fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Cluster> {
     let labels = past.labels(cluster);
     match past.setup.dependency.filter(|_| app == App::Web) {
         None => Vec::new(),

@@ -24,9 +24,6 @@ use event::{Event, Record};
 use past::Past;
 use setup::Setup;
 
-/// The rule for a case that `docs/limitations.md` admits. Its breaches are counted, but fail no test.
-pub const KNOWN_LIMITATION: &str = "left-empty-in-transfer";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
     Gates = 1,

@@ -72,7 +72,10 @@ fn names_the_others(past: &Past, views: &Views) -> Verdict {
         for cluster in past.members(order.bundle) {
             let Some(run) = past.current(cluster, order.bundle.app) else { continue };
             let is_back = past.commits_of(run).any(|push| push.number == target);
+            // Guarantee 5 covers a cluster that has joined since.
+            let was_installed = past.runs_in(cluster, order.bundle.app).any(|earlier| earlier.from <= order.at);
             if run.bundle == order.bundle
+                && was_installed
                 && !is_back
                 && !order.answer.contains(cluster)
                 && !row.not_rolled_back.iter().any(|name| name == cluster)

@@ -34,6 +34,11 @@ fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
     has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions.contains_key(name))
 }
 
+/// Clusters whose spoke reports that it was suspended before it began to apply its assignment. They are not updating.
+fn suspended_before_start(fleet: &Fleet, name: &str) -> RoaringBitmap {
+    fleet.bundles.get(name).map(|bundle| bundle.applied.not_started(&bundle.suspended.0)).unwrap_or_default()
+}
+
 /// Applies the steps in `moves` to a rollout.
 pub(super) fn apply_steps(rollout: &mut Rollout, moves: &BundleMoves, clock_millis: u64) {
     moves.steps.iter().for_each(|step| rollout.apply_step(step, clock_millis));
@@ -64,7 +69,7 @@ impl Pacing {
         let Some(at) = rollout.current.as_ref().filter(|_| !skips_gates(rollout)) else { return Ok(()) };
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
         let excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
-        for cluster in (&rollout.members.0 & &rollout.moved.0) - excused {
+        for cluster in (&rollout.members.0 & &rollout.moved.0) - excused - suspended_before_start(fleet, name) {
             if lost_assignment(fleet, name, cluster) {
                 continue;
             }
@@ -142,7 +147,7 @@ fn check_concurrency(
     let places = wave_groups(fleet, bundle, &rollout.policy);
     let late: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
     // Skipped clusters count toward neither concurrency nor the failure budget.
-    let late = late - &rollout.skipped.0;
+    let late = late - &rollout.skipped.0 - suspended_before_start(fleet, name);
     for (place, members) in &places {
         // Clusters that match no wave are updated last, 25% at a time.
         let wave = rollout.policy.waves.get(place.wave as usize);

@@ -109,7 +109,10 @@ impl World {
             // The hub has nothing left to do for a bundle that is being removed.
             let is_removing = |view: &&BundleView| view.variant.is_none() && view.goal_variant.is_none();
             let off = cluster.bundles.iter().filter(|view| !view.is_at_goal && !is_removing(view));
-            let waits = off.filter(|view| view.hold.is_none());
+            // A site that has reverted its goal waits for nothing. It has failed.
+            let has_failed =
+                |view: &BundleView| view.variant == view.goal_variant && view.sync == proto_model::Sync::Failed;
+            let waits = off.filter(|view| view.hold.is_none() && !has_failed(view));
             found.extend(waits.map(|bundle| {
                 let known = inputs.fleet.bundles.get(&bundle.bundle);
                 let rollout = known.and_then(|stored| stored.rollout.as_ref());

@@ -17,6 +17,14 @@ use crate::state::{Bundle, Column, Fleet};
 /// Interned pairs, by cluster number.
 type Pairs = Column<u32>;
 
+/// An object that a bundle's outdated goal would add, although another bundle keeps it.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    pub(crate) object: Identity,
+    pub(crate) owner: String,
+    pub(crate) clusters: RoaringBitmap,
+}
+
 /// A cache that never changes the results.
 #[derive(Debug, Default)]
 pub(crate) struct QueuedTransfers {
@@ -58,6 +66,43 @@ impl QueuedTransfers {
         let found =
             others.map(|(other, next)| (other, own.transfers_with(next))).filter(|(_, clusters)| !clusters.is_empty());
         found.map(|(other, clusters)| (other.clone(), clusters)).collect()
+    }
+
+    /// The claims of a rollback to before a transfer, or of a transfer that Git has taken back, in `clusters`. An object
+    /// that Git's head declares twice is left to the spoke, which reports that error.
+    pub(crate) fn claims(
+        &mut self,
+        fleet: &Fleet,
+        facts: &impl Facts,
+        name: &str,
+        bundle: &Bundle,
+        clusters: &RoaringBitmap,
+    ) -> Vec<Claim> {
+        let Some(next) = self.queued.get(name).filter(|next| !next.removed.is_empty()) else { return Vec::new() };
+        let own = self.active.entry(name.to_owned()).or_default();
+        own.update(fleet, facts, &bundle.assigned, &bundle.goal);
+        let mut claims = Vec::new();
+        for (object, dropped_in) in next.removed.iter().filter(|(object, _)| !object.kind.is_shared()) {
+            let Some(added_in) = own.added.get(object) else { continue };
+            let outdated = ((added_in & dropped_in) - &next.arrived) & clusters;
+            for (owner, other) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
+                let mut by_pair = BTreeMap::new();
+                let mut declares = |pair: u32| {
+                    *by_pair.entry(pair).or_insert_with(|| {
+                        let named = fleet.pair_of(Some(pair)).and_then(|pair| identities(fleet, facts, &pair));
+                        named.is_some_and(|named| named.objects.contains_key(object))
+                    })
+                };
+                let clusters: RoaringBitmap = outdated
+                    .iter()
+                    .filter(|cluster| other.goal.get(cluster).is_some_and(|pair| declares(*pair)))
+                    .collect();
+                if !clusters.is_empty() {
+                    claims.push(Claim { object: object.clone(), owner: owner.clone(), clusters });
+                }
+            }
+        }
+        claims
     }
 
     /// The bundles whose queued goals give up an object that this bundle is already assigned in one of `clusters`, as of

@@ -75,6 +75,7 @@ impl Fixture {
         holds.add(Reason::Skipped, self.rollout.skipped.0.clone());
         holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
+            handed_over: &RoaringBitmap::new(),
             groups: &assign_groups(&self.rollout.policy, &clusters),
             off_goal: &self.off_goal,
             targeted: &(clusters.iter().map(|cluster| cluster.number).collect::<RoaringBitmap>() - &self.excluded),

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
 
-use super::{Outcome, Stage};
+use super::{Candidate, Outcome, Stage};
+use crate::feature::Feature;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 
@@ -27,15 +28,27 @@ impl Fleet {
         // A candidate's further revisions have other clusters than those that may have proven it.
         let mut same = stage.candidates.iter().filter(|other| other.revisions.first() == Some(&revision));
         let is_proven = same.any(|other| other.outcome == Outcome::Proven) || self.has_proven_goal(bundle, rollout);
+        let is_proven = is_proven && self.is_deployed_anywhere(bundle, current);
         let has_started = stage.deployed < current.number && rollout.is_some_and(|rollout| !rollout.moved.is_empty());
         if !is_proven && !has_started {
             return None;
         }
         let mut stage = Stage { deployed: stage.deployed.max(current.number), ..stage.clone() };
         for candidate in stage.candidates.iter_mut().filter(|other| is_proven && other.revisions.contains(&revision)) {
-            candidate.outcome = Outcome::Proven;
+            if self.is_deployed_anywhere(bundle, candidate) {
+                candidate.outcome = Outcome::Proven;
+            }
         }
         Some(Arc::new(stage))
+    }
+
+    /// A cluster that came to the stage after a commit may run an older one, and that says nothing about the commit.
+    fn is_deployed_anywhere(&self, bundle: &Bundle, candidate: &Candidate) -> bool {
+        let Some(content) = candidate.content.as_ref().filter(|_| self.supports(Feature::Guarantees)) else {
+            return true;
+        };
+        let pairs: BTreeSet<&u32> = content.goal.values().collect();
+        bundle.goal.iter().any(|(cluster, pair)| bundle.has_goal(*cluster) && pairs.contains(pair))
     }
 
     /// `rollout` is `None` if the goal needed none, because all clusters had it already.

@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use crate::feature::Feature;
-use crate::state::rollout::State;
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Cluster, Fleet};
 
 /// The changes that it takes to get a release and to lose it again.
@@ -39,20 +39,35 @@ impl Fleet {
         // The recovered rollback or pin has ended since, and must not take the cluster back again.
         let newer =
             bundle.assigned.get(&cluster).copied().filter(|pair| !bundle.rejected_in.contains(&(cluster, *pair)));
-        if let Some(pair) = newer.filter(|_| bundle.is_rolling_back() && !bundle.awaits_restore(cluster)) {
-            bundle.goal.insert(cluster, pair);
+        if let Some(pair) = newer.filter(|_| bundle.is_rolling_back() && !bundle.awaits_restore(cluster))
+            && bundle.goal.insert(cluster, pair).is_some_and(|target| target != pair)
+        {
+            bundle.unrestored.insert(cluster, Some(pair));
         }
         let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
             return;
         };
-        rollout.moved.0.remove(cluster);
-        rollout.unhealthy.remove(&cluster);
-        rollout.healthy_since.remove(&cluster);
-        rollout.blocked.0.remove(cluster);
+        rollout.forget_assignment(cluster);
         if rollout.state != State::Done {
             bundle.adopt_unproven_clusters(&mut rollout, self.clock_millis);
         }
         bundle.rollout = Some(Arc::new(rollout));
+    }
+
+    /// A cluster that turns out to lack the bundle has no deadline until it is assigned the goal again.
+    pub(super) fn forget_missing(&self, bundle: &mut Bundle, cluster: u32) {
+        let is_wanted = self.supports(Feature::Guarantees) && bundle.goal.contains_key(&cluster);
+        if let Some(rollout) = bundle.rollout.as_mut().filter(|_| is_wanted) {
+            Arc::make_mut(rollout).forget_assignment(cluster);
+        }
+    }
+
+    /// Finds the commits of adopted assignments, once the bundle has the revision that they are from.
+    pub(in crate::state) fn identify_adopted(&self, bundle: &mut Bundle) {
+        if self.supports(Feature::Guarantees) && !bundle.discovered.is_empty() {
+            let unknown = &bundle.discovered.0 - bundle.commits.clusters();
+            self.record_commits(bundle, None, &unknown);
+        }
     }
 
     /// Marks the bundles that the cluster's forgotten changes may have rolled back.
@@ -70,6 +85,15 @@ impl Fleet {
                 bundle.gone_back.0.insert(cluster.number);
             }
         }
+    }
+}
+
+impl Rollout {
+    fn forget_assignment(&mut self, cluster: u32) {
+        self.moved.0.remove(cluster);
+        self.unhealthy.remove(&cluster);
+        self.healthy_since.remove(&cluster);
+        self.blocked.0.remove(cluster);
     }
 }
 

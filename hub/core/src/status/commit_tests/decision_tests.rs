@@ -57,6 +57,7 @@ fn case(reason: Reason) -> Case {
             case(|hub| release(suspend(depend(hub, Until::Current), DB)), GOES_ON, HoldKind::Dependency)
         }
         Reason::DependencyInCluster => case(outlast_deadline, ["two", "one", "one"], HoldKind::Wave),
+        Reason::Owned => case(roll_back_a_hand_over, ["two"; 3], HoldKind::Owner),
         Reason::Transfer => case(|hub| approve_only_web(take_over(hub)), WAITS, HoldKind::Owner),
         Reason::TransferLeftBehind => case(|hub| release(suspend(take_over(hub), DB)), GOES_ON, HoldKind::Owner),
         Reason::MissingContent => Case { play: release_unloaded, assigned: GOES_ON, shown: None },
@@ -173,6 +174,12 @@ fn take_over(hub: &mut Hub) -> &mut Hub {
     hub.content("db2", &["db"]);
     hub.content("two", &["web", "shared"]);
     add_db(hub)
+}
+
+fn roll_back_a_hand_over(hub: &mut Hub) -> &mut Hub {
+    hub.content("one", &["web", "moved"]);
+    hub.content("db2", &["db", "shared", "moved"]);
+    release(add_db(hub)).settle().roll_back()
 }
 
 fn approve_only_web(hub: &mut Hub) -> &mut Hub {

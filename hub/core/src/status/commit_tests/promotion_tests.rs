@@ -329,8 +329,8 @@ fn recovered_hub_promotes_only_commits_that_it_has_read_since() {
         hub.apply(Command::Recount(ResyncedCluster { cluster, session: 0, generation, held, gone, is_last: true }));
     }
     hub.operate(OperatorAction::ResumeHub);
-    assert!(pipeline.release(3).pass(60).runs([3, 1, 1]).hub.fleet.bundles[PROD].stale);
-    pipeline.pass(60).runs([3; 3]);
+    assert!(pipeline.pass(60).runs([2, 1, 1]).release(3).pass(59).runs([3, 1, 1]).hub.fleet.bundles[PROD].stale);
+    pipeline.pass(2).runs([3; 3]);
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     shop.await_approval("web")?;
     shop.open_store("s3")?;
     shop.installs("s3", "1 one in s3")?;
-    shop.approve("web")?;
+    shop.run("rollout approve team/web")?;
     finish(&shop, &second)?;
 
     shop.edit(BUNDLES, "tag: one", "tag: two")?;
@@ -140,6 +140,6 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     shop.open_store("s4")?;
     shop.until("the refusal", || Ok(shop.fleet.hub_log().contains("no peer confirms")), |is_logged| *is_logged)?;
     shop.keeps(&["s4"], "")?;
-    shop.approve("web")?;
+    shop.run("rollout approve team/web")?;
     shop.installs("s4", "2 two in s4")
 }
