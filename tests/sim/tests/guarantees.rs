@@ -57,7 +57,10 @@ fn generated_months_keep_the_guarantees() {
 /// generator gives these seeds other histories.
 #[test]
 fn rare_months_keep_the_guarantees() {
-    for seed in [3228, 4062, 5038, 5039, 5040, 5092, 5094, 5192, 5870, 7564, 7587, 7667, 7947, 8111, 8347, 8542, 9607] {
+    for seed in [
+        526, 1944, 1988, 3228, 4013, 4062, 5038, 5039, 5040, 5092, 5094, 5192, 5870, 6313, 7564, 7587, 7667, 7947,
+        8111, 8347, 8542, 9607,
+    ] {
         assert_eq!(Month::generate(seed).play().breaches, [], "seed {seed}");
     }
 }

@@ -131,7 +131,7 @@ fn recount_skipped() {
 
 #[test]
 fn late_entry() {
-    assert_detected(655, Bug::LateEntry, "waves");
+    assert_detected(786, Bug::LateEntry, "pacing");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn no_watch_without_hub() {
 
 #[test]
 fn render_gap_hidden() {
-    assert_detected(68, Bug::RenderGapHidden, "guard");
+    assert_detected(97, Bug::RenderGapHidden, "guard");
 }
 
 #[test]

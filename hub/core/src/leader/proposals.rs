@@ -237,6 +237,12 @@ impl ProposalQueue {
                 self.dirty.append(&mut self.publishing);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
+                // The new goals may exchange objects with these.
+                let running = fleet
+                    .bundles
+                    .iter()
+                    .filter(|(_, bundle)| bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()));
+                self.dirty.extend(running.map(|(name, _)| name.clone()));
                 self.dirty.extend(held);
             }
             Some(Command::Fill { bundle, .. }) => self.dirty.extend(held.chain([bundle.clone()])),

@@ -13,7 +13,7 @@ use proto_model::Health;
 use roaring::RoaringBitmap;
 
 use super::decision::{Holds, Reason};
-use super::guard::Facts;
+use super::guard::{Facts, RemovalCache};
 use super::holds::{Subject, own_holds, suspended_at_hub};
 use crate::state::command::SiteDependency;
 use crate::state::rollout::State;
@@ -62,6 +62,9 @@ pub(super) fn hold(
     let mut waits = Vec::new();
     for (dependency, other) in site_dependencies(fleet, bundle) {
         let unready = unready(fleet, dependency, other, behind(fleet, name, bundle, &dependency.bundle, other));
+        let joint =
+            moving_together(fleet, facts, [(name, bundle), (&dependency.bundle, other)], &(&unready & other.settled()));
+        let unready = unready - joint;
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
 
@@ -88,6 +91,23 @@ pub(super) fn hold(
         waits.push(DependencyWait { bundle: other_name.to_owned(), site_label: None, clusters });
     }
     waits
+}
+
+/// Those of `clusters` in which two named bundles exchange objects. Neither can go first there, so no site waits for that.
+fn moving_together(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    [one, two]: [(&str, &Bundle); 2],
+    clusters: &RoaringBitmap,
+) -> RoaringBitmap {
+    let mut cache = RemovalCache::new(fleet, facts);
+    let mut together = RoaringBitmap::new();
+    for ((name, bundle), (new_owner, _)) in [(one, two), (two, one)] {
+        let removals = cache.for_clusters(name, bundle, clusters.iter().filter(|cluster| !bundle.has_goal(*cluster)));
+        let giving = removals.into_iter().filter(|(_, removals)| removals.pending_owners.contains(new_owner));
+        together.extend(giving.map(|(cluster, _)| cluster));
+    }
+    together
 }
 
 /// A rollback never waits, because it may be the remedy for a failed dependency.

@@ -138,12 +138,7 @@ fn link_new_clusters(plans: &[BundlePlan<'_>], links: &mut BTreeMap<u32, Vec<(us
 
 /// Whether the new owner's goal could keep a cluster from installing what the previous owner's peers run.
 pub(crate) fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: u32) -> bool {
-    let is_updating = |bundle: &Bundle| {
-        let is_unfinished =
-            bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress() && !rollout.is_rollback);
-        is_unfinished && !bundle.proven.is_empty() && bundle.goal.contains_key(&cluster)
-    };
-    !old.assigned.contains_key(&cluster) && is_updating(old) && is_updating(new)
+    !old.assigned.contains_key(&cluster) && old.starts_with_proven(cluster) && new.starts_with_proven(cluster)
 }
 
 fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, usize)>>) {
@@ -171,9 +166,7 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
         // A dependency that is busy with an older commit can be superseded, which skips no wave.
         let awaits_older_rollout = |cluster: u32| {
             let waits = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
-            waits
-                .filter_map(|wait| bundles.get(&*wait.bundle))
-                .any(|other| other.has_goal(cluster) && *other.latest_goal() != other.goal)
+            waits.filter_map(|wait| bundles.get(&*wait.bundle)).any(|other| other.has_goal(cluster))
         };
         let dependents =
             (plan.holds.of(Reason::Dependency) | plan.holds.of(Reason::SiteDependency)) - plan.holds.of(Reason::Wave);

@@ -84,23 +84,35 @@ impl Subject<'_> {
             return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new(), claims: Vec::new() };
         }
         let dependencies = dependencies::hold(self, facts, offline, &mut holds);
-        let queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
-        for (other, clusters) in &queued_transfers {
+        let mut queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
+        for (other, clusters) in &mut queued_transfers {
+            let Some(other) = self.fleet.bundles.get(other) else { continue };
+            *clusters = off_goal
+                .iter()
+                .filter(|cluster| self.awaits_queued(other, *cluster, clusters.contains(*cluster)))
+                .collect();
             // A later stage gets the commit only after this rollout has ended.
-            let other = self.fleet.bundles.get(other);
-            let is_later_stage =
-                other.is_some_and(|other| self.fleet.earlier_stages(other).any(|name| name == self.name));
-            // Once a relabelled cluster has a bundle of its new stage, that bundle's later commits are not for this one.
-            let has_arrived = |cluster: &u32| {
-                self.bundle.is_in_other_stage(*cluster)
-                    && other.is_some_and(|other| other.assigned.contains_key(cluster))
-            };
-            let waiting = (clusters & off_goal).iter().filter(|cluster| !has_arrived(cluster)).collect();
-            holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, waiting);
+            let is_later_stage = self.fleet.earlier_stages(other).any(|name| name == self.name);
+            holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, clusters.clone());
         }
         let claims = queued.claims(self.fleet, facts, self.name, self.bundle, off_goal);
         claims.iter().for_each(|claim| holds.add(Reason::Owned, claim.clusters.clone()));
         Decision { holds, dependencies, queued_transfers, claims }
+    }
+
+    /// Whether a cluster waits for the queued goal of a bundle that this one exchanges objects with, there or elsewhere.
+    fn awaits_queued(&self, other: &Bundle, cluster: u32, has_transfer: bool) -> bool {
+        if self.bundle.is_in_other_stage(cluster) && other.goal.contains_key(&cluster) {
+            // A relabelled cluster gets what its new stage runs, and not that stage's later commits.
+            return false;
+        }
+        let is_new = !other.assigned.contains_key(&cluster) && other.latest_goal().contains_key(&cluster);
+        if is_new && self.bundle.starts_with_proven(cluster) {
+            // It goes through the transfer like its peers.
+            return true;
+        }
+        // Where the cluster has neither bundle, the claim of the outdated goal gives way.
+        has_transfer && (!is_new || self.members.deployed.contains(cluster))
     }
 }
 

@@ -27,6 +27,8 @@ pub struct ApprovalScope {
     pub exempt: Bits,
     /// Whether no cluster of the current group or a later one needs the missing approval.
     pub is_waived: bool,
+    /// Whether an operator asked for the commit after Git had reverted it.
+    pub ignores_revert: bool,
 }
 
 impl Rollout {
@@ -78,6 +80,17 @@ impl Rollout {
     }
 }
 
+impl Bundle {
+    /// Whether a new cluster gets, or has got, an earlier revision first, because the goal is still being rolled out.
+    pub(crate) fn starts_with_proven(&self, cluster: u32) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| {
+            let is_exempt = rollout.approval_scope.as_ref().is_some_and(|scope| scope.exempt.contains(cluster));
+            let is_pending = rollout.state != State::Done && !rollout.is_rollback && !is_exempt;
+            is_pending && !self.proven.is_empty() && self.goal.contains_key(&cluster)
+        })
+    }
+}
+
 impl Fleet {
     /// Call it after the goal or the proven revision of a bundle has changed.
     pub(super) fn update_exemptions(&self, bundle: &mut Bundle) {
@@ -94,9 +107,7 @@ impl Fleet {
         let is_proven =
             |cluster: &u32| bundle.proven.get(cluster).is_some_and(|pair| bundle.goal.get(cluster) == Some(pair));
         exempt.extend((&off_goal & behind).iter().filter(is_proven));
-        if let Some(stage) = &bundle.stage {
-            exempt |= &off_goal & &stage.other_stages.0;
-        }
+        exempt |= &off_goal & &bundle.other_stages.0;
         if exempt != scope.exempt.0 {
             let approval_scope = Some(ApprovalScope { exempt: Bits(exempt), ..scope.clone() });
             bundle.rollout = Some(Arc::new(Rollout { approval_scope, ..rollout.clone() }));

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::Digest;
+use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Command, Pair};
@@ -120,13 +121,16 @@ impl Fleet {
     }
 
     fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
-        let is_unfinished = bundle.rollout.as_ref()?.state != State::Done;
+        let is_inherited = bundle.has_only_inherited_content();
+        let installed = if is_inherited { self.proven_under_former_name(bundle)? } else { RoaringBitmap::new() };
+        let is_unfinished = is_inherited || bundle.rollout.as_ref()?.state != State::Done;
         let needs_proven = is_unfinished && bundle.revisions.completed().next().is_some();
         if !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none() {
             return None;
         }
         let is_waiting = |cluster: &u32| {
             !bundle.assigned.contains_key(cluster)
+                && !installed.contains(*cluster)
                 && (self.lacks(&bundle.goal, *cluster) || needs_proven && self.lacks(&bundle.proven, *cluster))
                 && self.by_number(*cluster).is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none())
         };
@@ -201,6 +205,9 @@ impl Fleet {
             self.fill_revisions(&mut bundle, &before, *cluster, &own);
         }
         if bundle.goal != before.goal {
+            if bundle.rollout.is_none() && bundle.has_only_inherited_content() {
+                bundle.rollout = self.inherited_rollout(&bundle);
+            }
             let goal = self.goal_digest(&bundle);
             bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
         }
@@ -243,8 +250,10 @@ impl Fleet {
         if !bundle.assigned.contains_key(&cluster) {
             fill(&mut bundle.proven, proven);
         }
-        // A rollback passes every gate, and its revision may never have completed.
-        let is_unproven = bundle.pinned.is_none() && bundle.is_rolling_back() || bundle.is_pinned_to_unproven();
+        // A rollback passes every gate, and its revision may never have completed. Nor has the commit of a rename.
+        let is_unproven = bundle.pinned.is_none() && bundle.is_rolling_back()
+            || bundle.is_pinned_to_unproven()
+            || bundle.has_only_inherited_content();
         // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
         let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
         let newest = in_revision(bundle.revisions.newest()).or(current);

@@ -149,6 +149,12 @@ pub struct Bundle {
     /// The commit with which Git last began to differ from each cluster's assignment. From level 10.
     #[serde(default, skip_serializing_if = "Grouped::is_empty")]
     pub behind_since: Arc<Grouped<String>>,
+    /// The clusters that Git puts into other stages of the pipeline, also for a stage's former name. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub other_stages: Bits,
+    /// Newest last. From level 10.
+    #[serde(default, skip_serializing_if = "Vector::is_empty")]
+    pub reverted_changes: Vector<super::RevertedChange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -259,7 +265,7 @@ impl Bundle {
         // Exhaustive, so that a new field does not compile until it is sorted in. Clearing more needs a fleet level.
         #[rustfmt::skip]
         let Self {
-            deleted, emptied, behind_since,
+            deleted, emptied, behind_since, other_stages,
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
@@ -268,13 +274,14 @@ impl Bundle {
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
-            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _,
+            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
             site_dependencies: _, charts: _,
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);
+        other_stages.0.remove(cluster);
         Arc::make_mut(behind_since).remove(&[cluster].into());
     }
 

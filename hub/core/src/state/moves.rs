@@ -63,6 +63,7 @@ impl Fleet {
         }
         let current = bundle.current_revision().map(|revision| revision.id);
         self.record_commits(&mut bundle, current, &moves.clusters.0);
+        self.record_deployed_anyway(&moves.bundle, &mut bundle, &moves.clusters.0);
         self.apply_fallbacks(&mut bundle, moves, &permits, moved)?;
         bundle.update_proven(&moves.steps);
         if moves.steps.contains(&Step::End) {
@@ -97,6 +98,7 @@ impl Fleet {
                 let generation = cluster.generation + 1;
                 if !bundle.is_deployed_to(number) {
                     bundle.assign_fallback(number, pair, generation);
+                    self.forget_missing(bundle, number);
                 } else if bundle.missed.contains(number) {
                     let permit = permits.get(&number).copied();
                     bundle.assign(number, Some(pair), permit, false, generation, self.at_unix_millis);

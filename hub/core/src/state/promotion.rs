@@ -27,7 +27,6 @@ use serde::{Deserialize, Serialize};
 
 pub use eligibility::Eligibility;
 
-use super::command::Bits;
 use super::rollout::{Attribution, State};
 use super::{Bundle, Column, Fleet, stored_text};
 use crate::limits;
@@ -53,9 +52,6 @@ pub struct Stage {
     /// probably have the same fault, so only an operator starts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_at: Option<u64>,
-    /// The clusters that Git puts into other stages of the pipeline, and not into this one. From level 10.
-    #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub other_stages: Bits,
 }
 
 /// A stage's content during consecutive commits that changed neither it nor an earlier stage.

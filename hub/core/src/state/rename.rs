@@ -4,9 +4,18 @@ use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
+use super::approvals::ApprovalScope;
 use super::command::BundleHead;
-use super::rollout::State;
+use super::rollout::{Rollout, State};
 use super::{Bundle, Column, Fleet};
+
+impl Bundle {
+    /// Whether this is a renamed stage before its first promotion. Its goal has only the clusters that have come since.
+    pub(crate) fn has_only_inherited_content(&self) -> bool {
+        let is_unpromoted = self.stage.as_ref().is_some_and(|stage| stage.from.is_some() && stage.promoted == 0);
+        is_unpromoted && self.releases.is_empty() && !self.proven.is_empty()
+    }
+}
 
 impl Fleet {
     /// Call it before the publish changes either bundle. A merge of several bundles has no single past to return to.
@@ -44,6 +53,33 @@ impl Fleet {
         self.bundles
             .iter()
             .filter(move |(_, old)| bundle.declared && !old.declared && !old.assigned.is_empty() && is_inherited(old))
+    }
+
+    /// The clusters that run a bundle under a former name; `None` unless one of them is healthy on the inherited proven
+    /// revision, which may have been rolled back since.
+    pub(super) fn proven_under_former_name(&self, bundle: &Bundle) -> Option<RoaringBitmap> {
+        let runs_proven = |old: &Bundle| {
+            bundle.proven.iter().any(|(cluster, pair)| {
+                old.assigned.get(cluster) == Some(pair)
+                    && !old.rejected_in.contains(&(*cluster, *pair))
+                    && self.by_number(*cluster).is_some_and(|(_, known)| self.is_healthy(old, known))
+            })
+        };
+        let clusters = self.renamed_from(bundle).flat_map(|(_, old)| old.assigned.keys().copied());
+        self.renamed_from(bundle).any(|(_, old)| runs_proven(old)).then(|| clusters.collect())
+    }
+
+    /// A finished rollout of the inherited revision, with which new clusters catch up under the policy's limits.
+    pub(super) fn inherited_rollout(&self, bundle: &Bundle) -> Option<Arc<Rollout>> {
+        let completed = bundle.revisions.completed().next()?;
+
+        Some(Arc::new(Rollout {
+            state: State::Done,
+            revision: Some(completed.id),
+            commit: completed.commit.clone(),
+            approval_scope: Some(ApprovalScope { is_waived: true, ..ApprovalScope::default() }),
+            ..self.new_rollout(bundle, 0, bundle.policy.as_deref()?.clone())
+        }))
     }
 
     /// The clusters for which Git asks a replaced bundle for withdrawn content. Call it before [`Self::inherit_history`].

@@ -226,6 +226,7 @@ impl Fleet {
         let changed = before.latest_goal().changed_keys(bundle.latest_goal());
         let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();
         let were_behind: RoaringBitmap = before.latest_goal().changed_keys(&before.assigned).collect();
+        bundle.record_reverted(before, &(&changed & &were_behind), commit);
         Arc::make_mut(&mut bundle.behind_since).insert(commit.into(), changed - were_behind);
     }
 

@@ -38,10 +38,7 @@ impl Fleet {
         let is_pinned = bundle.pinned_rollback().is_some();
         let revision = (!bundle.revisions.is_empty()).then_some(to);
         let release_name = stored_text::release_name(target.release, &target.commit);
-        // After a hub recovery, a pinned bundle can have clusters that have moved on.
-        let has_moved_on = self.supports(Feature::Guarantees)
-            && goal.changed_keys(&bundle.goal).any(|cluster| bundle.discovered.contains(cluster));
-        if bundle.is_pinned_to(to) && !has_moved_on {
+        if bundle.is_pinned_to(to) {
             return Ok(results::already_pinned(name, release_name));
         }
         let was_rejected = bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));
@@ -189,7 +186,11 @@ impl Bundle {
 
     /// Whether a rollback to this revision would change nothing.
     pub(super) fn is_pinned_to(&self, revision: Digest) -> bool {
-        !self.revisions.is_empty() && self.pinned_rollback().is_some_and(|last| last.revision == Some(revision))
+        // From level 10, a recovered pin leaves clusters alone that have moved on.
+        let has_moved_on = |cluster: u32| self.awaits_restore(cluster) && self.has_goal(cluster);
+        let is_in_force = |last: &Rollout| last.approval_scope.is_none() || !self.discovered.0.iter().any(has_moved_on);
+        !self.revisions.is_empty()
+            && self.pinned_rollback().is_some_and(|last| last.revision == Some(revision) && is_in_force(last))
     }
 
     /// Identifies the target of a rollback, which is a revision or a release.

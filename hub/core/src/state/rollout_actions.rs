@@ -96,6 +96,9 @@ impl Fleet {
         }
         self.start_next_rollout(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
+        if matches!(action, RolloutAction::Approve { .. }) {
+            self.accept_reverted(name);
+        }
         let is_superseded = *action == RolloutAction::Supersede && self.supports(Feature::ReasonCodes);
         Ok(if is_superseded { results::superseded(name) } else { message })
     }

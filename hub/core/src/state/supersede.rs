@@ -251,6 +251,10 @@ impl Fleet {
         let Some(last) = bundle.rollout.as_ref().filter(|last| last.state == State::Done && !last.is_rollback) else {
             return;
         };
+        // The proofs of an inherited rollout are from the bundle's former name.
+        if last.approval_scope.is_some() && last.entered.is_empty() {
+            return;
+        }
         let variant = |pair: &u32| self.pairs.pair(*pair).map(|pair| pair.variant);
         let has_goal = |(cluster, pair): &(&u32, &u32)| bundle.assigned.get(cluster) == Some(*pair);
         let is_healthy =

@@ -68,6 +68,15 @@ impl Position<'_> {
         unreached.iter().filter(is_reverted).collect()
     }
 
+    /// The clusters that have never had the commit's change, which Git has reverted, whatever they have had since.
+    fn passed_over_in(&self, bundle: &Bundle) -> RoaringBitmap {
+        let own = bundle
+            .reverted_changes
+            .iter()
+            .filter(|change| self.is_included_in(&change.commit) && !self.is_before(&change.commit));
+        own.fold(RoaringBitmap::new(), |all, change| all | &change.clusters.0)
+    }
+
     /// Clusters that are assigned content of this commit or a later one, other than the newest.
     fn assigned_meanwhile(&self, fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
         let mut assigned = RoaringBitmap::new();
@@ -176,7 +185,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
             Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
         };
-        let reverted = position.reverted_in(bundle, &all);
+        let reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names.get(&reverted.min()?)?;

@@ -14,15 +14,7 @@ const NAMED_MAX: usize = 10;
 #[must_use]
 pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
-    let reverts = |candidate: &&Candidate| {
-        let Some(content) = &candidate.content else { return false };
-        let mut changed =
-            content.goal.changed_keys(&bundle.goal).filter(|cluster| !fleet.is_withheld(bundle.goal.get(cluster)));
-        changed
-            .any(|cluster| bundle.assigned.get(&cluster).is_some_and(|pair| content.goal.get(&cluster) == Some(pair)))
-    };
-    let stage = bundle.stage.as_ref()?;
-    let revert = stage.waiting().find(reverts)?;
+    let revert = fleet.reverting_candidate(bundle)?;
     let way_out = match fleet.next_candidate(bundle).filter(|next| next.number >= revert.number) {
         Some(next) => {
             format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())

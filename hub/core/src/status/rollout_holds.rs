@@ -279,6 +279,9 @@ impl<'a> RolloutHolds<'a> {
         let bundle = self.fleet.bundles.get(other)?;
         let until = match (&bundle.pinned, &bundle.queued) {
             (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            (None, Some(_)) if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) => {
+                format!("is being rolled back; push a fix or run `drover rollout retry {other}`")
+            }
             (None, Some(_)) => {
                 format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
             }

@@ -171,6 +171,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
             let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
             let next = fleet.next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
+            let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != bundle.goal));
             let next = next.map(|next| {
                 format!("; commit {:.8} is {}", next.commit(), fleet.describe_eligibility(name, bundle, next))
             });
@@ -206,9 +207,9 @@ impl<S: StatusSource> Summarizer<'_, S> {
         if let Some(message) = super::freeze_wait(fleet, name, bundle).or_else(waves) {
             return (RolloutState::Running, message);
         }
-        if let Some(from) =
-            bundle.promoted_from().filter(|_| self.progress.all.is_empty() && !bundle.latest_goal().is_empty())
-        {
+        if let Some(from) = bundle.promoted_from().filter(|_| {
+            self.progress.all.is_empty() && !bundle.latest_goal().is_empty() || bundle.has_only_inherited_content()
+        }) {
             return (RolloutState::Running, format!("waiting for the first promotion from {from}"));
         }
         let remaining = &self.progress.all - &self.progress.ready;

@@ -129,7 +129,15 @@ fn waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
     for cluster in dependencies(past, delivery.cluster, delivery.bundle.app) {
         let has_change = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
         let is_settled = |cluster| past.is_steady(cluster, push.at.saturating_sub(LATENCY_MILLIS));
-        if is_settled(cluster) && is_settled(delivery.cluster) && !past.runs_in(cluster, App::Db).any(has_change) {
+        // Nor can db go first in a cluster of the site that has the transfer still ahead.
+        let is_joint = past
+            .current(cluster, App::Web)
+            .is_some_and(|run| run.revision.has_config_map != delivery.revision.has_config_map);
+        if is_settled(cluster)
+            && is_settled(delivery.cluster)
+            && !is_joint
+            && !past.runs_in(cluster, App::Db).any(has_change)
+        {
             return Err(format!("{delivery} before db in {cluster} had c{:03}", push.number));
         }
     }

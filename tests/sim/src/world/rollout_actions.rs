@@ -135,6 +135,7 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
         {
             Some(RolloutAction::Retry { cluster: None })
         }
+        State::Running | State::Done if bundle.may_be_rolled_back() => Some(RolloutAction::Retry { cluster: None }),
         State::Running => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
         State::Paused(_) | State::Failed(_) => Some(RolloutAction::Resume),
         State::Aborted(_) => Some(RolloutAction::Retry { cluster: None }),

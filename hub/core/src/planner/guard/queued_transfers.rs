@@ -93,10 +93,14 @@ impl QueuedTransfers {
                         named.is_some_and(|named| named.objects.contains_key(object))
                     })
                 };
-                let clusters: RoaringBitmap = outdated
-                    .iter()
-                    .filter(|cluster| other.goal.get(cluster).is_some_and(|pair| declares(*pair)))
-                    .collect();
+                let keeps = |cluster: &u32| {
+                    other.goal.get(cluster).is_some_and(|pair| declares(*pair))
+                        && match other.assigned.get(cluster) {
+                            Some(pair) => declares(*pair),
+                            None => !other.starts_with_proven(*cluster),
+                        }
+                };
+                let clusters: RoaringBitmap = outdated.iter().filter(keeps).collect();
                 if !clusters.is_empty() {
                     claims.push(Claim { object: object.clone(), owner: owner.clone(), clusters });
                 }

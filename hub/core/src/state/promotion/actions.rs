@@ -36,7 +36,12 @@ impl Fleet {
             }
             self.choose(name, &bundle, candidate, None);
         }
-        if self.is_blocked(name) {
+        self.accept_reverted(name);
+        // A commit with the same content leaves a failed rollout as it is.
+        let rollout = self.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
+        let has_failed = rollout
+            .is_some_and(|rollout| rollout.approval_scope.is_some() && matches!(rollout.state, State::Failed(_)));
+        if self.is_blocked(name) || has_failed && !is_current {
             return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));
         }
         if let Some(bundle) = self.bundles.get_mut(name) {
@@ -68,6 +73,7 @@ impl Fleet {
                 return Ok(results::already_deployed(name, format_args!("{commit:.8}")));
             }
             self.choose(name, &bundle, candidate, Some(by));
+            self.accept_reverted(name);
         }
         if self.is_blocked(name) {
             return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));

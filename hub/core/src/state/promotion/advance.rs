@@ -44,13 +44,16 @@ impl Bundle {
         rollout.is_some_and(|own| own.is_rollback || matches!(own.state, State::Failed(_) | State::Aborted(_)))
     }
 
-    fn accepts_promotion(&self, candidate: &Candidate) -> bool {
+    fn accepts_promotion(&self, fleet: &Fleet, candidate: &Candidate) -> bool {
         let is_suspect = self.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate));
         let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
         let has_no_holds =
             self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
         let is_stalled = self.may_be_rolled_back() || self.awaits_only_absent_clusters();
-        let is_busy = self.must_finish_rollout() && !is_stalled && (has_no_holds || !self.is_held_up());
+        let is_busy = self.must_finish_rollout()
+            && !is_stalled
+            && (has_no_holds || !self.is_held_up())
+            && !fleet.yields_to_revert(self, candidate);
         self.stale || !(is_paused || is_suspect || is_busy || self.is_held_back())
     }
 }
@@ -95,7 +98,7 @@ impl Fleet {
             stage.stopped_at = is_stopped.then(|| stage.candidates.last().map_or(0, |newest| newest.number));
             return true;
         }
-        let Some(next) = self.next_candidate(bundle).filter(|next| bundle.accepts_promotion(next)) else {
+        let Some(next) = self.next_candidate(bundle).filter(|next| bundle.accepts_promotion(self, next)) else {
             return false;
         };
         self.promote(name, bundle, next);
@@ -139,6 +142,12 @@ impl Fleet {
     /// keep its objects here, and that stage could never prove the commit that releases them.
     pub(super) fn follow_targets(&mut self, name: &str) {
         let Some(bundle) = self.bundles.get(name).filter(|bundle| !bundle.stale).cloned() else { return };
+        if bundle.has_only_inherited_content() {
+            let targeted = bundle.goal.iter().filter(|(cluster, _)| bundle.latest_goal().contains_key(cluster));
+            let goal = targeted.map(|(cluster, pair)| (*cluster, *pair)).collect();
+            self.bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::clone(&bundle) }));
+            return;
+        }
         let promoted = bundle.stage.as_ref().and_then(|stage| stage.get(stage.promoted));
         let (wanted, guard, _) = bundle.wanted();
         let goal = self.for_current_targets(&bundle, wanted, promoted);

@@ -18,6 +18,7 @@ impl Bundle {
     pub(in crate::state) fn set_role(&mut self, head: &BundleHead) {
         let Some(role) = &head.stage else {
             self.stage = None;
+            self.other_stages.0.clear();
             return;
         };
         let stage = Arc::make_mut(self.stage.get_or_insert_default());

@@ -14,7 +14,7 @@ use crate::state::{Bundle, Fleet};
 impl Bundle {
     /// Whether the cluster belongs to another stage of this bundle's pipeline.
     pub(crate) fn is_in_other_stage(&self, cluster: u32) -> bool {
-        self.stage.as_ref().is_some_and(|stage| stage.other_stages.contains(cluster))
+        self.other_stages.contains(cluster)
     }
 
     /// Whether a stage has to give a cluster up. That cannot wait for its first promotion after a hub recovery, which
@@ -27,8 +27,8 @@ impl Bundle {
 }
 
 impl Fleet {
-    /// `names` are the stages of one source. Returns those whose [`super::Stage::other_stages`] changed.
-    pub(super) fn record_other_stages<'a>(&mut self, names: &'a [String]) -> Vec<&'a String> {
+    /// `names` are the stages of one source. Returns the bundles whose [`Bundle::other_stages`] changed.
+    pub(super) fn record_other_stages(&mut self, names: &[String]) -> Vec<String> {
         let mut pipelines: BTreeMap<String, Vec<(&String, RoaringBitmap)>> = BTreeMap::new();
         for name in names.iter().filter(|_| self.supports(Feature::Guarantees)) {
             let Some(bundle) = self.bundles.get(name) else { continue };
@@ -41,9 +41,13 @@ impl Fleet {
             let all = stages.iter().fold(RoaringBitmap::new(), |all, (_, targets)| all | targets);
             for (name, targets) in stages {
                 let others = &all - targets;
-                if let Some(stage) = self.stage_mut(name).filter(|stage| stage.other_stages.0 != others) {
-                    stage.other_stages.0 = others;
-                    changed.push(name);
+                let former = self.bundles.get(name).into_iter().flat_map(|bundle| self.renamed_from(bundle));
+                let all_names: Vec<String> = former.map(|(former, _)| former).chain([name]).cloned().collect();
+                for name in all_names {
+                    if let Some(bundle) = self.bundles.get_mut(&name).filter(|bundle| bundle.other_stages.0 != others) {
+                        Arc::make_mut(bundle).other_stages.0.clone_from(&others);
+                        changed.push(name);
+                    }
                 }
             }
         }

@@ -54,8 +54,8 @@ impl Fleet {
         bundle.rollout = Some(Arc::new(rollout));
     }
 
-    /// A cluster that turns out to lack the bundle has no deadline until it is assigned the goal again.
-    pub(super) fn forget_missing(&self, bundle: &mut Bundle, cluster: u32) {
+    /// A cluster that has lost the bundle counts for nothing in the rollout until it is assigned the goal again.
+    pub(in crate::state) fn forget_missing(&self, bundle: &mut Bundle, cluster: u32) {
         let is_wanted = self.supports(Feature::Guarantees) && bundle.goal.contains_key(&cluster);
         if let Some(rollout) = bundle.rollout.as_mut().filter(|_| is_wanted) {
             Arc::make_mut(rollout).forget_assignment(cluster);

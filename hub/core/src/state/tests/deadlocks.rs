@@ -88,7 +88,7 @@ fn rollback_is_superseded_only_once_it_is_unpinned() {
 /// `old` is split into `web` and `db`, which both get one new object. `db` fails on it in the first cluster, so it
 /// never takes its part of `old` in the second, where `web` has to move with both.
 #[test]
-fn fix_supersedes_a_rollout_that_waits_through_a_transfer() {
+fn fix_starts_where_the_older_goal_claims_an_object_of_another_bundle() {
     let mut hub = Hub::new(&["a", "b"]);
     let all = [&["w", "d"][..], &["w", "both"], &["d", "both"], &["w"]];
     let [old, web, db, fix] = all.map(|names| config_maps(&mut hub, names));
@@ -101,9 +101,9 @@ fn fix_supersedes_a_rollout_that_waits_through_a_transfer() {
     report(&mut fixture.hub, &first, "db", Sync::Failed);
     report(&mut fixture.hub, &first, "web", Sync::Applied);
     fixture.hub.publish("c3", &[("web", fix), ("db", db)]);
-    assert!(fixture.hub.bundle("web").queued.is_some() && fixture.clusters_with(web).len() == 1);
+    assert_eq!((fixture.clusters_with(fix), fixture.clusters_with(web).len()), (vec![first.as_str()], 0));
     wait(&mut fixture, 5);
-    assert_eq!((fixture.clusters_with(fix), interventions(&fixture.hub).len()), (vec![first.as_str()], 1));
+    assert_eq!((fixture.clusters_with(fix), interventions(&fixture.hub).len()), (vec![first.as_str()], 0));
 }
 
 /// The server pairs the other commands of an entry with their callers by position.

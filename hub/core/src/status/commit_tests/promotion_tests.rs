@@ -76,6 +76,14 @@ impl Pipeline {
         self.change(version, &[DEV, STAGING, PROD]).pass(0)
     }
 
+    /// A commit that returns all stages to an earlier version.
+    fn revert(&mut self, commit: u32, version: u32) -> &mut Self {
+        for name in [DEV, STAGING, PROD] {
+            self.git(name).goal[0].0 = content(name, version);
+        }
+        self.publish(commit).pass(0)
+    }
+
     /// Lets time pass while every assignment becomes healthy.
     fn pass(&mut self, minutes: u64) -> &mut Self {
         self.hub.settle().advance(minutes).settle();
@@ -363,4 +371,27 @@ fn commit_that_was_never_approved_is_no_rollback_target() {
     let fleet = &pipeline.pass(1).release(2).release(3).act(PROD, approve(3)).release(4).hub.fleet;
     let is_target = |commit| fleet.find_rollback_target(&fleet.bundles[PROD], &sha(commit)).is_ok();
     assert_eq!([1, 2, 4].map(is_target), [true, false, false]);
+}
+
+#[test]
+fn revert_replaces_an_approved_rollout_that_a_freeze_holds() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    freeze_tests::freeze(&mut pipeline.hub, "name=c");
+    pipeline.release(2).act(PROD, approve(2)).runs([2, 2, 1]).revert(3, 1).answers(2, Failed, "reverted");
+    pipeline.pass(180).runs([1; 3]).answers(3, Succeeded, "");
+}
+
+#[test]
+fn commit_that_is_approved_after_its_revert_is_deployed() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    pipeline.release(2).revert(3, 1).act(PROD, approve(2)).runs([1, 1, 2]).answers(2, Succeeded, "");
+}
+
+#[test]
+fn reverted_commit_never_counts_as_deployed() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    pipeline.release(2).release(3).revert(4, 2).act(PROD, approve(2)).runs([2; 3]);
+    pipeline.answers(2, Succeeded, "").answers(3, Failed, "reverted").answers(4, Succeeded, "");
+    pipeline.release(5).revert(6, 2).act(PROD, approve(6)).release(7).act(PROD, approve(7)).runs([7; 3]);
+    pipeline.answers(3, Failed, "reverted").answers(5, Failed, "reverted").answers(7, Succeeded, "");
 }

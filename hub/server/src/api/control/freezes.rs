@@ -96,7 +96,12 @@ fn expedite(
     let current = known.rollout.as_ref().map(|rollout| rollout.commit.as_str());
     let current = current.or(known.last_commit()).unwrap_or_default();
     if !current.starts_with(&commit) {
-        let next = format!("review it with `drover rollout diff {bundle}`");
+        let is_next = fleet.next_candidate(known).is_some_and(|next| next.has_commit(&commit))
+            || known.queued.as_ref().is_some_and(|queued| queued.commit.starts_with(&commit));
+        let next = match is_next && known.pinned.is_none() {
+            true => format!("start the newer commit with `drover rollout supersede {bundle}` first"),
+            false => format!("review it with `drover rollout diff {bundle}`"),
+        };
         return Err(Status::failed_precondition(format!("{bundle} now deploys commit {current}; {next}")));
     }
     Ok(FreezeAction::Expedite { goal: fleet.goal_digest(known), bundle })

@@ -143,3 +143,38 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     shop.run("rollout approve team/web")?;
     shop.installs("s4", "2 two in s4")
 }
+
+#[test]
+fn store_opens_before_a_renamed_stage_is_promoted() -> Result<()> {
+    let mut shop = Shop::pipeline(MANUAL)?;
+    shop.run("suspend dev --for 1h --reason repairs")?;
+    shop.edit(BUNDLES, "web-prod}\nspec: {", "web-stores}\nspec: {replaces: [web-prod], ")?;
+    shop.release("2")?;
+    shop.await_output("rollout list", "waiting for the first promotion")?;
+    shop.open_store("s3")?;
+    shop.installs("s3", "1")?;
+    shop.run("resume dev")?;
+    shop.approve("web-stores")?;
+    shop.finish()?;
+    shop.reaches(&["s1", "s2", "s3"], "2")?;
+    shop.run("rollback web-stores")?;
+    shop.reaches(&["s1", "s2", "s3"], "1")
+}
+
+#[test]
+fn store_returns_from_another_stage_during_an_approval() -> Result<()> {
+    let mut shop = Shop::pipeline(MANUAL)?;
+    shop.open_store("s3")?;
+    shop.finish()?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    for (from, to, version) in [("prod", "dev", "2"), ("dev", "prod", "1")] {
+        shop.edit("s3.drover.yaml", from, to)?;
+        shop.push()?;
+        shop.reaches(&["s3"], version)?;
+        shop.keeps(&STORES, "1")?;
+    }
+    shop.approve("web-prod")?;
+    shop.finish()?;
+    shop.reaches(&["s1", "s2", "s3"], "2")
+}
