@@ -108,7 +108,8 @@ fn failure_withholds_only_its_clusters_and_changes_no_other_goal() {
         let mut pairs = goals.bundles["main/b"].pairs.clone();
         let held: Vec<_> = pairs.extract_if(.., |(pair, _)| pair.variant == withheld::digest()).collect();
         assert_eq!(pairs, evaluate(route, &["a", "b"], |hub| hub).bundles["main/b"].pairs, "{route:?}");
-        let [(pair, clusters)] = &held[..] else { panic!("{route:?}: {held:?}") };
+        assert_eq!(held.len(), 1, "{route:?}: {held:?}");
+        let (pair, clusters) = &held[0];
         assert_eq!(Vec::from_iter(clusters), [2, 3]);
         let reason = withheld::reason(&pair.variables).unwrap();
         assert!(reason.contains(cause) && reason.contains("in Git") && !reason.contains("-2"), "{reason}");

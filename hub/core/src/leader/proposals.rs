@@ -20,7 +20,7 @@ use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::planner::{self, PlannerIndex, PlannerInputs};
 use crate::source::catalog::Guard;
 use crate::state::command::{
-    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest,
+    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
 };
 use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
@@ -235,14 +235,7 @@ impl ProposalQueue {
                 // A force-push also withdraws the commits of stages that it leaves unchanged.
                 self.all_dirty |= fleet.sources.get(&publish.source).is_some_and(|source| source.rewind.is_some());
                 self.dirty.append(&mut self.publishing);
-                self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
-                self.dirty.extend(publish.gone.iter().cloned());
-                // The new goals may exchange objects with these.
-                let running = fleet
-                    .bundles
-                    .iter()
-                    .filter(|(_, bundle)| bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()));
-                self.dirty.extend(running.map(|(name, _)| name.clone()));
+                self.dirty.extend(affected_by(fleet, publish).cloned());
                 self.dirty.extend(held);
             }
             Some(Command::Fill { bundle, .. }) => self.dirty.extend(held.chain([bundle.clone()])),
@@ -425,6 +418,14 @@ impl ProposalQueue {
         });
         self.planned = planned.collect();
     }
+}
+
+/// The bundles of a publish, and those that may exchange objects with them.
+fn affected_by<'a>(fleet: &'a Fleet, publish: &'a Publish) -> impl Iterator<Item = &'a String> {
+    let changing = fleet.bundles.iter().filter(|(_, bundle)| {
+        !bundle.declared || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
+    });
+    publish.bundles.iter().map(|head| &head.bundle).chain(&publish.gone).chain(changing.map(|(name, _)| name))
 }
 
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.

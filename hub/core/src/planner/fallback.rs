@@ -102,16 +102,16 @@ fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool
 /// Whether a first installation leaves no object with two owners. Objects of another bundle may be newer than `pair`.
 fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
     owners(fleet, facts, plan.name, cluster, pair).all(|(name, owner)| {
-        // The earlier stage gives way as soon as this one has all the objects that it hands over.
+        // The earlier stage gives way as soon as the bundles of the new one have all the objects that it hands over.
         let gives_way = || {
             let removals = guard::removals_for(fleet, (name, owner), cluster, facts)?;
-            let installed = facts.identities(pair)?;
+
             let is_free =
                 stored_holds(fleet, name, owner, &[cluster].into()).against(Route::Relabel, cluster).next().is_none();
-            Some(
-                is_free
-                    && removals.transferred.get(plan.name)?.iter().all(|object| installed.objects.contains_key(object)),
-            )
+            let first = |other: &Bundle| {
+                fleet.assigned(other, cluster).or_else(|| Some(fleet.first_installs(other, &[cluster].into()).pop()?.1))
+            };
+            Some(is_free && guard::have_new_owners(fleet, facts, cluster, &removals, first))
         };
         owner.is_in_other_stage(cluster) && !owner.held.contains_key(&cluster) && gives_way() == Some(true)
     })
@@ -127,7 +127,6 @@ fn for_reconnected_clusters(
     reconnected: &RoaringBitmap,
 ) -> Vec<(u32, Pair, Permit)> {
     let bundle = plan.bundle;
-
     if reconnected.is_empty() {
         return Vec::new();
     }

@@ -19,6 +19,7 @@ use proto_model::{Digest, Permit, Report};
 pub(crate) use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer, possible_transfers};
 pub(crate) use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
+pub(crate) use removal_cache::have_new_owners;
 pub use removals::Removals;
 
 use crate::limits;

@@ -55,16 +55,11 @@ impl Fleet {
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
         let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
         let clusters = self.action_targets(&bundle, &rollout, action)?;
-        if matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. }) {
-            let was_held = bundle.may_be_rolled_back();
-            if was_held {
-                bundle.gone_back.0.clear();
-            }
-            let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
-            if is_only_held && matches!(action, RolloutAction::Retry { .. }) {
-                self.bundles.insert(name.into(), Arc::new(bundle));
-                return Ok(results::retried_after_rollback(name));
-            }
+        let was_held = bundle.confirm_release(action);
+        let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
+        if is_only_held && matches!(action, RolloutAction::Retry { .. }) {
+            self.bundles.insert(name.into(), Arc::new(bundle));
+            return Ok(results::retried_after_rollback(name));
         }
         if matches!((action, &rollout.state), (RolloutAction::Resume, State::Running)) {
             // Resuming a running rollout overrides the "hub impaired" check for a limited time.
@@ -197,6 +192,16 @@ impl Fleet {
 }
 
 impl Bundle {
+    /// A retry or an approval ends the hold on a release that may have been rolled back. Returns whether it did.
+    fn confirm_release(&mut self, action: &RolloutAction) -> bool {
+        let confirms = matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. })
+            && self.may_be_rolled_back();
+        if confirms {
+            self.gone_back.0.clear();
+        }
+        confirms
+    }
+
     fn clear_rejected(&mut self) {
         self.rejected.clear();
         self.unrestored.clear();

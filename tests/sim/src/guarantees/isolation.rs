@@ -41,8 +41,10 @@ fn was_withdrawn(past: &Past, run: &Run) -> bool {
     let is_own = |commit: usize| past.commits_of(run).any(|push| push.number == commit);
     let is_retested =
         |at: u64| past.shown(run.bundle).any(|shown| shown.at > at && shown.rollout.status == "succeeded");
-    past.runs_of(run.bundle)
-        .any(|other| other.from > run.from && other.undoes.is_some_and(is_own) && !is_retested(other.from))
+    let undone = past.runs_of(run.bundle).filter(|other| other.undoes.is_some_and(is_own)).map(|other| other.from);
+    let named =
+        past.shown(run.bundle).filter(|shown| shown.rollout.not_rolled_back.iter().any(|name| name == run.cluster));
+    undone.chain(named.map(|shown| shown.at)).any(|at| at > run.from && !is_retested(at))
 }
 
 fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {

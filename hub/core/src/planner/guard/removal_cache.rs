@@ -10,6 +10,7 @@ use proto_model::{Digest, Identity};
 
 use super::{Facts, Identities, Removals, identities};
 use crate::limits;
+use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
 /// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
@@ -106,7 +107,14 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
             let known = shared.entry(key).or_insert_with_key(|(transition, takeovers)| {
                 self.subtract_transfers(*transition, takeovers, &owners, removals)
             });
-            Some((*cluster, known.clone()?))
+            let mut removals = known.clone()?;
+            let assigned = |other: &Bundle| self.fleet.assigned(other, *cluster);
+            if bundle.is_in_other_stage(*cluster)
+                && have_new_owners(self.fleet, self.facts, *cluster, &removals, assigned)
+            {
+                Arc::make_mut(&mut removals).pending_owners.clear();
+            }
+            Some((*cluster, removals))
         });
         transferred.collect()
     }
@@ -235,6 +243,25 @@ impl NewOwners<'_> {
         });
         takeovers.collect()
     }
+}
+
+/// Whether each transferred object is in the `content` of a bundle that targets the cluster. A stage that is behind may
+/// still have it in another bundle than its goal says.
+pub(crate) fn have_new_owners(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    cluster: u32,
+    removals: &Removals,
+    content: impl Fn(&Bundle) -> Option<Pair>,
+) -> bool {
+    let targeting = fleet.bundles.values().filter(|bundle| bundle.goal.contains_key(&cluster));
+    let lists: Vec<_> = targeting.filter_map(|bundle| facts.identities(&content(bundle)?)).collect();
+    !removals.transferred.is_empty()
+        && removals
+            .transferred
+            .values()
+            .flatten()
+            .all(|object| lists.iter().any(|list| list.objects.contains_key(object)))
 }
 
 /// The intersection, in time proportional to the smaller set.

@@ -17,7 +17,7 @@ fn awaiting_approval() -> Hub {
 /// Targets `c`, and answers the request with `own1/c` for commit 1 and `own2/c` for commit 2.
 fn join(hub: &mut Hub) -> Command {
     hub.overrides.insert("c", "own2/c");
-    let [request] = &hub.publish(3).fleet.backfill_requests("main")[..] else { panic!("expected one request") };
+    let [request] = <[_; 1]>::try_from(hub.publish(3).fleet.backfill_requests("main")).unwrap();
     assert_eq!(Vec::from_iter(request.clusters.keys().copied()), [NEWCOMER]);
     request.commands(|goal, _| Some(pair(&format!("own{:.1}/c", goal.commit)))).remove(0)
 }

@@ -168,11 +168,11 @@ fn store_returns_from_another_stage_during_an_approval() -> Result<()> {
     shop.finish()?;
     shop.release("2")?;
     shop.await_approval("web-prod")?;
-    for (from, to, version) in [("prod", "dev", "2"), ("dev", "prod", "1")] {
+    for (from, to, version) in [("env: prod", "env: dev", "2"), ("env: dev", "env: prod", "1")] {
         shop.edit("s3.drover.yaml", from, to)?;
         shop.push()?;
         shop.reaches(&["s3"], version)?;
-        shop.keeps(&STORES, "1")?;
+        shop.keeps(&["s1", "s2"], "1")?;
     }
     shop.approve("web-prod")?;
     shop.finish()?;
