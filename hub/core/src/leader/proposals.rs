@@ -235,8 +235,7 @@ impl ProposalQueue {
                 // A force-push also withdraws the commits of stages that it leaves unchanged.
                 self.all_dirty |= fleet.sources.get(&publish.source).is_some_and(|source| source.rewind.is_some());
                 self.dirty.append(&mut self.publishing);
-                self.dirty.extend(affected_by(fleet, publish).cloned());
-                self.dirty.extend(held);
+                self.dirty.extend(affected_by(fleet, publish).cloned().chain(held));
             }
             Some(Command::Fill { bundle, .. }) => self.dirty.extend(held.chain([bundle.clone()])),
             // The bundle that hands its objects to a relabelled cluster's new stage waits too.
