@@ -204,7 +204,12 @@ impl<S: StatusSource> Summarizer<'_, S> {
                     + &supersede_advice(fleet, name, bundle).unwrap_or_default(),
             )
         };
-        if let Some(message) = super::freeze_wait(fleet, name, bundle).or_else(waves) {
+        let frozen =
+            super::freeze_wait(fleet, name, bundle).map(|message| match super::approval_warning(fleet, name, bundle) {
+                Some(warning) => format!("{message}; {warning}"),
+                None => message,
+            });
+        if let Some(message) = frozen.or_else(waves) {
             return (RolloutState::Running, message);
         }
         if let Some(from) = bundle.promoted_from().filter(|_| {

@@ -395,3 +395,12 @@ fn reverted_commit_never_counts_as_deployed() {
     pipeline.release(5).revert(6, 2).act(PROD, approve(6)).release(7).act(PROD, approve(7)).runs([7; 3]);
     pipeline.answers(3, Failed, "reverted").answers(5, Failed, "reverted").answers(7, Succeeded, "");
 }
+
+#[test]
+fn frozen_rollout_warns_of_a_revert_that_is_not_eligible_yet() {
+    let mut pipeline = Pipeline::new([SOAKED, PLAIN, GATED]);
+    freeze_tests::freeze(&mut pipeline.release(2).pass(60).hub, "name=c");
+    let hub = &pipeline.act(PROD, approve(2)).revert(3, 1).runs([1, 2, 1]).hub;
+    let prod = rollout_summaries(&hub.fleet, &hub.replica).into_iter().find(|row| row.bundle == PROD).unwrap();
+    assert!(prod.message.contains("freeze") && prod.message.contains("was reverted by"), "{}", prod.message);
+}
