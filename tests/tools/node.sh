@@ -1,16 +1,21 @@
 #!/usr/bin/env bash
-# A single-node Kubernetes cluster with a real kubelet, containerd, runc, kube-proxy, CoreDNS and a registry.
+# A Kubernetes cluster with real kubelets, containerd, runc, kube-proxy, CoreDNS and a registry.
 #
 #   node.sh up               start it, and wait until a Pod has resolved and reached a Service
 #   node.sh exec COMMAND...  run a command in the node's namespaces
 #   node.sh down             stop everything; the logs stay until the next `up`
 #   node.sh run COMMAND...   all three; the node also ends if this script is killed
+#   node.sh off MACHINE...   from inside: cut the power. Every process dies, /run is lost and /var/lib stays
+#   node.sh on MACHINE...    from inside: boot again
 #
 # `testkube node` runs this script: src/node.rs checks the machine, puts the pinned programs on PATH and sets NODE_DIR.
 # To start the node it also sets NODE_IMAGE, NODE_CNI_DIR and NODE_IPTABLES.
 #
 # The node has its own network, mount, PID, UTS, IPC and cgroup namespaces, and no route out. Its cgroups are children
 # of the caller's, so the caller's limits still hold. It needs root and cgroup v1.
+#
+# Inside it are the machines `control-plane` and `node1`. They share the network, and each has its own mount, PID and
+# cgroup namespaces. DROVER_TEST_MATRIX adds `node2` and `node3`, and shortens the timers that detect a dead node.
 set -euo pipefail
 
 # A proxy cannot be reached from the node.
@@ -19,8 +24,13 @@ unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 SELF=$(realpath "$0")
 D=$(realpath -m "${NODE_DIR:?set NODE_DIR to a directory for the state of the node}")
 export NODE_DIR=$D
-NODE=node1 IP=10.200.0.1 DNS=10.200.0.53 PODS=10.244.0.0/24 SERVICES=10.96.0.0/16 VOLUMES=8
+NODE=node1 IP=10.200.0.1 DNS=10.200.0.53 PODS=10.244.0.0/16 SERVICES=10.96.0.0/16 VOLUMES=8
 REGISTRY=registry.example.com
+if [[ -n ${DROVER_TEST_MATRIX:-} ]]; then
+  NODES=(node1 node2 node3) LEASE_SECS=12 NOT_READY_SECS=16 EVICTION_SECS=15
+else
+  NODES=(node1) LEASE_SECS=40 NOT_READY_SECS=50 EVICTION_SECS=300
+fi
 
 die() { echo "node: $*" >&2; exit 1; }
 
@@ -73,25 +83,21 @@ END
     chmod 600 "$D/$name.kubeconfig"
   done <<END
 admin admin system:masters
-kubelet system:node:$NODE system:nodes
+$(for name in "${NODES[@]}"; do echo "$name system:node:$name system:nodes"; done)
 END
   cd "$OLDPWD"
 }
 
-configuration() {
-  local name
-  printf '127.0.0.1 localhost\n%s %s %s\n' $IP $NODE $REGISTRY > "$D/etc/hosts"
-  echo "nameserver $DNS" > "$D/etc/resolv.conf"
-  mkdir -p "$D/etc/cni"
-  # Debian's package leaves these names to update-alternatives.
-  for name in ip{,6}tables{,-save,-restore}; do ln -s "$NODE_IPTABLES" "$D/bin/$name"; done
-  cat > "$D/etc/cni/10-bridge.conflist" <<END
+node_configuration() {
+  local etc=$D/etc/$1 number=${1#node}
+  mkdir -p "$etc/cni"
+  cat > "$etc/cni/10-bridge.conflist" <<END
 {"cniVersion": "1.0.0", "name": "pods", "plugins": [
-  {"type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
-   "ipam": {"type": "host-local", "ranges": [[{"subnet": "$PODS"}]]}},
+  {"type": "bridge", "bridge": "cni$number", "isDefaultGateway": true, "hairpinMode": true,
+   "ipam": {"type": "host-local", "ranges": [[{"subnet": "${PODS%.0.0/16}.$number.0/24"}]]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 END
-  cat > "$D/etc/containerd.toml" <<END
+  cat > "$etc/containerd.toml" <<END
 version = 2
 disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs"]
 [plugins."io.containerd.grpc.v1.cri"]
@@ -99,15 +105,18 @@ disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.
   # Never rank a Pod above the caller for the OOM killer. That would need CAP_SYS_RESOURCE, too.
   restrict_oom_score_adj = true
   disable_apparmor = true
-  cni = {bin_dir = "$NODE_CNI_DIR", conf_dir = "$D/etc/cni"}
+  cni = {bin_dir = "$NODE_CNI_DIR", conf_dir = "$etc/cni"}
 END
-  cat > "$D/etc/kubelet.yaml" <<END
+  cat > "$etc/kubelet.yaml" <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 authentication: {x509: {clientCAFile: $D/pki/ca.crt}}
 tlsCertFile: $D/pki/server.crt
 tlsPrivateKeyFile: $D/pki/server.key
+port: $((10250 + number))
+healthzPort: 0
+nodeLeaseDurationSeconds: $LEASE_SECS
 clusterDNS: [$DNS]
 clusterDomain: cluster.local
 cgroupDriver: cgroupfs
@@ -119,6 +128,15 @@ evictionHard: {memory.available: 100Mi}
 imageGCHighThresholdPercent: 100
 serializeImagePulls: false    # one test pulls slowly
 END
+}
+
+configuration() {
+  local name
+  printf '127.0.0.1 localhost\n%s %s %s\n' $IP $NODE $REGISTRY > "$D/etc/hosts"
+  echo "nameserver $DNS" > "$D/etc/resolv.conf"
+  # Debian's package leaves these names to update-alternatives.
+  for name in ip{,6}tables{,-save,-restore}; do ln -s "$NODE_IPTABLES" "$D/bin/$name"; done
+  for name in "${NODES[@]}"; do node_configuration "$name"; done
   cat > "$D/etc/kube-proxy.yaml" <<END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
@@ -157,9 +175,21 @@ supervise() {
   local name=$1
   shift
   (while :; do
-    "$@" >> "$D/log/$name.log" 2>&1 || true
+    "$@" >> "/var/log/$name.log" 2>&1 || true
     sleep 1
   done) &
+}
+
+enter_cgroup() {
+  local dir=$1
+  mkdir -p "$dir"
+  if [[ -f $dir/cpuset.mems && -f $dir/tasks ]]; then
+    cat "$dir/../cpuset.cpus" > "$dir/cpuset.cpus"
+    cat "$dir/../cpuset.mems" > "$dir/cpuset.mems"
+  fi
+  # By default the whole group would weigh as much as one process.
+  [[ ! -f $dir/cpu.shares ]] || echo 4096 > "$dir/cpu.shares"
+  echo $$ > "$dir/cgroup.procs"
 }
 
 # Runs outside the namespaces: creates a child of each of the caller's cgroups, and starts init in them.
@@ -169,28 +199,21 @@ launch() {
   while IFS=: read -r _ controllers path; do
     controllers=${controllers#name=}
     dir=/sys/fs/cgroup/${controllers:-unified}${path%/}/$name
-    mkdir -p "$dir"
     echo "$dir" >> "$D/cgroups"
-    if [[ $controllers == cpuset ]]; then
-      cat "$dir/../cpuset.cpus" > "$dir/cpuset.cpus"
-      cat "$dir/../cpuset.mems" > "$dir/cpuset.mems"
-    fi
-    # By default the whole node would weigh as much as one process.
-    [[ ! -f $dir/cpu.shares ]] || echo 4096 > "$dir/cpu.shares"
-    echo $$ > "$dir/cgroup.procs"
+    enter_cgroup "$dir"
   done <<< "$(cat /proc/self/cgroup)"
   exec unshare --net --mount --uts --ipc --cgroup --pid --fork --kill-child --propagation private "$SELF" _init
 }
 
-init() {
-  [[ $$ == 1 ]] || die "_init runs only in the node's namespaces"
-  local stat controllers dir setting libraries
-  read -ra stat < /proc/self/stat    # still the outer /proc
+# Mounts the file systems of new namespaces. The arguments are the folders for /var/lib and /var/log.
+mount_system() {
+  [[ $$ == 1 ]] || die "this step runs only in new namespaces"
+  local controllers dir
   mount -t proc proc /proc
 
   # runc and the kubelet look cgroups up in mountinfo, so the outer mounts must be gone and not only covered.
   umount -R /sys/fs/cgroup
-  mount -t sysfs sysfs /sys
+  [[ -d /sys/class/net/node0 ]] || mount -t sysfs sysfs /sys    # once for each network namespace
   mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup
   while IFS=: read -r _ controllers _; do
     dir=${controllers#name=}
@@ -204,17 +227,21 @@ init() {
   done < /proc/self/cgroup
 
   mount -t tmpfs tmpfs /run
-  mount --bind "$D/var-lib" /var/lib
-  mount --bind "$D/log" /var/log
+  mkdir -p "$1" "$2"
+  mount --bind "$1" /var/lib
+  mount --bind "$2" /var/log
+}
+
+reap_orphans() {
+  while :; do sleep 3600 & wait $! || true; done
+}
+
+init() {
+  local stat libraries name
+  read -ra stat < /proc/self/stat    # still the outer /proc
+  mount_system "$D/var-lib" "$D/log"
   mount --bind "$D/etc/hosts" /etc/hosts
   mount --bind "$D/etc/resolv.conf" /etc/resolv.conf
-  # The kubelet insists on these values, which have no namespace. It reads files of ours; the machine keeps its own.
-  for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
-    kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
-    echo "${setting#*=}" > "/run/${setting##*/}"
-    mount --bind "/run/${setting##*/}" "/proc/sys/${setting%=*}"
-  done
-  mount --make-rshared /    # new peer groups: nothing propagates to the machine
 
   hostname $NODE
   ip link set lo up
@@ -228,17 +255,70 @@ init() {
   echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables
   echo "${stat[0]} ${stat[21]}" > "$D/init.pid"
 
-  local admin=--kubeconfig=$D/admin.kubeconfig
   export KUBECONFIG=$D/admin.kubeconfig SSL_CERT_FILE=$D/pki/ca.crt PATH=$D/bin:$PATH
   # The packages of iptables are unpacked and not installed.
   libraries=$(echo "${NODE_IPTABLES%/sbin/*}"/lib/*-gnu*)
   export LD_LIBRARY_PATH=$libraries XTABLES_LIBDIR=$libraries/xtables
+  supervise registry docker-registry serve "$D/etc/registry.yaml"
+  for name in control-plane "${NODES[@]}"; do supervise "$name" "$SELF" _launch_machine "$name"; done
+  reap_orphans
+}
+
+# Waits for power, and boots the machine in empty cgroups.
+launch_machine() {
+  local name=$1 dir
+  while [[ -e /run/$name.off ]]; do sleep 0.5; done
+  echo $$ > "/run/$name.pid"
+  for dir in /sys/fs/cgroup/*; do
+    [[ ! -d $dir/$name ]] || find "$dir/$name" -depth -type d -delete
+    enter_cgroup "$dir/$name"
+  done
+  exec unshare --mount --cgroup --pid --fork --kill-child --propagation private "$SELF" _boot "$name"
+}
+
+boot() {
+  mount_system "$D/var-lib/$1" "$D/log/$1"
+  if [[ $1 == control-plane ]]; then start_control_plane; else start_kubelet "$1"; fi
+  reap_orphans
+}
+
+power() {
+  local state=$1 name
+  shift
+  [[ /var/lib -ef $D/var-lib ]] || die "run this with \`testkube node exec\`"
+  for name; do
+    [[ -f /run/$name.pid ]] || die "there is no machine $name"
+    if [[ $state == on ]]; then
+      rm -f "/run/$name.off"
+    elif [[ ! -e /run/$name.off ]]; then
+      touch "/run/$name.off"
+      kill -KILL "$(< "/run/$name.pid")"
+    fi
+  done
+}
+
+start_kubelet() {
+  local name=$1 setting
+  # The kubelet insists on these values, which have no namespace. It reads files of ours; the host keeps its own.
+  for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
+    kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
+    echo "${setting#*=}" > "/run/${setting##*/}"
+    mount --bind "/run/${setting##*/}" "/proc/sys/${setting%=*}"
+  done
+  mount --make-rshared /    # new peer groups: nothing propagates to the host
+  supervise containerd containerd --config "$D/etc/$name/containerd.toml"
+  await "the API server" kubectl get --raw /readyz
+  supervise kubelet kubelet --config="$D/etc/$name/kubelet.yaml" --kubeconfig="$D/$name.kubeconfig" \
+    --hostname-override="$name" --node-ip=$IP
+}
+
+start_control_plane() {
+  local admin=--kubeconfig=$D/admin.kubeconfig
   supervise etcd etcd --data-dir /var/lib/etcd --unsafe-no-fsync \
     --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
-  supervise registry docker-registry serve "$D/etc/registry.yaml"
-  supervise containerd containerd --config "$D/etc/containerd.toml"
   supervise kube-apiserver kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address=$IP \
     --service-cluster-ip-range=$SERVICES --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction --allow-privileged \
+    --default-unreachable-toleration-seconds=$EVICTION_SECS --kubelet-preferred-address-types=InternalIP \
     --token-auth-file="$D/pki/tokens.csv" --client-ca-file="$D/pki/ca.crt" \
     --tls-cert-file="$D/pki/server.crt" --tls-private-key-file="$D/pki/server.key" \
     --kubelet-client-certificate="$D/pki/client.crt" --kubelet-client-key="$D/pki/client.key" \
@@ -247,12 +327,11 @@ init() {
   await "the API server" kubectl get --raw /readyz
   supervise kube-controller-manager kube-controller-manager "$admin" --leader-elect=false --secure-port=0 \
     --root-ca-file="$D/pki/ca.crt" --service-account-private-key-file="$D/pki/accounts.key" \
+    --node-monitor-grace-period=${NOT_READY_SECS}s --kube-api-qps=100 --kube-api-burst=200 \
     --flex-volume-plugin-dir=/var/lib/kubelet/volume-plugins
   supervise kube-scheduler kube-scheduler "$admin" --leader-elect=false --secure-port=0
-  supervise kubelet kubelet --config="$D/etc/kubelet.yaml" --kubeconfig="$D/kubelet.kubeconfig" --node-ip=$IP
   supervise kube-proxy kube-proxy --config="$D/etc/kube-proxy.yaml"
   supervise coredns coredns -conf "$D/etc/Corefile"
-  while :; do sleep 3600 & wait $! || true; done    # reaps orphans
 }
 
 populate() {
@@ -265,11 +344,12 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
 provisioner: kubernetes.io/no-provisioner
+allowVolumeExpansion: true
 volumeBindingMode: WaitForFirstConsumer
 END
     # `local`, because the kubelet applies no fsGroup to hostPath. A released volume is not used again.
     for i in $(seq $VOLUMES); do
-      mkdir -p "/var/lib/volumes/$i"
+      mkdir -p "/var/lib/$NODE/volumes/$i"
       cat <<END
 ---
 apiVersion: v1
@@ -284,7 +364,7 @@ spec:
 END
     done
   } | kubectl create --validate=false -f - > /dev/null
-  await "the node" kubectl wait --for=condition=Ready node/$NODE --timeout=5s
+  await "the nodes" kubectl wait --for=condition=Ready node "${NODES[@]}" --timeout=5s
   await "the default service account" kubectl get serviceaccount default
   kubectl run smoke --image=$REGISTRY/pause:1 --restart=OnFailure -- nc -w 5 kubernetes.default.svc 443 -e true > /dev/null
   await "a Pod to reach a Service" kubectl wait --for=jsonpath='{.status.phase}'=Succeeded pod/smoke --timeout=5s
@@ -338,8 +418,11 @@ case $action in
     ;;
   exec) on_node "$@" ;;
   down) down ;;
+  on | off) power "$action" "$@" ;;
   _launch) launch ;;
   _init) init ;;
+  _launch_machine) launch_machine "$1" ;;
+  _boot) boot "$1" ;;
   _populate) populate ;;
-  *) die "expected up, exec, down or run" ;;
+  *) die "expected up, exec, down, run, on or off" ;;
 esac
