@@ -35,7 +35,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist demo test test-arm64 test-dist test-node test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist demo test test-arm64 test-dist test-node test-node-matrix test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -49,6 +49,7 @@ help:
 	@echo 'make test-arm64           build for arm64, and run the spoke and the CLI under qemu-user'
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
+	@echo 'make test-node-matrix     good and bad releases on three disturbed nodes, with debug builds; part of test-node'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade, package and arm64 tests'
@@ -125,6 +126,12 @@ test-node: build-tests
 	$(NODE_TOOLS)
 	$(MAKE) dist
 	DROVER_DIST='$(abspath $(DIST))' $(NODE_TESTS)
+	$(if $(ONLY)$(DROVER_TEST_KUBECONFIG),,$(MAKE) test-node-matrix DROVER_DIST='$(abspath $(DIST))')
+
+# It cuts the power of nodes, so it never uses the caller's cluster. With DROVER_DIST, the spoke is the packaged one.
+test-node-matrix: build-tests
+	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl node >/dev/null
+	DROVER_TEST_MATRIX=1 $(TESTKUBE) node run $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
 test-node-short: build-tests
 	$(NODE_TOOLS)

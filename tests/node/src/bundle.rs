@@ -38,6 +38,18 @@ impl Release {
         Self { objects: app.objects(), policy, spec: json!({"targets": [{"selector": {}}]}) }
     }
 
+    /// The path and text of each file of the bundle `name`.
+    pub(crate) fn files(&self, name: &str) -> [(String, String); 2] {
+        let mut spec = self.spec.clone();
+        spec["namespace"] = name.into();
+        spec["rollout"] = name.into();
+        let declarations = [declaration("RolloutPolicy", name, &self.policy), declaration("Bundle", name, &spec)];
+        [
+            (format!("{name}/drover.yaml"), documents(&declarations)),
+            (format!("{name}/objects.yaml"), documents(&self.objects)),
+        ]
+    }
+
     pub(crate) fn with_deadline(mut self, secs: u64) -> Self {
         self.policy["deadline"] = format!("{secs}s").into();
         self
@@ -62,15 +74,7 @@ impl Bundle<'_> {
 
     /// Returns the commit's id.
     pub(crate) fn commit(&self, release: &Release) -> Result<String> {
-        let (name, mut spec) = (self.name, release.spec.clone());
-        spec["namespace"] = name.into();
-        spec["rollout"] = name.into();
-        let declarations = [declaration("RolloutPolicy", name, &release.policy), declaration("Bundle", name, &spec)];
-        let files = [
-            (format!("{name}/drover.yaml"), documents(&declarations)),
-            (format!("{name}/objects.yaml"), documents(&release.objects)),
-        ];
-        self.site.commit(&format!("Update {name}"), &files)
+        self.site.commit(&format!("Update {}", self.name), &release.files(self.name))
     }
 
     /// Commits, and waits until both clusters are Healthy.

@@ -90,7 +90,11 @@ impl Cluster {
     }
 
     pub(crate) fn pods(&self, namespace: &str) -> Result<Vec<Json>> {
-        let list = self.run(&["get", "--raw", &format!("/api/v1/namespaces/{namespace}/pods")])?;
+        self.list(&format!("/api/v1/namespaces/{namespace}/pods"))
+    }
+
+    pub(crate) fn list(&self, path: &str) -> Result<Vec<Json>> {
+        let list = self.run(&["get", "--raw", path])?;
         Ok(serde_json::from_value(serde_json::from_str::<Json>(&list)?["items"].take())?)
     }
 

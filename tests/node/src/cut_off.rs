@@ -35,7 +35,7 @@ struct EdgeSite<'a> {
 }
 
 /// Forwards connections to a port on loopback, until the process exits.
-fn relay(listener: TcpListener, port: u16) {
+pub(crate) fn relay(listener: TcpListener, port: u16) {
     let connect = move |spoke: TcpStream| -> io::Result<()> {
         let hub = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         for (mut from, mut to) in [(spoke.try_clone()?, hub.try_clone()?), (hub, spoke)] {

@@ -4,11 +4,14 @@
 //! A cluster has one spoke, so all scenarios share one [`site::Site`] and run in one process, each with its own bundle
 //! and namespace. If `DROVER_DIST` names the output of `make dist`, Drover is installed from its images and charts, and
 //! the slow scenarios run too. Otherwise the debug programs run as processes.
+//!
+//! With `DROVER_TEST_MATRIX`, it runs the [`matrix`] instead, which needs the cluster to itself.
 
 mod bundle;
 mod cluster;
 mod cut_off;
 mod manifests;
+mod matrix;
 mod migration;
 mod packaged;
 mod processes;
@@ -31,6 +34,9 @@ use site::Site;
 fn main() -> Result<ExitCode> {
     let mut arguments = Arguments::from_args();
     let dist = std::env::var_os("DROVER_DIST").filter(|dist| !dist.is_empty()).map(PathBuf::from);
+    if std::env::var_os("DROVER_TEST_MATRIX").is_some_and(|value| !value.is_empty()) {
+        return matrix::run(&arguments, dist.as_deref());
+    }
     let mut scenarios = scenarios::all();
     scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
     if arguments.list {

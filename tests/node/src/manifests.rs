@@ -31,7 +31,7 @@ pub(crate) fn declaration(kind: &str, name: &str, spec: &Json) -> Json {
 #[derive(Clone)]
 pub(crate) struct App {
     pub(crate) workload: Json,
-    service: Json,
+    pub(crate) service: Json,
 }
 
 impl App {

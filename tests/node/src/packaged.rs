@@ -41,15 +41,22 @@ pub(crate) fn chart(dist: &Path, name: &str) -> String {
     dist.join(format!("{name}-{VERSION}.tgz")).display().to_string()
 }
 
+fn package(dist: &Path, name: &str, suffix: &str) -> PathBuf {
+    dist.join(format!("{name}-{VERSION}-linux-{}.{suffix}", architecture()))
+}
+
+pub(crate) fn push_image(cluster: &Cluster, dist: &Path, name: &str) -> Result<()> {
+    cluster.push(&package(dist, name, "oci.tar"), &format!("{name}:{VERSION}"))
+}
+
 impl Packaged {
     pub(crate) fn install(cluster: &Cluster, dist: &Path) -> Result<Self> {
         let dir = cluster.dir.path().to_owned();
-        let package = |name, suffix| dist.join(format!("{name}-{VERSION}-linux-{}.{suffix}", architecture()));
         for name in ["drover-hub", "drover-spoke"] {
-            cluster.push(&package(name, "oci.tar"), &format!("{name}:{VERSION}"))?;
+            push_image(cluster, dist, name)?;
         }
         let mut tar = Command::new("tar");
-        tar.current_dir(&dir).arg("-xf").arg(package("drover", "tar.gz"));
+        tar.current_dir(&dir).arg("-xf").arg(package(dist, "drover", "tar.gz"));
         fleet::run(tar)?;
 
         start_toolbox(cluster)?;
@@ -121,7 +128,7 @@ impl Installation for Packaged {
     }
 }
 
-fn restricted_namespace(name: &str) -> Json {
+pub(crate) fn restricted_namespace(name: &str) -> Json {
     let mut namespace = object("v1", "Namespace", name);
     namespace["metadata"]["labels"] = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     namespace

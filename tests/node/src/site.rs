@@ -132,9 +132,7 @@ impl Site {
 
     /// Writes the logs of the hub and the spokes to the target folder, and returns where.
     pub(crate) fn save_logs(&self) -> Result<PathBuf> {
-        let program = std::env::current_exe()?;
-        let folder = program.ancestors().nth(2).context("no target folder")?.join("test-logs/tests-node");
-        fs::create_dir_all(&folder)?;
+        let folder = log_folder()?;
         for (name, log) in self.installation.logs(&self.cluster) {
             fs::write(folder.join(format!("{name}.log")), log)?;
         }
@@ -142,8 +140,15 @@ impl Site {
     }
 }
 
+pub(crate) fn log_folder() -> Result<PathBuf> {
+    let program = std::env::current_exe()?;
+    let folder = program.ancestors().nth(2).context("no target folder")?.join("test-logs/tests-node");
+    fs::create_dir_all(&folder)?;
+    Ok(folder)
+}
+
 /// The Pods and warnings of a cluster in which Drover did not start.
-fn overview(cluster: &Cluster) -> String {
+pub(crate) fn overview(cluster: &Cluster) -> String {
     let get = |arguments: &[&str]| cluster.run(arguments).unwrap_or_else(|error| error.to_string());
     let warnings = get(&["get", "events", "--all-namespaces", "--field-selector=type=Warning"]);
     format!("Drover did not start:\n{}{warnings}", get(&["get", "pods", "--all-namespaces"]))
