@@ -57,7 +57,7 @@ struct Args {
     /// [default: those next to this program]
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     hub: Vec<PathBuf>,
-    /// Folder with the programs of an earlier release, built in the same profile, for `edge-memory`
+    /// Folder with the programs of an earlier release, built in the same profile, for `edge-memory` and `soaking-pods`
     #[arg(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
     /// Number of connected clusters in `delivery`, `streams`, `failover`, `status` and `console`
@@ -145,6 +145,8 @@ enum Measure {
     Spoke,
     /// A spoke's memory, requests and reports with 1,000 failing Pods, against the same Pods while they work
     FailingPods,
+    /// A spoke's peak memory while a release of 1,000 Pods soaks, against the spoke of --baseline; Pod requests afterwards
+    SoakingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
     /// Bytes of one change with its confirmation for `revertIfCutOff`, against one without
@@ -246,6 +248,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds, &args.pushed))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
+            Measure::SoakingPods => spoke::soaking_pods::run(args.baseline.as_deref())?,
             Measure::ThinLink => thin_link::run()?,
             Measure::Confirmation => runtime(1)?.block_on(spoke::cut_off::traffic())?,
             Measure::EdgeMemory => {

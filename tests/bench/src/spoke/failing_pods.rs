@@ -19,8 +19,8 @@ use crate::metrics::Scrape;
 use crate::show;
 
 const CLUSTER: &str = "pods";
-const DEPLOYMENTS: usize = 4;
-const REPLICAS: usize = 250;
+pub(super) const DEPLOYMENTS: usize = 4;
+pub(super) const REPLICAS: usize = 250;
 const PHASE: Duration = Duration::from_secs(60);
 const SAMPLE: Duration = Duration::from_millis(100);
 const APPS: &str = "/apis/apps/v1/namespaces/shop";
@@ -40,7 +40,7 @@ pub(crate) async fn run() -> Result<()> {
     site.wait_problem("Healthy", "")?;
     let moment = requests::now();
     tokio::time::sleep(PHASE).await;
-    let (healthy_requests, healthy) = (site.pod_requests(&moment)?, site.memory()?);
+    let (healthy_requests, healthy) = (pod_requests(&site.cluster, &moment)?, site.memory()?);
 
     let pods = (0..DEPLOYMENTS).flat_map(|deployment| (0..REPLICAS).map(move |pod| (deployment, pod)));
     let crash = |(deployment, pod)| site.crash(deployment, pod, 1);
@@ -58,7 +58,7 @@ pub(crate) async fn run() -> Result<()> {
         ("healthy: Pod requests in a minute", healthy_requests.to_string()),
         ("  spoke's memory", healthy.to_string()),
         ("failing: until the hub shows the cause", format!("{:.1} s", named_after.as_secs_f64())),
-        ("  Pod requests in a minute", site.pod_requests(&moment)?.to_string()),
+        ("  Pod requests in a minute", pod_requests(&site.cluster, &moment)?.to_string()),
         ("  reports in a minute, shortest interval", format!("{}, {:.1} s", reports.len(), gap.as_secs_f64())),
         ("  spoke's memory", failing.to_string()),
         ("  ratio of peak memory", ratio(failing.peak, healthy.peak)),
@@ -183,15 +183,16 @@ impl Testbed {
         Ok(explained["bundles"][0].take())
     }
 
-    fn pod_requests(&self, moment: &str) -> Result<usize> {
-        let entries = self.cluster.audit()?;
-        let recent = entries.iter().filter(|entry| entry.user_agent.starts_with(SPOKE) && entry.at.as_str() >= moment);
-        Ok(recent.filter(|entry| ["pods", "replicasets"].contains(&entry.resource.as_str())).count())
-    }
-
     fn memory(&self) -> Result<Memory> {
         Memory::of(self.fleet.spoke_pid(CLUSTER).context("the spoke does not run")?)
     }
+}
+
+/// The requests of the spoke for Pods and ReplicaSets since a moment.
+pub(super) fn pod_requests(cluster: &Cluster, moment: &str) -> Result<usize> {
+    let entries = cluster.audit()?;
+    let recent = entries.iter().filter(|entry| entry.user_agent.starts_with(SPOKE) && entry.at.as_str() >= moment);
+    Ok(recent.filter(|entry| ["pods", "replicasets"].contains(&entry.resource.as_str())).count())
 }
 
 fn pod_name(deployment: usize, pod: usize) -> String {
@@ -199,7 +200,7 @@ fn pod_name(deployment: usize, pod: usize) -> String {
 }
 
 /// An application and a proxy, each with 20 environment variables, probes and resources.
-fn workload_spec(number: usize) -> Json {
+pub(super) fn workload_spec(number: usize) -> Json {
     let env: Vec<Json> = (0..20)
         .map(|n| json!({"name": format!("SETTING_{n}"), "value": format!("https://service-{n}.shop.svc:8443")}))
         .collect();

@@ -10,6 +10,7 @@ mod edits;
 pub(crate) mod failing_pods;
 pub(crate) mod memory;
 mod requests;
+pub(crate) mod soaking_pods;
 
 use std::time::{Duration, Instant};
 
