@@ -22,6 +22,8 @@ pub const RECONCILE: &str = "drover.dev/reconcile";
 
 /// On a webhook configuration, `false`: create it without waiting for its Service.
 pub const WAIT_FOR_ENDPOINTS: &str = "drover.dev/wait-for-endpoints";
+/// `"true"` on a Service that a release may leave without endpoints, or a DaemonSet that it may leave without nodes.
+pub const ALLOW_EMPTY: &str = "drover.dev/allow-empty";
 
 /// Offset of the `drover.dev/order` of pre hooks (negative) and post hooks (positive) from that of ordinary objects.
 pub const HOOK_ORDER_OFFSET: i32 = 1_000_000;

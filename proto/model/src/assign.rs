@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::revert::RevertPermit;
 use crate::stored::is_default;
-use crate::{Digest, GroupKind, Variables};
+use crate::{Digest, GroupKind, Identity, Variables};
 
 /// Orders the updates that a hub sends to a cluster. A given fence always identifies the same content,
 /// except that a spoke keeps the entry it has for a bundle that a freeze holds back.
@@ -84,10 +84,13 @@ pub struct Permit {
     /// Lets the spoke undo the assignment by itself, and delete the objects that it created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert: Option<Box<RevertPermit>>,
+    /// Objects that a rollback has left behind. They stay until their deletion is approved, and are orphaned with the bundle.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub keep: BTreeSet<Identity>,
 }
 
 impl Permit {
-    /// Combines two permits, adding up their deletion counts. The terms of a revert stay those of `self`.
+    /// Combines two permits, adding up their deletion counts. The terms of a revert and the kept objects stay those of `self`.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self {
@@ -96,6 +99,7 @@ impl Permit {
             confirmed: self.confirmed || other.confirmed,
             orphan: self.orphan || other.orphan,
             revert: self.revert.clone(),
+            keep: self.keep.clone(),
         }
     }
 }

@@ -86,6 +86,7 @@ pub enum ToSpoke {
     /// All of the hub's suspensions for this cluster. Replaces the previous list.
     Suspensions(Suspensions),
     FieldRequest(FieldRequest),
+    RolloutNotice(crate::verdict::RolloutNotice),
     /// The spoke replies with a [`ToHub::Answer`] that has the same id.
     Query {
         id: u64,

@@ -17,7 +17,7 @@ pub const ARGO_HOOK: &str = "argocd.argoproj.io/hook";
 pub const CONTENT: &str = "drover.dev/content";
 /// Set by the spoke on a hook: the run that created the object.
 pub const RUN: &str = "drover.dev/hook-run";
-/// The apply rules that delete hooks need. An older spoke would apply them as ordinary objects.
+/// The apply rules that delete and rollback hooks need. An older spoke would apply them as ordinary objects.
 pub const DELETE_HOOK_RULES: u32 = 2;
 
 /// An operation that hooks run for.
@@ -26,8 +26,10 @@ pub const DELETE_HOOK_RULES: u32 = 2;
 pub enum Event {
     /// The first deployment to a cluster.
     Install,
-    /// Every later change, including a rollback.
+    /// A later change.
     Upgrade,
+    /// A return to an earlier release. Only Helm has separate hooks for it.
+    Rollback,
     /// The removal of the bundle.
     Delete,
 }
@@ -80,6 +82,7 @@ impl<'a> Hook<'a> {
                 (self.has("pre-install") || self.has("crd-install"), self.has("post-install"))
             }
             (Self::Helm(_), Event::Upgrade) => (self.has("pre-upgrade"), self.has("post-upgrade")),
+            (Self::Helm(_), Event::Rollback) => (self.has("pre-rollback"), self.has("post-rollback")),
             (Self::Helm(_), Event::Delete) => (self.has("pre-delete"), self.has("post-delete")),
             (Self::Argo(_), Event::Delete) => (self.has("PreDelete"), self.has("PostDelete")),
             (Self::Argo(_), _) => (self.has("PreSync"), self.has("PostSync")),
@@ -95,10 +98,11 @@ impl<'a> Hook<'a> {
         self.timing(Event::Delete) != Timing::default()
     }
 
-    /// Whether it runs at no other time.
+    /// Whether it runs only for a removal or a rollback, and so is no part of a release's content.
     #[must_use]
-    pub fn is_delete_only(self) -> bool {
-        self.runs_on_delete() && self.derived_phase().is_none() && !self.has("Sync")
+    pub fn is_dormant(self) -> bool {
+        let runs_later = self.runs_on_delete() || self.timing(Event::Rollback) != Timing::default();
+        runs_later && self.derived_phase().is_none() && !self.has("Sync")
     }
 
     fn has(self, event: &str) -> bool {

@@ -48,6 +48,7 @@ pub mod token;
 pub mod upgrade_path;
 pub mod variable;
 pub mod variant;
+pub mod verdict;
 
 pub use annotations::ObjectPolicy;
 pub use assign::{Assignment, Fence, Permit, RuleVersions};

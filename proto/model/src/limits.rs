@@ -214,8 +214,15 @@ const _: () = assert!(OPENING_STEP_SECS <= HELLO_SECS_MAX && OPENING_STEP_SECS <
 // Chunks arrive in TLS records of up to 16 KiB, and the wait for one must not look like silence.
 const _: () = assert!(2 * thin_link_millis(16 * 1024, 1) + RECEIVING_MILLIS_MIN <= NEED_MILLIS_MAX);
 // A problem's message, with the longest names of kind, group, namespace and object.
-const _: () =
-    assert!(PROBLEMS_PER_REPORT_MAX * (PROBLEM_BYTES_MAX + 63 + 253 + 63 + 253 + 64) + 512 <= SYNC_REPORT_BYTES_MAX);
+const _: () = {
+    let images = crate::verdict::IMAGES_MAX * (PROBLEM_BYTES_MAX + 8);
+    assert!(
+        (PROBLEMS_PER_REPORT_MAX + crate::verdict::NOTES_MAX) * (PROBLEM_BYTES_MAX + 63 + 253 + 63 + 253 + 64)
+            + images
+            + 512
+            <= SYNC_REPORT_BYTES_MAX
+    );
+};
 const _: () = assert!(OBJECT_BYTES_MAX < SYNC_BLOB_BYTES_MAX);
 const _: () = assert!(2 * ENTRY_BYTES_MAX <= APPEND_BYTES_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX < BODY_BYTES_MAX);

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::verdict::{ReleaseStatus, Verdict};
 use crate::{Digest, Identity};
 
 /// Defines an enum whose variant names appear in the API. The caller imports `Serialize` and `Deserialize`.
@@ -108,6 +109,14 @@ status_enum! {
         Unconfirmed,
         /// The spoke has given up the change, because it could not connect to the hub afterwards.
         CutOff,
+        /// A Pod is on a node that is NotReady, or waits for one.
+        NodeNotReady,
+        /// A Deployment was paused in the cluster before it finished its update.
+        Paused,
+        /// A Service has lost its endpoints with the release.
+        NoEndpoints,
+        /// A DaemonSet has lost its nodes with the release.
+        NoNodes,
     }
 }
 
@@ -146,6 +155,9 @@ pub struct Report {
     pub problems_more: u64,
     /// When this state began, by the spoke's clock.
     pub since_unix_millis: u64,
+    /// Not serialized, for the same reason as [`ObjectProblem::reason`].
+    #[serde(skip)]
+    pub release: ReleaseStatus,
 }
 
 /// A problem with one object or with the whole bundle.
@@ -186,8 +198,16 @@ impl ObjectProblem {
 }
 
 impl Report {
+    /// Whether the release is applied and works: by the verdict or, without one, by health.
+    #[must_use]
+    pub fn is_passing(&self) -> bool {
+        let works = self.release.verdict.map_or(self.health == Health::Healthy, |verdict| verdict == Verdict::Passing);
+        self.sync == Sync::Applied && works
+    }
+
     /// Whether a workload that ran before this release has Pods of its current revision that keep crashing. False for a
-    /// workload's first installation, for Jobs, and for Pods that cannot start or are not ready.
+    /// workload's first installation, for Jobs, and for Pods that cannot start or are not ready. Also true if the
+    /// release has cut a Service off from its Pods, or a DaemonSet from its nodes.
     #[must_use]
     pub fn has_crashing_update(&self) -> bool {
         self.problems.iter().any(|problem| problem.is_crashing_update)

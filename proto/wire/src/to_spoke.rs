@@ -27,6 +27,7 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
                 addresses: addresses.clone(),
             })));
         }
+        ToSpoke::RolloutNotice(notice) => return Ok(single(Kind::RolloutNotice(notice.into()))),
         ToSpoke::ResumeRequest => return Ok(single(Kind::ResumeRequest(msg::ResumeRequest {}))),
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
         ToSpoke::Query { id, query } => return encode_query(*id, query, &Capabilities::all()),
@@ -106,6 +107,7 @@ impl Reader {
                 return self.between_blobs(query_or_unknown(legacy_query::from_object_query(list)));
             }
             Kind::Welcome(welcome) => return self.between_blobs(read_welcome(welcome)?),
+            Kind::RolloutNotice(notice) => return self.between_blobs(ToSpoke::RolloutNotice(notice.try_into()?)),
             Kind::ResumeRequest(_) => return self.between_blobs(ToSpoke::ResumeRequest),
             Kind::Continued(chunk) => {
                 let (blob, start) = required("the start of a continued part", self.interrupted.take())?;

@@ -21,8 +21,12 @@ impl Version {
             _ if self.clusters == 1 => Some(state.to_owned()),
             _ => Some(format!("{clusters} {state}")),
         };
+        let idle: Vec<&str> = self.not_running_images.iter().map(|image| short_image(image)).collect();
+        let place =
+            if self.not_running < self.clusters { format!(" in {} of them", self.not_running) } else { String::new() };
         let notes = [
             self.partial.then(|| "not fully applied".to_owned()),
+            (!idle.is_empty()).then(|| format!("no Pod runs {}{place}", idle.join(" or "))),
             counted(self.offline, "offline"),
             counted(self.unconfirmed, "unconfirmed").filter(|_| !self.partial),
             self.incomplete.then(|| "has unknown images".to_owned()),

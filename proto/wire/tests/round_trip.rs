@@ -57,7 +57,14 @@ fn permit() -> impl Strategy<Value = Permit> {
         },
     );
     (any::<u64>(), btree_set(group_kind(), 0..3), any::<bool>(), any::<bool>(), proptest::option::of(revert)).prop_map(
-        |(deletions, protected, confirmed, orphan, revert)| Permit { deletions, protected, confirmed, orphan, revert },
+        |(deletions, protected, confirmed, orphan, revert)| Permit {
+            keep: Default::default(),
+            deletions,
+            protected,
+            confirmed,
+            orphan,
+            revert,
+        },
     )
 }
 
@@ -242,6 +249,7 @@ fn report() -> impl Strategy<Value = Report> {
             objects: counts.0,
             problems,
             problems_more: counts.1,
+            release: Default::default(),
             since_unix_millis: counts.2,
         })
 }

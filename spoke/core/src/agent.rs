@@ -209,7 +209,10 @@ impl Agent {
             Event::AgeKeys(keys) => self.on_age_keys(keys),
             Event::ServerVersion(version) => self.cx.set_server_version(version),
             Event::Connected => self.session.set_connected(true),
-            Event::Disconnected => self.session.set_connected(false),
+            Event::Disconnected => {
+                self.session.set_connected(false);
+                self.reconciler.end_soaks();
+            }
             Event::Hub(message) => self.on_hub_message(message),
             Event::Receiving => self.session.on_receiving(self.cx.now()),
             Event::Probed { id, result } => {
@@ -358,6 +361,7 @@ impl Agent {
                 self.resume_session();
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
+            ToSpoke::RolloutNotice(notice) => self.reconciler.on_rollout_notice(notice, self.cx.now()),
             ToSpoke::FieldRequest(request) => {
                 self.reconciler.define_fields(&request);
                 self.session.on_field_request(request.bundle);

@@ -9,6 +9,7 @@ use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
 use proto_model::prepull::PrepullQuery;
 use proto_model::query::{Answer, Query, QueryKind, Question};
+use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Report, ansible};
 
 use crate::compare::Comparison;
@@ -102,6 +103,9 @@ pub(crate) trait Backend: Send + Sync {
     fn reports(&self) -> Vec<&Report>;
     /// The bundles whose report or live fields changed.
     fn take_changed_reports(&mut self) -> BTreeSet<String>;
+    fn on_rollout_notice(&mut self, _notice: RolloutNotice, _now: u64) {}
+    /// The hub repeats its notices on each stream.
+    fn end_soaks(&mut self) {}
     fn define_fields(&mut self, _request: &FieldRequest) {}
     /// A bundle's live fields, once they are known.
     fn readings(&self, _name: &str, _now: u64) -> Option<Vec<Reading>> {

@@ -146,7 +146,12 @@ impl LedgerStore {
         }
         ledger.has_complete_inventories &= ledger.entries.keys().all(|name| inventories.contains_key(name));
         let referenced: BTreeSet<String> = ledger.pack_keys().collect();
-        let is_garbage = |key: &&String| key.starts_with("bundle/") && !referenced.contains(*key);
+        let is_garbage = |key: &&String| {
+            let is_of_removed_bundle = key
+                .strip_prefix("release/")
+                .is_some_and(|name| !ledger.entries.contains_key(name) && !inventories.contains_key(name));
+            is_of_removed_bundle || key.starts_with("bundle/") && !referenced.contains(*key)
+        };
         *self = Self {
             garbage: records.keys().filter(is_garbage).cloned().collect(),
             durable_session_token: ledger.session_token.clone(),

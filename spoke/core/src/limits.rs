@@ -63,6 +63,36 @@ pub const CRASH_RECOVERY_SECS_MIN: u64 = 15;
 pub const CRASH_RECOVERY_SECS_MAX: u64 = 300;
 /// How long a StatefulSet's Pod on an abandoned revision may be starting before it counts as stuck.
 pub const STUCK_POD_SECS: u64 = 60;
+/// How far a Pod's conditions can be behind the start of its containers.
+pub const POD_STATUS_LAG_SECS: u64 = 5;
+/// A ready container that has run for this long is recovering from its crashes. Two reads and a report fit in.
+pub const CRASH_FRESH_SECS: u64 = 20;
+/// During a soak, this many restarts are a crash loop even if the container ran for long in between.
+pub const SLOW_CRASH_RESTARTS: u32 = 3;
+/// The longest such run.
+pub const SLOW_CRASH_RUN_SECS_MAX: u64 = 3_600;
+/// How long a Pod may be not ready before its node is checked.
+pub const POD_NODE_CHECK_SECS: u64 = 10;
+/// Interval between two lists of the nodes, for each of their pages.
+pub const NODE_READ_MILLIS: u64 = 10_000;
+/// After this time without a change, a soaking workload's Pods are read less often.
+pub const SOAK_QUIET_MILLIS: u64 = 600_000;
+/// That interval.
+pub const SOAK_QUIET_READ_MILLIS: u64 = 30_000;
+/// How long a release waits for the reads that record the state before it.
+pub const BASELINE_WAIT_MILLIS: u64 = 10_000;
+/// How long a Pod must have been starting before a release in order to count as already broken.
+pub const BASELINE_STARTING_SECS: u64 = 60;
+/// How long a release must be passing after a reboot or a lost node before a crash is its own again.
+pub const DISRUPTION_MILLIS: u64 = 120_000;
+/// How long the endpoints of a Service get to follow a change.
+pub const ENDPOINTS_SETTLE_MILLIS: u64 = 2_000;
+/// Interval between two reads of a Service's endpoints during a soak, or after it has lost them.
+pub const ENDPOINTS_READ_MILLIS: u64 = 10_000;
+/// How long a bundle stays Applying for Pods to release an obsolete object.
+pub const IN_USE_WAIT_MILLIS: u64 = 10_000;
+/// The longest interval between two searches for the Pods that use such an object.
+pub const IN_USE_READ_MILLIS_MAX: u64 = 300_000;
 /// Minimum interval between two reports of a bundle whose workloads are not Healthy, unless it becomes Healthy or its
 /// assignment or sync state changes.
 pub const UNHEALTHY_REPORT_MILLIS_MIN: u64 = 5_000;

@@ -54,6 +54,7 @@ impl Observer {
             objects: self.prune_policies(name).len() as u64,
             problems: vec![ObjectProblem::new(None, false, OBSERVING.into())],
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: now.unix_millis,
         }
     }

@@ -26,6 +26,16 @@ impl State {
             Some(before) if !spec_changed => before.since,
             _ => now,
         };
+        // A paused Deployment keeps the Pods of its earlier template.
+        if object["spec"]["paused"] == true
+            && identity.kind.is("apps", "Deployment")
+            && self
+                .objects
+                .get(identity)
+                .is_some_and(|before| before.json()["spec"]["template"] != object["spec"]["template"])
+        {
+            object["status"]["updatedReplicas"] = 0.into();
+        }
         let body: Arc<[u8]> = object.to_string().into_bytes().into();
         let after = stored(&object, body, since);
         if is_deleting(&object) && !has_finalizers(&object) {

@@ -10,6 +10,7 @@ use proto_model::name::check_full_bundle;
 use proto_model::revert::RevertPermit;
 use proto_model::{Assignment, Digest, GroupKind, Permit, Value, Variables};
 
+use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::{limits, sync as msg};
 
@@ -140,12 +141,13 @@ fn read_variables(variables: Vec<msg::Variable>) -> Result<Variables, WireError>
 
 impl From<&Permit> for msg::Permit {
     fn from(permit: &Permit) -> Self {
-        let Permit { deletions, protected, confirmed, orphan, revert } = permit;
+        let Permit { deletions, protected, confirmed, orphan, revert, keep } = permit;
+        let keep = keep.iter().map(write_identity).collect();
         let revert = revert.as_deref().cloned().map(|RevertPermit { after_secs, attempt, protected_kinds }| {
             msg::RevertPermit { after_secs, attempt, protected_kinds: protected_kinds.into_iter().collect() }
         });
         let protected = protected.iter().map(Into::into).collect();
-        Self { deletions: *deletions, protected, confirmed: *confirmed, orphan: *orphan, revert }
+        Self { deletions: *deletions, protected, confirmed: *confirmed, orphan: *orphan, revert, keep }
     }
 }
 
@@ -164,7 +166,15 @@ impl TryFrom<msg::Permit> for Permit {
         let revert = permit.revert.map(|msg::RevertPermit { after_secs, attempt, protected_kinds }| {
             Box::new(RevertPermit { after_secs, attempt, protected_kinds: protected_kinds.into_iter().collect() })
         });
-        Ok(Self { deletions: permit.deletions, protected, confirmed: permit.confirmed, orphan: permit.orphan, revert })
+        let keep = permit.keep.into_iter().map(read_identity).collect::<Result<_, _>>()?;
+        Ok(Self {
+            deletions: permit.deletions,
+            protected,
+            confirmed: permit.confirmed,
+            orphan: permit.orphan,
+            revert,
+            keep,
+        })
     }
 }
 

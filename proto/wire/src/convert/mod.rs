@@ -21,6 +21,7 @@ mod recount;
 mod report;
 mod resume;
 mod suspend;
+mod verdict;
 
 use bytes::Bytes;
 use prost::Message;

@@ -4,6 +4,7 @@ use proto_model::name::check_full_bundle;
 use proto_model::{Identity, ObjectProblem, ProblemReason, Report, limits, protocol_text};
 
 use super::enums::{read_health, read_sync, write_health, write_sync};
+use super::verdict::{read_release, write_note};
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
 
@@ -23,6 +24,11 @@ impl From<&Report> for msg::Report {
             problems: report.problems.iter().map(write_problem).collect(),
             problems_more: report.problems_more,
             since_unix_millis: report.since_unix_millis,
+            verdict: report.release.verdict.map(|verdict| verdict.to_string()).unwrap_or_default(),
+            notes: report.release.notes.iter().map(write_note).collect(),
+            idle_images: report.release.idle_images.clone(),
+            has_postponed_deletions: report.release.has_postponed_deletions,
+            has_kept_objects: report.release.has_kept_objects,
         }
     }
 }
@@ -34,6 +40,7 @@ impl TryFrom<msg::Report> for Report {
         check_full_bundle(&report.bundle)?;
         at_most("report.problems", report.problems.len(), limits::PROBLEMS_PER_REPORT_MAX)?;
         Ok(Self {
+            release: read_release(&report)?,
             bundle: report.bundle,
             generation: report.generation,
             variant: optional_digest("report.variant", &report.variant)?,
@@ -139,6 +146,7 @@ mod tests {
                 ..problem
             }],
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: 1,
         };
         assert!(Report::try_from(msg::Report::from(&report)).unwrap().has_crashing_update());

@@ -154,6 +154,7 @@ pub(super) fn refresh(env: &mut Env<'_>, bundles: &mut Bundles, name: &str, is_r
         objects: hosts.len() as u64,
         problems: summary.problems,
         problems_more: summary.problems_more,
+        release: Default::default(),
         since_unix_millis: env.cx.time().unix_millis,
     };
     trial::amend(ledger, &mut report);

@@ -201,7 +201,7 @@ pub enum Phase {
 
 /// One execution of a bundle's hooks. It is stored in the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "StoredHookRun", into = "StoredHookRun")]
 pub struct HookRun {
     /// Identifies the content that the hooks run for.
     pub content: String,
@@ -209,6 +209,45 @@ pub struct HookRun {
     /// changes.
     pub event: Option<Event>,
     pub phase: Phase,
+    /// The generation that started a rollback or the run after one. Unlike others, these can repeat an earlier run's content
+    /// while that run's hooks still exist.
+    pub attempt: Option<u64>,
+}
+
+/// Has only the fields and events that 0.2.0 reads, because a rollback can bring that spoke back.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StoredHookRun {
+    /// `CONTENT`, `CONTENT/ATTEMPT` or `CONTENT/ATTEMPT/rollback`.
+    content: String,
+    event: Option<Event>,
+    phase: Phase,
+}
+
+impl From<HookRun> for StoredHookRun {
+    fn from(HookRun { content, event, phase, attempt }: HookRun) -> Self {
+        match (attempt, event) {
+            (_, Some(Event::Rollback)) => Self {
+                content: format!("{content}/{}/rollback", attempt.unwrap_or(0)),
+                event: Some(Event::Upgrade),
+                phase,
+            },
+            (Some(attempt), _) => Self { content: format!("{content}/{attempt}"), event, phase },
+            (None, _) => Self { content, event, phase },
+        }
+    }
+}
+
+impl From<StoredHookRun> for HookRun {
+    fn from(stored: StoredHookRun) -> Self {
+        let mut parts = stored.content.split('/');
+        Self {
+            content: parts.next().unwrap_or_default().to_owned(),
+            attempt: parts.next().and_then(|attempt| attempt.parse().ok()),
+            event: parts.next().map(|_| Event::Rollback).or(stored.event),
+            phase: stored.phase,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Implements Helm's hook lifecycle: selects the hooks that run for an install, upgrade or removal, and orders them.
+//! Implements Helm's hook lifecycle: selects the hooks that run for an install, upgrade, rollback or removal, and orders them.
 //!
 //! The run is stored in the inventory, and each of its hooks is annotated with it. A live object with a different
 //! annotation is from an earlier run and is recreated; one with the same annotation is not. A restart of the spoke
@@ -34,7 +34,12 @@ impl HookRun {
             matches!(hook, Hook::Helm(_)) && timing.pre && timing.post
         };
         let has_two_phases = event == Event::Delete || manifests.iter().filter_map(hook_of).any(runs_twice);
-        Self { content, event: Some(event), phase: if has_two_phases { Phase::Pre } else { Phase::Post } }
+        Self {
+            content,
+            attempt: None,
+            event: Some(event),
+            phase: if has_two_phases { Phase::Pre } else { Phase::Post },
+        }
     }
 
     /// Annotates the hooks of this run.
@@ -78,7 +83,8 @@ impl HookRun {
         let Some(hook) = hook_of(manifest) else { return (Role::Ordinary, None) };
         let event = match self.event {
             Some(Event::Delete) => Event::Delete,
-            _ if hook.is_delete_only() => return (Role::Idle, None),
+            Some(Event::Rollback) if matches!(hook, Hook::Helm(_)) => Event::Rollback,
+            _ if hook.is_dormant() => return (Role::Idle, None),
             None => return (Role::Ordinary, None),
             Some(event) if matches!(hook, Hook::Helm(_)) => event,
             // Other hooks run for every content change. Those that persist in the cluster, like ConfigMaps, are updated
@@ -97,7 +103,8 @@ impl HookRun {
             _ if timing.pre => ("pre", -HOOK_ORDER_OFFSET),
             _ => return (Role::Idle, None),
         };
-        (Role::Active(format!("{}-{name}", self.content)), Some(offset + weight(manifest)))
+        let attempt = self.attempt.map(|attempt| format!("-{attempt}")).unwrap_or_default();
+        (Role::Active(format!("{}{attempt}-{name}", self.content)), Some(offset + weight(manifest)))
     }
 }
 
@@ -122,7 +129,7 @@ pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> 
     Some(from_hub.map_or_else(
         || {
             let counts = |item: &Json| {
-                !hook_of(item).is_some_and(Hook::is_delete_only) && !ObjectPolicy::read_live(item).create_only
+                !hook_of(item).is_some_and(Hook::is_dormant) && !ObjectPolicy::read_live(item).create_only
             };
             let counted = manifests.iter().zip(digests).filter(|(manifest, _)| counts(manifest));
             Digest::of_parts(counted.map(|(_, digest)| &digest.0[..])).short()

@@ -26,5 +26,6 @@ pub(crate) mod recreation;
 pub(crate) mod scaler;
 pub(crate) mod secret;
 pub(crate) mod secret_variables;
+pub mod service;
 pub mod target;
 pub(crate) mod upgrade_step;

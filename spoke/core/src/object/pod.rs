@@ -1,11 +1,15 @@
-//! The fields of a Pod that explain why it is not working.
+//! The fields of a Pod that explain why it is not working, and that name the objects which it needs.
 //!
-//! A list is decoded straight into these types, so the rest of each Pod, including its environment, is never kept.
+//! A list is decoded straight into these types, so the rest of each Pod, including the values of its environment, is never kept.
+
+mod references;
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value as Json;
+
+use references::{EnvSource, EnvVariable, Reference, Volume};
 
 /// One page of a Pod list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +74,25 @@ impl Pod {
         changed.or(self.metadata.creation_timestamp.0)
     }
 
+    /// Whether its readiness probe has begun to fail, without a restart. A lost node leaves the containers marked as ready.
+    pub(crate) fn has_lost_readiness(&self) -> bool {
+        let unready = self.status.container_statuses.iter().filter(|container| !container.ready);
+        let mut started = unready.filter_map(|container| container.state.running.as_ref()?.started_at.0);
+        !self.is_ready()
+            && started.any(|started| self.not_ready_since() > Some(started + crate::limits::POD_STATUS_LAG_SECS))
+    }
+
+    /// Whether a container last ended because its node went down.
+    pub(crate) fn was_rebooted(&self) -> bool {
+        let states =
+            self.status.container_statuses.iter().flat_map(|container| [&container.state, &container.last_state]);
+        states.filter_map(|state| state.terminated.as_ref()).any(ContainerExit::was_lost_with_its_node)
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
+    }
+
     pub(crate) fn is_terminating(&self) -> bool {
         self.metadata.deletion_timestamp.0.is_some()
     }
@@ -123,6 +146,10 @@ pub(crate) struct PodSpec {
     pub(crate) restart_policy: String,
     pub(crate) init_containers: Vec<Container>,
     pub(crate) containers: Vec<Container>,
+    pub(crate) node_name: String,
+    service_account_name: String,
+    image_pull_secrets: Vec<Reference>,
+    volumes: Vec<Volume>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -135,6 +162,8 @@ pub(crate) struct Container {
     pub(crate) startup_probe: Option<Probe>,
     pub(crate) readiness_probe: Option<Probe>,
     pub(crate) liveness_probe: Option<Probe>,
+    env: Vec<EnvVariable>,
+    env_from: Vec<EnvSource>,
 }
 
 /// A probe's command and headers are left out, because they may hold credentials.
@@ -219,6 +248,12 @@ pub(crate) struct ContainerExit {
     pub(crate) runtime_error: RuntimeError,
     pub(crate) started_at: UnixSecs,
     pub(crate) finished_at: UnixSecs,
+}
+
+impl ContainerExit {
+    pub(crate) fn was_lost_with_its_node(&self) -> bool {
+        matches!(self.reason.as_str(), "Unknown" | "ContainerStatusUnknown")
+    }
 }
 
 /// The well-known phrase in a container runtime's error. The rest may quote arguments and environment variables.

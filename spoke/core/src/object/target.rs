@@ -15,6 +15,7 @@ use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
 use crate::object::secret_variables::{self, Binder};
+use crate::object::service::Service;
 use crate::object::{injected_ca, lost_fields, scaler, secret};
 
 const WRONG_BACKEND: &str =
@@ -52,6 +53,11 @@ pub struct Target {
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
     pub has_upgrade_path: bool,
+    /// Whether the manifest sets `spec.paused`.
+    pub is_paused: bool,
+    /// Whether a release may take all its endpoints or nodes away.
+    pub allows_empty: bool,
+    pub service: Option<Box<Service>>,
     /// The paths of its secret fields, including those that binding marked.
     pub marks: BTreeSet<String>,
 }
@@ -205,6 +211,9 @@ impl Target {
             has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
             policy,
+            is_paused: manifest["spec"]["paused"] == true,
+            allows_empty: object::annotation(manifest, proto_model::annotations::ALLOW_EMPTY) == Some("true"),
+            service: Service::of(&identity.kind, manifest).map(Box::new),
             calls: order::called_services(&identity.kind, manifest),
             version,
             stage: Stage::of(&identity.kind, order),

@@ -8,8 +8,10 @@ use proto_model::variant::ServiceAccount;
 use proto_model::{Digest, GroupKind, Identity, ObjectProblem, Report};
 use serde_json::Value as Json;
 
+use super::leftovers::Users;
 use super::object_state::ObjectState;
 use super::queue::WorkQueue;
+use super::release::ReleaseTracker;
 use crate::ledger::inventory::{Hooks, Inventory, PermitUsage};
 use crate::object::diff::{ApplyReason, SyncAction};
 use crate::object::health::Checks;
@@ -50,6 +52,10 @@ pub(super) struct Bundle {
     /// The permit was checked and covers the pending deletions.
     pub(super) may_prune: bool,
     pub(super) is_pruning: bool,
+    /// A later stage waits only for earlier ones to be Healthy.
+    pub(super) waits_for_health: bool,
+    pub(super) release: ReleaseTracker,
+    pub(super) users: Users,
     /// The new owner of each object that is handed over to another bundle. `None` until computed.
     pub(super) new_owners: Option<BTreeMap<Identity, String>>,
     /// Problems that block the whole bundle, from the last pass.
@@ -107,6 +113,8 @@ pub(super) enum Step {
     Orphan(Identity),
     /// Read the object and delete it if the prune rules allow.
     Delete(Identity),
+    /// Look for Pods that need these objects.
+    FindUsers(Vec<Identity>),
 }
 
 /// The earliest time at which a bundle asked to be reconciled again.
@@ -131,7 +139,7 @@ impl Timer {
 impl Step {
     pub(super) fn identity(&self) -> Option<&Identity> {
         match self {
-            Self::CreateNamespace(_) => None,
+            Self::CreateNamespace(_) | Self::FindUsers(_) => None,
             Self::Get(identity)
             | Self::Preflight(identity)
             | Self::Apply(identity, _)
@@ -267,6 +275,8 @@ impl Bundle {
     pub(super) fn invalidate_plan(&mut self) {
         self.plan = Plan::None;
         self.may_prune = false;
+        self.users = Users::default();
+        self.objects.values_mut().for_each(|object| object.leftover = None);
     }
 
     pub(super) fn desired(&self) -> Option<&DesiredState> {
@@ -309,7 +319,7 @@ impl Bundle {
     }
 
     pub(super) fn has_obsolete_objects(&self) -> bool {
-        self.objects.values().any(|object| object.target.is_none())
+        self.objects.values().any(ObjectState::awaits_pruning)
     }
 
     pub(super) fn existing_count(&self) -> u64 {

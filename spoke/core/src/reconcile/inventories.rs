@@ -30,6 +30,7 @@ impl InventoryWriter {
                 continue;
             }
             self.begin(name, bundle);
+            bundle.write_release(name, &mut write);
             if bundle.objects.is_empty() && !ledger.is_assigned(name) {
                 write.deletes.push(Inventory::key(name));
             } else {
@@ -43,6 +44,8 @@ impl InventoryWriter {
         let mut write = Write::default();
         for (name, bundle) in bundles.iter_mut() {
             self.begin(name, bundle);
+            bundle.distrust_stored_release();
+            bundle.write_release(name, &mut write);
             write.puts.push((Inventory::key(name), bundle.inventory().encode(name)));
         }
         write
@@ -60,6 +63,7 @@ impl InventoryWriter {
             let Some(bundle) = bundles.get_mut(&name) else { continue };
             queue.push(&name);
             if !is_durable {
+                bundle.distrust_stored_release();
                 bundle.mark_unsaved(now);
                 continue;
             }

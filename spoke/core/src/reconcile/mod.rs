@@ -9,9 +9,11 @@ mod discovery;
 mod drift;
 mod inspect;
 mod inventories;
+mod leftovers;
 mod live_diff;
 mod live_fields;
 mod manifest;
+mod nodes;
 mod object_list;
 mod object_state;
 mod ownership;
@@ -19,9 +21,11 @@ mod permit;
 mod pod_monitor;
 mod queue;
 mod recovery;
+mod release;
 mod report;
 mod request;
 mod scheduler;
+mod verdict;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +34,14 @@ use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::live_fields::{FieldRequest, Reading};
 use proto_model::object_list::{ObjectPage, ObjectQuery};
+use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Report, ansible};
 
 use crate::backend::{Backend, DiffPolicy, Env, Loaded};
 use crate::context::Context;
 use crate::effect::Now;
 use crate::ledger::inventory::PermitUsage;
+use crate::ledger::release::ReleaseRecord;
 use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
@@ -51,6 +57,7 @@ use inspect::Inspector;
 use inventories::InventoryWriter;
 use live_diff::LiveDiff;
 use live_fields::LiveFields;
+use nodes::NodeMonitor;
 use ownership::Owners;
 use queue::WorkQueue;
 use recovery::InventoryRecovery;
@@ -70,6 +77,9 @@ pub(crate) struct Reconciler {
     live_diff: LiveDiff,
     /// By bundle. A request can arrive before its bundle, and outlasts its stream so that a reconnect restarts no watch.
     live_fields: BTreeMap<String, LiveFields>,
+    /// By bundle. A notice arrives before the assignment that it is about.
+    notices: BTreeMap<String, RolloutNotice>,
+    nodes: NodeMonitor,
     changed_reports: BTreeSet<String>,
 }
 
@@ -79,11 +89,19 @@ impl Backend for Reconciler {
     }
 
     /// Starts over from the stored inventories. Only the diff policy is kept; responses to earlier requests will be ignored.
-    fn on_ledger_loaded(&mut self, Loaded { store, inventories, .. }: Loaded<'_>) -> Result<(), UnreadableRecord> {
+    fn on_ledger_loaded(
+        &mut self,
+        Loaded { store, inventories, records, now }: Loaded<'_>,
+    ) -> Result<(), UnreadableRecord> {
         let (ledger, mut bundles) = (store.ledger(), Bundles::default());
         bundles.extend(inventories.into_iter().map(|(name, inventory)| (name, Bundle::from_inventory(inventory))));
         for name in ledger.entries.keys() {
             bundles.entry(name.clone()).or_default().generation = ledger.fence.generation;
+        }
+        for (name, bundle) in bundles.iter_mut() {
+            if let Some(bytes) = records.get(&ReleaseRecord::key(name)) {
+                bundle.load_release(bytes, now.mono_millis);
+            }
         }
         let (discovery, live_diff) = (Discovery::from_inventories(&bundles), LiveDiff::new(self.live_diff.policy()));
         *self = Self { bundles, discovery, live_diff, ..Self::default() };
@@ -100,6 +118,7 @@ impl Backend for Reconciler {
                 _ => drop(self.bundles.remove(name)),
             }
             self.requests.forget_bundle(name);
+            self.notices.remove(name);
         }
         self.discovery.forget_unused_scopes(&self.bundles);
         dependencies::record_for_removal(&mut self.bundles, &mut self.queue, ledger, commit, now);
@@ -209,6 +228,15 @@ impl Backend for Reconciler {
             Request::Pods { bundle, identity, read, step } => {
                 self.bundle(env, &bundle).on_pod_response(&identity, read, step, outcome)
             }
+            Request::Nodes => {
+                if let Some((request, op)) = self.nodes.on_page(outcome, env.cx.now()) {
+                    requests.send(env, bundles, request, op);
+                }
+            }
+            Request::Endpoints { bundle, identity, release } => {
+                self.bundle(env, &bundle).on_service_endpoints(&identity, release, outcome)
+            }
+            Request::Users { bundle, search } => self.bundle(env, &bundle).on_users(search, outcome),
             Request::Object { bundle, identity, action } => {
                 self.bundle(env, &bundle).on_response(&identity, action, outcome)
             }
@@ -279,6 +307,20 @@ impl Backend for Reconciler {
 
     fn take_changed_reports(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed_reports)
+    }
+
+    fn on_rollout_notice(&mut self, notice: RolloutNotice, now: u64) {
+        if let Some(bundle) =
+            self.bundles.get_mut(&notice.bundle).filter(|bundle| bundle.release.state.id == notice.release)
+        {
+            bundle.resume_rollback(&notice, now);
+            self.queue.push(&notice.bundle);
+        }
+        self.notices.insert(notice.bundle.clone(), notice);
+    }
+
+    fn end_soaks(&mut self) {
+        self.notices.values_mut().for_each(|notice| notice.is_soaking = false);
     }
 
     fn define_fields(&mut self, request: &FieldRequest) {
@@ -358,8 +400,7 @@ impl Reconciler {
     }
 
     fn bundle<'a>(&'a mut self, env: &'a mut Env<'_>, name: &'a str) -> BundleReconciler<'a> {
-        let Self { bundles, queue, requests, discovery, watches, .. } = self;
-        BundleReconciler::new(name, env.reborrow(), bundles, queue, requests, discovery, watches)
+        BundleReconciler::new(name, env.reborrow(), self)
     }
 
     /// Plans all queued bundles before any of them acts, because bundles that share an object must know of each other.
@@ -392,7 +433,7 @@ impl Reconciler {
             self.changed_reports.insert(name.to_owned());
         }
         let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
-        if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, name, is_scan_pending) {
+        if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, &self.nodes, name, is_scan_pending) {
             self.changed_reports.insert(name.to_owned());
         }
     }

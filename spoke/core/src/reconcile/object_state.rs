@@ -4,12 +4,15 @@ mod preflight;
 mod readiness;
 mod requests;
 mod sample;
+mod standing;
 
 use proto_model::annotations::{Prune, Replace};
 use proto_model::{Digest, Health, ObjectPolicy, name as names};
 
 use super::drift::DriftState;
+use super::leftovers::Leftover;
 use crate::ledger::inventory::{PreviousOwner, Tracked};
+use crate::ledger::release::Baseline;
 use crate::object::diff::{self, ApplyReason, LiveState, LiveSummary, SyncAction};
 use crate::object::health::Checks;
 use crate::object::hook_run::Role;
@@ -23,6 +26,7 @@ use readiness::Readiness;
 pub(super) use readiness::StorageClassCheck;
 use requests::Requests;
 use sample::Sample;
+pub(super) use standing::{Loss, Obstacle, Standing};
 
 #[derive(Debug, Default)]
 pub(super) struct ObjectState {
@@ -52,6 +56,9 @@ pub(super) struct ObjectState {
     pub(super) preflight: Preflight,
     pub(super) readiness: Readiness,
     pub(super) drift: DriftState,
+    pub(super) baseline: Baseline,
+    /// Set for an obsolete object that must not be deleted yet.
+    pub(super) leftover: Option<Leftover>,
 }
 
 /// Whether another bundle's manifest for a shared object is applied instead of this bundle's. Holds the status message.
@@ -168,7 +175,11 @@ impl ObjectState {
 
     /// Whether the object is pruned before the new objects are applied.
     pub(super) fn is_pruned_first(&self) -> bool {
-        self.target.is_none() && self.tracked.policy.prune == Prune::First
+        self.awaits_pruning() && self.tracked.policy.prune == Prune::First
+    }
+
+    pub(super) fn awaits_pruning(&self) -> bool {
+        self.target.is_none() && self.leftover.is_none()
     }
 
     pub(super) fn needs_recreate(&self) -> bool {

@@ -45,7 +45,7 @@ pub(super) enum PruneScope {
 impl PruneScope {
     pub(super) fn includes(self, object: &ObjectState) -> bool {
         match self {
-            Self::All => object.target.is_none(),
+            Self::All => object.awaits_pruning(),
             Self::First => object.is_pruned_first(),
         }
     }
@@ -71,7 +71,9 @@ pub(super) fn check(
     is_selected: impl Fn(&ObjectState) -> bool,
 ) -> Result<(), String> {
     let deleted = bundle.objects.iter().filter(|(identity, object)| {
-        is_selected(object) && PruneAction::of(object, new_owners.get(*identity), permit.orphan) == PruneAction::Delete
+        is_selected(object)
+            && !permit.keep.contains(identity)
+            && PruneAction::of(object, new_owners.get(*identity), permit.orphan) == PruneAction::Delete
     });
     prune::check_permit(permit, used, deleted.map(|(identity, _)| identity))
 }
@@ -95,6 +97,7 @@ pub(super) fn attribute_earlier_deletion(bundles: &mut Bundles, ledger: &Ledger,
         let scope = if object.is_pruned_first() { PruneScope::First } else { PruneScope::All };
         let is_selected = |object: &ObjectState| object.is_from_ledger && scope.includes(object);
         if PruneAction::of(object, new_owners.get(identity), permit.orphan) == PruneAction::Delete
+            && !permit.keep.contains(identity)
             && check(bundle, permit, used(bundle, Some(entry)), new_owners, is_selected).is_ok()
             && let Some(object) = bundle.objects.get_mut(identity)
         {

@@ -1,6 +1,7 @@
 //! Decides when to read a workload's Pods, and what they mean for its health.
 //!
-//! Pods are read only while their workload is not Healthy. A finding replaces the workload's message, and makes it
+//! Pods are read only while their workload is not Healthy, or while a rollout soaks its new template.
+//! A finding replaces the workload's message, and makes it
 //! Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
 //! database, a Secret or a node.
 //!
@@ -12,7 +13,7 @@ use proto_model::{Digest, Health, ProblemReason};
 
 use crate::effect::Now;
 use crate::limits;
-use crate::object::health::pods::{Cause, Finding, Revision};
+use crate::object::health::pods::{Cause, Finding, PodFacts, Revision};
 use crate::object::health::{Assessment, Workload};
 
 #[derive(Debug, Default)]
@@ -35,11 +36,13 @@ struct SubjectState {
     revision: Option<(String, Revision)>,
     read_due_at: Option<u64>,
     last_read_at: Option<u64>,
+    read_interval: u64,
     pods: Pods,
+    facts: PodFacts,
     job: JobProgress,
     /// Why the API server refused to delete a stuck Pod.
     deletion_refusal: Option<String>,
-    verdict: Option<Verdict>,
+    diagnosis: Option<Diagnosis>,
 }
 
 /// The result of the last read.
@@ -66,7 +69,7 @@ enum JobProgress {
 
 /// A workload's health with its Pods taken into account.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct Diagnosis {
     pub(super) health: Health,
     pub(super) message: String,
     pub(super) reason: Option<ProblemReason>,
@@ -78,7 +81,7 @@ pub(super) struct Verdict {
 /// How a read of the Pods ended.
 #[derive(Debug)]
 pub(super) enum ReadResult {
-    Found { finding: Option<Finding>, pages: usize },
+    Found { finding: Option<Finding>, facts: PodFacts, pages: usize },
     Forbidden(String),
     Failed { retry_after_millis: Option<u64> },
 }
@@ -89,17 +92,39 @@ pub(super) struct MonitorInputs<'a> {
     /// An earlier process saw the bundle Healthy and tracked this object.
     pub(super) was_installed: bool,
     pub(super) replaces_stuck_pods: bool,
+    pub(super) is_soaking: bool,
     pub(super) now: Now,
 }
 
 impl PodMonitor {
-    pub(super) fn verdict(&self, workload: &Workload, assessment: &Assessment) -> Option<&Verdict> {
-        let applies = |verdict: &&Verdict| verdict.overrides_healthy || assessment.health != Health::Healthy;
-        self.state.verdict.as_ref().filter(|_| self.subject == workload.subject).filter(applies)
+    pub(super) fn diagnosis(&self, workload: &Workload, assessment: &Assessment) -> Option<&Diagnosis> {
+        let applies = |diagnosis: &&Diagnosis| diagnosis.overrides_healthy || assessment.health != Health::Healthy;
+        self.state.diagnosis.as_ref().filter(|_| self.subject == workload.subject).filter(applies)
     }
 
     pub(super) fn finding(&self) -> Option<&Finding> {
         if let Pods::Read(finding) = &self.state.pods { finding.as_ref() } else { None }
+    }
+
+    pub(super) fn facts(&self) -> &PodFacts {
+        &self.state.facts
+    }
+
+    pub(super) fn has_read(&self) -> bool {
+        !matches!(self.state.pods, Pods::Unread)
+    }
+
+    pub(super) fn awaits_first_read(&self) -> bool {
+        self.state.last_read_at.is_none()
+    }
+
+    /// The permission that the last read lacked.
+    pub(super) fn missing_permission(&self) -> Option<&str> {
+        if let Pods::Forbidden(permission) = &self.state.pods { Some(permission) } else { None }
+    }
+
+    pub(super) fn is_about(&self, workload: &Workload) -> bool {
+        self.subject == workload.subject
     }
 
     /// Whether the Pods of a failed Job have been read, so that it may be deleted.
@@ -120,7 +145,7 @@ impl PodMonitor {
         self.ran_before |= is_working || self.is_proven;
     }
 
-    /// Recomputes the verdict. Returns when the Pods are to be read next.
+    /// Recomputes the diagnosis. Returns when the Pods are to be read next.
     pub(super) fn update(&mut self, inputs: &MonitorInputs<'_>) -> Option<u64> {
         let MonitorInputs { workload, assessment, now, .. } = *inputs;
         let now = now.mono_millis;
@@ -132,19 +157,22 @@ impl PodMonitor {
         let is_healthy = assessment.health == Health::Healthy;
         let is_crashing = self.finding().is_some_and(|finding| finding.cause.is_exit());
         // The limit ends the wait if Pods can no longer be read, or if a node's clock is ahead.
-        let has_recovered = is_healthy && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000;
+        let has_recovered =
+            is_healthy && !inputs.is_soaking && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000;
         let may_relapse = !(workload.is_job() || workload.is_idle || has_recovered);
         if is_healthy && !(is_crashing && may_relapse) {
-            (self.state.verdict, self.state.read_due_at) = (None, None);
+            (self.state.diagnosis, self.state.read_due_at) = (None, None);
             if !matches!(self.state.pods, Pods::Forbidden(_)) {
                 self.state.pods = Pods::Unread;
             }
-            return None;
+            self.state.facts = PodFacts::default();
+            let is_watched = inputs.is_soaking && may_relapse && workload.is_observed && !self.is_reading;
+            return is_watched.then(|| self.state.next_soak_read(unchanged_millis));
         }
         self.state.schedule_read(workload, was_healthy, now);
-        self.state.verdict = self.judge(inputs, unchanged_millis);
-        if let Some(verdict) = &mut self.state.verdict {
-            verdict.overrides_healthy = is_crashing && may_relapse;
+        self.state.diagnosis = self.judge(inputs, unchanged_millis);
+        if let Some(diagnosis) = &mut self.state.diagnosis {
+            diagnosis.overrides_healthy = is_crashing && may_relapse;
         }
         self.state.read_due_at.filter(|_| workload.is_observed && !self.is_reading)
     }
@@ -153,15 +181,16 @@ impl PodMonitor {
     fn record_proof(&mut self, workload: &Workload, now: u64) -> bool {
         let Some((Health::Healthy, _, since)) = self.state.assessed else { return false };
         let has_lasted = workload.has_readiness_probe || now.saturating_sub(since) >= limits::WORKLOAD_PROVEN_MILLIS;
-        self.is_proven |= has_lasted && self.state.verdict.is_none() && !workload.is_idle;
+        self.is_proven |= has_lasted && self.state.diagnosis.is_none() && !workload.is_idle;
         self.subject == workload.subject
     }
 
     /// `had_failed` is whether the workload was a failed Job when the read began.
     pub(super) fn on_read(&mut self, result: ReadResult, had_failed: bool, now: u64) {
-        let is_degraded = self.state.verdict.as_ref().is_some_and(|verdict| verdict.health == Health::Degraded);
+        let is_degraded = self.state.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.health == Health::Degraded);
         let delay = match result {
-            ReadResult::Found { finding, pages } => {
+            ReadResult::Found { finding, facts, pages } => {
+                self.state.facts = facts;
                 self.state.record_finding(finding, had_failed);
                 if is_degraded || pages > 1 { limits::POD_READ_SLOW_MILLIS } else { limits::POD_READ_MILLIS }
             }
@@ -178,6 +207,7 @@ impl PodMonitor {
         }
         // The Job failed during this read, which may have missed the exit.
         let delay = if matches!(self.state.job, JobProgress::Failed { .. }) { 0 } else { delay };
+        self.state.read_interval = delay;
         (self.state.last_read_at, self.state.read_due_at) = (Some(now), Some(now + delay));
     }
 
@@ -185,9 +215,9 @@ impl PodMonitor {
         self.state.deletion_refusal = Some(message);
     }
 
-    fn judge(&self, inputs: &MonitorInputs<'_>, unchanged_millis: u64) -> Option<Verdict> {
+    fn judge(&self, inputs: &MonitorInputs<'_>, unchanged_millis: u64) -> Option<Diagnosis> {
         let MonitorInputs { workload, assessment, .. } = *inputs;
-        let own = |health, message: String| Verdict {
+        let own = |health, message: String| Diagnosis {
             health,
             message,
             reason: assessment.reason,
@@ -196,7 +226,7 @@ impl PodMonitor {
         };
         if self.state.job == (JobProgress::Failed { was_seen_running: true }) {
             // `drover wait` ends at the first Degraded report, so that report must have the exit code.
-            return Some(Verdict { reason: None, ..own(Health::Progressing, "has failed; reading its Pods".into()) });
+            return Some(Diagnosis { reason: None, ..own(Health::Progressing, "has failed; reading its Pods".into()) });
         }
         let finding = match &self.state.pods {
             Pods::Unread => return None,
@@ -204,9 +234,12 @@ impl PodMonitor {
                 let suffix = format!("; cannot read its Pods: {permission}");
                 let end =
                     assessment.message.floor_char_boundary(limits::PROBLEM_BYTES_MAX.saturating_sub(suffix.len()));
-                let verdict =
+                let diagnosis =
                     own(assessment.health, truncate_message(&format!("{}{suffix}", &assessment.message[..end])));
-                return Some(Verdict { reason: assessment.reason.or(Some(ProblemReason::PodsForbidden)), ..verdict });
+                return Some(Diagnosis {
+                    reason: assessment.reason.or(Some(ProblemReason::PodsForbidden)),
+                    ..diagnosis
+                });
             }
             Pods::Read(finding) => finding.as_ref(),
         };
@@ -225,16 +258,19 @@ impl PodMonitor {
         if let Some(refusal) = self.state.deletion_refusal.as_ref().filter(|_| finding.cause == Cause::Stuck) {
             let message =
                 format!("Pod {} is stuck on an abandoned revision and cannot be deleted: {refusal}", finding.pod);
-            return Some(Verdict {
+            return Some(Diagnosis {
                 reason: Some(finding.cause.reason()),
                 ..own(Health::Degraded, truncate_message(&message))
             });
         }
         let is_update = !workload.is_job() && (self.ran_before || inputs.was_installed && workload.is_revised);
         let is_lasting = is_lasting(finding, inputs, is_update || self.is_proven && !workload.is_job());
-        Some(Verdict {
+        Some(Diagnosis {
             reason: Some(finding.cause.reason()),
-            is_crashing_update: is_update && !finding.is_outdated && matches!(finding.cause, Cause::CrashLoop { .. }),
+            is_crashing_update: is_update
+                && !finding.is_outdated
+                && !finding.is_recovering
+                && matches!(finding.cause, Cause::CrashLoop { .. }),
             ..own(
                 if is_degraded || is_lasting { Health::Degraded } else { Health::Progressing },
                 finding.message.clone(),
@@ -269,6 +305,11 @@ impl SubjectState {
                 0
             }
         }
+    }
+
+    fn next_soak_read(&self, unchanged_millis: u64) -> u64 {
+        let slowest = if unchanged_millis >= limits::SOAK_QUIET_MILLIS { limits::SOAK_QUIET_READ_MILLIS } else { 0 };
+        self.last_read_at.map_or(0, |at| at + self.read_interval.max(slowest))
     }
 
     fn schedule_read(&mut self, workload: &Workload, was_healthy: bool, now: u64) {

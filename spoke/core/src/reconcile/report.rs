@@ -5,10 +5,11 @@ use proto_model::plural::counted;
 use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Report, Sync, Variables, limits};
 
 use super::bundle_state::{Bundle, Bundles};
-use super::dependencies;
+use super::nodes::NodeMonitor;
 use super::object_state::ObjectState;
 use super::queue::WorkQueue;
 use super::watches::Watches;
+use super::{dependencies, verdict};
 use crate::backend::Env;
 use crate::ledger::suspension::Origin;
 use crate::ledger_store::LedgerStore;
@@ -30,6 +31,7 @@ pub(super) fn refresh(
     bundles: &mut Bundles,
     queue: &mut WorkQueue,
     watches: &Watches,
+    nodes: &NodeMonitor,
     name: &str,
     is_scan_pending: bool,
 ) -> bool {
@@ -45,12 +47,8 @@ pub(super) fn refresh(
             (variant, Variables::default().digest(), summarize_removal(bundle, is_scan_pending))
         }
     };
-    // The hub already knows its own suspensions.
-    let suspended =
-        ledger.longest_suspension_from(Origin::Cluster, name).map(|local| suspension::problem(Origin::Cluster, local));
-    let has_space = summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX;
-    let suspended = suspended.filter(|problem| has_space && !summary.problems.contains(problem));
-    summary.problems.extend(suspended);
+    add_local_suspension(ledger, name, &mut summary);
+    let release = entry.assignment().map(|_| verdict::judge(bundle, &summary, nodes)).unwrap_or_default();
     let is_current = bundle.is_current() && ledger.reverted(name).is_none();
     if is_current && !bundle.installed {
         bundle.installed = true;
@@ -74,12 +72,14 @@ pub(super) fn refresh(
         problems: summary.problems,
         problems_more: summary.problems_more,
         since_unix_millis: env.cx.time().unix_millis,
+        release,
     };
+    if report.is_passing() {
+        bundle.record_pass(env.cx.now());
+    }
     trial::amend(ledger, &mut report);
-    if let Some(previous) =
-        bundle.report.as_ref().filter(|previous| ReportState::of(previous) == ReportState::of(&report))
-    {
-        report.since_unix_millis = previous.since_unix_millis;
+    if let Some(previous) = &bundle.report {
+        report.since_unix_millis = since(previous, &report);
     }
     if bundle.report.as_ref() == Some(&report) {
         return false;
@@ -88,6 +88,25 @@ pub(super) fn refresh(
     record_transitions(env, bundle, &report);
     bundle.report = Some(report);
     true
+}
+
+/// The hub already knows its own suspensions.
+fn add_local_suspension(ledger: &crate::ledger::Ledger, name: &str, summary: &mut Summary) {
+    let suspended =
+        ledger.longest_suspension_from(Origin::Cluster, name).map(|local| suspension::problem(Origin::Cluster, local));
+    let has_space = summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX;
+    let suspended = suspended.filter(|problem| has_space && !summary.problems.contains(problem));
+    summary.problems.extend(suspended);
+}
+
+/// A report's digest does not cover its verdict and notes, so a change to those must move its time.
+fn since(previous: &Report, report: &Report) -> u64 {
+    let is_same_state = ReportState::of(previous).without_verdict() == ReportState::of(report).without_verdict();
+    if is_same_state {
+        previous.since_unix_millis + u64::from(previous.release != report.release)
+    } else {
+        report.since_unix_millis
+    }
 }
 
 fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary {
@@ -110,6 +129,9 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
     problems.extend(prune_problems(bundle));
     let (is_unplanned, is_pruning) = (!bundle.is_fully_planned(), bundle.is_pruning || bundle.has_pending_hook_phase());
     let mut summary = report::summarize(&objects, BundleConditions { problems, is_unplanned, is_pruning });
+    if bundle.release.disrupted_at.is_some() || bundle.release.state.needs_baseline {
+        summary.problems.iter_mut().for_each(|problem| problem.is_crashing_update = false);
+    }
     for (identity, object) in bundle.targets().filter(|(_, object)| object.has_only_manual_drift()) {
         if summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX {
             summary.problems.push(report::problem(identity, false, &manual_fields::describe(object.manual_fields())));
@@ -178,7 +200,7 @@ fn summarize_removal(bundle: &Bundle, is_scan_pending: bool) -> Summary {
 /// Why obsolete objects still exist.
 fn prune_problems(bundle: &Bundle) -> impl Iterator<Item = ObjectProblem> {
     bundle.objects.iter().filter_map(|(identity, object)| {
-        let retry = object.requests.retry.as_ref().filter(|_| object.target.is_none())?;
+        let retry = object.requests.retry.as_ref().filter(|_| object.awaits_pruning())?;
         Some(report::problem(identity, retry.is_final, &retry.message).with_reason(retry.problem))
     })
 }

@@ -16,12 +16,41 @@ use crate::retry_state::RetryState;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    Discover { kind: Kind, previous: Option<RetryState> },
-    ListApiServices { bundle: String, kind: GroupKind },
-    CreateNamespace { bundle: String },
+    Discover {
+        kind: Kind,
+        previous: Option<RetryState>,
+    },
+    ListApiServices {
+        bundle: String,
+        kind: GroupKind,
+    },
+    CreateNamespace {
+        bundle: String,
+    },
     Diff(Comparison),
-    Object { bundle: String, identity: Identity, action: Action },
-    Pods { bundle: String, identity: Identity, read: PodRead, step: PodStep },
+    Object {
+        bundle: String,
+        identity: Identity,
+        action: Action,
+    },
+    Pods {
+        bundle: String,
+        identity: Identity,
+        read: PodRead,
+        step: PodStep,
+    },
+    Nodes,
+    /// The endpoints of a Service, for the verdict on this release.
+    Endpoints {
+        bundle: String,
+        identity: Identity,
+        release: Digest,
+    },
+    /// A page of the Pods that may need obsolete objects.
+    Users {
+        bundle: String,
+        search: super::leftovers::UserSearch,
+    },
 }
 
 /// The state of a workload when a read of its Pods began.
@@ -144,11 +173,13 @@ pub(super) enum ComparisonStep {
 impl Request {
     pub(super) fn bundle(&self) -> Option<&str> {
         match self {
-            Self::Discover { .. } => None,
+            Self::Discover { .. } | Self::Nodes => None,
             Self::ListApiServices { bundle, .. }
             | Self::CreateNamespace { bundle }
             | Self::Diff(Comparison { bundle, .. })
             | Self::Pods { bundle, .. }
+            | Self::Endpoints { bundle, .. }
+            | Self::Users { bundle, .. }
             | Self::Object { bundle, .. } => Some(bundle),
         }
     }

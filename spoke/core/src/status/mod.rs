@@ -23,6 +23,7 @@ pub(crate) struct ReportState {
     is_drifted: bool,
     /// The report's digest does not cover it. As part of the state, it changes the report's time and with that the digest.
     has_crashing_update: bool,
+    is_passing: bool,
 }
 
 impl ReportState {
@@ -33,12 +34,17 @@ impl ReportState {
             health: report.health,
             is_drifted: report.drifted,
             has_crashing_update: report.has_crashing_update(),
+            is_passing: report.is_passing(),
         }
+    }
+
+    pub(crate) fn without_verdict(self) -> Self {
+        Self { is_passing: false, ..self }
     }
 
     /// How long `next` must wait after a report in this state was sent.
     ///
-    /// Counts and messages can change with every object and every Pod. Becoming Healthy, or ceasing to be, never waits.
+    /// Counts and messages can change with every object and every Pod. Becoming Healthy or passing, or ceasing to be, never waits.
     pub(crate) fn delay_millis(self, next: &Report) -> u64 {
         let state = Self::of(next);
         let first = next.problems.first();

@@ -12,7 +12,7 @@ use crate::ledger::trial::{Fallback, Trial};
 /// would start the next wave and forget the deletions that lead to it.
 pub(crate) fn amend(ledger: &Ledger, report: &mut Report) {
     let Some(trial) = ledger.trials.get(&report.bundle) else { return };
-    let is_ready = (report.sync, report.health) == (Sync::Applied, Health::Healthy);
+    let is_ready = report.is_passing();
     if report.sync == Sync::Applied {
         report.sync = Sync::Applying;
     }
@@ -20,6 +20,7 @@ pub(crate) fn amend(ledger: &Ledger, report: &mut Report) {
         (report.variant, report.variables) = (Some(reverted.assigned.variant), reverted.assigned.variables.digest());
         // The health of the earlier content says nothing about the assigned one.
         (report.sync, report.health) = (Sync::Failed, Health::Unknown);
+        report.release = Default::default();
         ObjectProblem::new(None, true, abridge_message(&message)).with_reason(ProblemReason::CutOff)
     } else if is_ready {
         let message = "waiting to confirm the change with a new connection to the hub (revertIfCutOff)";

@@ -146,12 +146,17 @@ impl World {
                 vec![done(self.patch(&identity, &uid, &resource_version, &patch))]
             }
             Op::List { kind, .. } => {
-                let sets =
-                    self.objects.iter().filter(|(one, _)| one.kind == kind.kind && one.kind.kind == "ReplicaSet");
+                let sets = self.objects.iter().filter(|(one, _)| {
+                    one.kind == kind.kind
+                        && ["ReplicaSet", "ControllerRevision", "EndpointSlice"].contains(&&*one.kind.kind)
+                });
                 vec![done(Outcome::Listed(sets.map(|(_, set)| Arc::new(set.manifest.clone())).collect()))]
             }
             Op::ListPods { labels, page, .. } => vec![done(Outcome::Pods(self.pods(&labels, page.as_deref())))],
-            Op::ListPage(_) => unreachable!("only the runtime reads trees"),
+            Op::ListPage(query) => {
+                let items = self.objects.iter().filter(|(one, _)| one.kind == query.kind.kind);
+                vec![done(Outcome::Page { items: items.map(|(_, item)| item.manifest.clone()).collect(), next: None })]
+            }
             Op::As(_, op) => self.execute(id, *op),
         }
     }

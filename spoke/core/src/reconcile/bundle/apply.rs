@@ -196,6 +196,30 @@ impl BundleReconciler<'_> {
         }
     }
 
+    /// A claim cannot shrink, and must not be recreated. Returns whether a rollback goes on with the object as it is.
+    fn leave_unreverted(&mut self, identity: &Identity) -> bool {
+        let holds_data = proto_model::assign::is_protected(&identity.kind) || identity.kind.is("", "PersistentVolume");
+        let Some(bundle) =
+            self.bundles.get_mut(self.name).filter(|bundle| holds_data && bundle.release.state.rollback.is_some())
+        else {
+            return false;
+        };
+        let Some(object) = bundle
+            .objects
+            .get_mut(identity)
+            .filter(|object| object.exists_with_tracked_uid() && object.tracked.previous_owner.is_none())
+        else {
+            return false;
+        };
+        object.tracked.applied = Some(object.desired_digest);
+        object.tracked.managed = object.live().map_or(object.tracked.managed, |live| live.managed);
+        object.baseline.is_unreverted = true;
+        object.requests.on_applied();
+        object.drift.on_apply_failed();
+        bundle.mark_unsaved(self.now);
+        true
+    }
+
     pub(super) fn on_apply_failed(&mut self, identity: &Identity, mut failure: Failure) {
         if failure.reason == Reason::NoSuchNamespace
             && let Some(desired) = self.bundle_mut().and_then(Bundle::desired_mut)
@@ -215,6 +239,9 @@ impl BundleReconciler<'_> {
         let may_recreate = may_be_immutable
             && !object.preflight.recreate
             && object.policy().replace_policy(&identity.kind) != Replace::Never;
+        if may_be_immutable && !failure.is_admission_denial && self.leave_unreverted(identity) {
+            return;
+        }
         if let Some(bundle) = self.bundles.get(self.name) {
             failure.message = with_remedy(bundle, identity, &failure);
         }

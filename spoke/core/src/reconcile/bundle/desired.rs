@@ -1,7 +1,7 @@
 //! Plans a bundle: binds its content to the cluster's variables and records the desired state of each object.
 
 use proto_model::assign::Entry;
-use proto_model::{Digest, HealthCheck, Identity};
+use proto_model::{Digest, HealthCheck, Identity, verdict};
 use serde_json::Value as Json;
 
 use super::{BundleReconciler, hooks};
@@ -26,6 +26,8 @@ impl BundleReconciler<'_> {
         ownership::invalidate_transfers(self.bundles, self.queue, self.now);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let (settings, scopes) = (&content.variant().settings, self.discovery.scopes());
+        let inputs = verdict::release_id(content.digest(), assignment.variables.digest());
+        bundle.begin_release(inputs, content.digest(), self.notice, self.now);
         if bundle.checks.definitions() != settings.health {
             replace_health_checks(bundle, &settings.health);
             self.watches.invalidate();
@@ -56,7 +58,7 @@ impl BundleReconciler<'_> {
             Err(problems) => return bundle.plan = Plan::Failed(problems, UnboundObjects::of(content)),
         };
         // New inputs get a new preflight.
-        let inputs = Digest::of_parts([&content.digest().0[..], &assignment.variables.digest().0[..]]);
+
         let previous = bundle.planned_inputs.replace(inputs);
         bundle.has_started_writing &= previous == Some(inputs);
         if previous.is_some_and(|previous| previous != inputs) {

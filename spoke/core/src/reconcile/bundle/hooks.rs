@@ -1,4 +1,4 @@
-//! Runs install, upgrade and delete hooks.
+//! Runs install, upgrade, rollback and delete hooks.
 //!
 //! The current run and its phase are stored in the inventory, and a hook's result is stored before the hook is deleted, so a restart
 //! repeats no hook.
@@ -150,10 +150,18 @@ pub(super) fn choose_run(bundle: &mut Bundle, content: &Content, manifests: &[Js
         bundle.installed = false;
     }
     let stored_event = stored.as_ref().and_then(|run| run.event);
+    let is_rollback = bundle.release.state.rollback.is_some_and(|rollback| !rollback.runs_upgrade_hooks);
+    let event = if is_rollback { Event::Rollback } else { Event::Upgrade };
+    let follows_rollback = stored.as_ref().is_some_and(|run| run.attempt.is_some());
+    let attempt = (is_rollback || follows_rollback).then_some(bundle.generation);
     let run = hook_run::content(manifests, &content.variant().objects).map(|id| match stored {
         Some(run) if run.content == id && run.event != Some(Event::Delete) => run,
-        None if bundle.variant == Some(content.digest()) => HookRun { content: id, event: None, phase: Phase::Post },
-        _ if bundle.installed || stored_event == Some(Event::Upgrade) => HookRun::start(id, Event::Upgrade, manifests),
+        None if bundle.variant == Some(content.digest()) => {
+            HookRun { content: id, event: None, phase: Phase::Post, attempt: None }
+        }
+        _ if bundle.installed || matches!(stored_event, Some(Event::Upgrade | Event::Rollback)) => {
+            HookRun { attempt, ..HookRun::start(id, event, manifests) }
+        }
         _ => {
             bundle.is_first_attempt = stored_event != Some(Event::Install);
             HookRun::start(id, Event::Install, manifests)

@@ -7,6 +7,7 @@ mod adopt;
 mod apply;
 mod autoscaler;
 mod desired;
+mod endpoints;
 mod get;
 mod hooks;
 mod marks;
@@ -22,10 +23,12 @@ mod upgrade;
 
 use proto_model::assign::Entry;
 use proto_model::report::ProblemReason;
+use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Permit, name as names};
 
 use super::bundle_state::{Bundle, Bundles, Step};
 use super::discovery::Discovery;
+use super::nodes::NodeMonitor;
 use super::object_state::ObjectState;
 use super::ownership::{self, Owners};
 use super::permit::PruneScope;
@@ -53,25 +56,35 @@ pub(super) struct BundleReconciler<'a> {
     requests: &'a mut RequestScheduler,
     discovery: &'a mut Discovery,
     watches: &'a mut Watches,
+    nodes: &'a mut NodeMonitor,
+    notice: Option<&'a RolloutNotice>,
 }
 
 impl<'a> BundleReconciler<'a> {
-    pub(super) fn new(
-        name: &'a str,
-        env: Env<'a>,
-        bundles: &'a mut Bundles,
-        queue: &'a mut WorkQueue,
-        requests: &'a mut RequestScheduler,
-        discovery: &'a mut Discovery,
-        watches: &'a mut Watches,
-    ) -> Self {
-        Self { name, now: env.cx.now(), ledger: env.store.ledger(), env, bundles, queue, requests, discovery, watches }
+    pub(super) fn new(name: &'a str, env: Env<'a>, reconciler: &'a mut super::Reconciler) -> Self {
+        let super::Reconciler { bundles, queue, requests, discovery, watches, nodes, notices, .. } = reconciler;
+        let notice = notices.get(name);
+        Self {
+            name,
+            now: env.cx.now(),
+            ledger: env.store.ledger(),
+            env,
+            bundles,
+            queue,
+            requests,
+            discovery,
+            watches,
+            nodes,
+            notice,
+        }
     }
 
     /// Runs a full pass.
     pub(super) fn reconcile(&mut self) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         bundle.queued_steps.clear();
+        bundle.release.is_soaking =
+            self.notice.is_some_and(|notice| notice.is_soaking && notice.release == bundle.release.state.id);
         match self.ledger.entries.get(self.name) {
             _ if self.ledger.is_suspended(self.name) => self.reconcile_suspended(),
             _ if self.ledger.reverted(self.name).is_some() => self.reconcile_reverted(),
@@ -161,11 +174,12 @@ impl<'a> BundleReconciler<'a> {
         let are_dependencies_met = problems.is_empty();
         let are_kinds_settled =
             self.discovery.discover(&mut self.env, self.bundles, self.requests, self.name, &mut problems);
+        let has_baseline = are_dependencies_met && self.take_baseline();
         let namespace = settings.namespace.as_ref();
         let inputs = StepInputs {
             now: self.now,
             drift: settings.drift,
-            may_apply: are_kinds_settled && are_dependencies_met,
+            may_apply: are_kinds_settled && has_baseline,
             may_create_namespace: !namespace.is_some_and(|own| self.owners().provides_namespace(self.name, own)),
             skips_preflight: settings.skips_preflight,
             budget: self.requests.step_budget() + limits::STEPS_AHEAD_MAX,
@@ -175,6 +189,7 @@ impl<'a> BundleReconciler<'a> {
         ownership::find_new_owners(self.bundles, self.queue, self.env.store, self.name);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         problems.extend_from_slice(bundle.plan_problems());
+        bundle.mark_leftovers(permit, self.now);
         begin_pass(bundle, self.now);
         bundle.problems = problems;
         hooks::complete_non_job_hooks(bundle, self.now);
@@ -182,7 +197,7 @@ impl<'a> BundleReconciler<'a> {
             single_write::choose(bundle);
         }
         let (mut steps, must_prune_first) = steps::compute(bundle, &inputs);
-        if bundle.is_pruning && bundle.is_current() {
+        if bundle.is_pruning && !bundle.release.state.needs_baseline && bundle.has_done_its_part() {
             steps.extend(self.prune_steps(permit, PruneScope::All));
         } else if must_prune_first {
             steps.extend(self.prune_steps(permit, PruneScope::First));
@@ -194,7 +209,20 @@ impl<'a> BundleReconciler<'a> {
         {
             bundle.queued_steps = remaining.into();
         }
+        self.find_users(&[]);
+        if self.bundles.get(self.name).is_some_and(|bundle| !bundle.release.state.needs_baseline) {
+            self.monitor_endpoints();
+        }
         self.release_manifests();
+    }
+
+    /// Returns whether the state before the release is on record.
+    fn take_baseline(&mut self) -> bool {
+        if self.bundles.get(self.name).is_some_and(|bundle| bundle.release.state.needs_baseline) {
+            self.monitor_endpoints();
+        }
+        let time = self.env.cx.time();
+        self.bundle_mut().is_some_and(|bundle| bundle.take_baseline(time))
     }
 
     /// Keeps the status up to date and changes nothing.
@@ -202,6 +230,9 @@ impl<'a> BundleReconciler<'a> {
         self.monitor_pods();
         self.poll_unwatched();
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        if let Some(Entry::Run(assignment)) = self.ledger.entries.get(self.name) {
+            bundle.mark_leftovers(&assignment.permit, self.now);
+        }
         begin_pass(bundle, self.now);
         let has_blocked_work = match self.ledger.is_assigned(self.name) {
             true => !bundle.is_applied() || bundle.is_pruning,
@@ -213,7 +244,12 @@ impl<'a> BundleReconciler<'a> {
         let steps = steps::read_only(bundle, self.now, self.requests.step_budget(), |object| {
             object.next_action() == SyncAction::Get
         });
+        let has_baseline = !bundle.release.state.needs_baseline;
         self.execute(steps);
+        if has_baseline {
+            self.monitor_endpoints();
+        }
+
         self.release_manifests();
     }
 
@@ -241,6 +277,10 @@ impl<'a> BundleReconciler<'a> {
             Step::Preflight(identity) => self.preflight(identity),
             Step::Apply(identity, reason) => self.apply(identity, *reason),
             Step::CheckEndpoints(identity) => self.check_endpoints(identity, 0),
+            Step::FindUsers(due) => {
+                self.find_users(due);
+                true
+            }
         }
     }
 
@@ -370,4 +410,5 @@ fn begin_pass(bundle: &mut Bundle, now: u64) {
     bundle.may_prune = false;
     bundle.is_pruning = bundle.has_obsolete_objects();
     bundle.refresh_objects(now);
+    bundle.observe_release(now);
 }

@@ -1,4 +1,4 @@
-//! Reads the Pods of workloads that are not Healthy, and replaces a StatefulSet's stuck Pod where the bundle asks for it.
+//! Reads the Pods of workloads that are soaking or not Healthy, and replaces a StatefulSet's stuck Pod where the bundle asks for it.
 //!
 //! A read lists the workload's revisions, unless the current one is known, and then its Pods page by page. It runs
 //! alongside other requests for the workload, and its failure never blocks an apply.
@@ -9,7 +9,7 @@ use super::BundleReconciler;
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
-use crate::object::health::pods::{PodScan, Revision, StuckPod};
+use crate::object::health::pods::{PodFacts, PodScan, Revision, StuckPod};
 use crate::object::pod::PodPage;
 use crate::port::{Failure, Op, Outcome, Reason};
 use crate::reconcile::object_state::ObjectState;
@@ -24,23 +24,43 @@ impl BundleReconciler<'_> {
         let (now, replaces_stuck_pods) = (self.env.cx.time(), self.replaces_stuck_pods());
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let (mut due, mut reading) = (Vec::new(), 0);
+        let mut needs_nodes = false;
         for (identity, object) in &mut bundle.objects {
             let is_monitored = object.target.is_some() && !object.is_preexisting && !object.is_idle_hook();
+            let is_soaking = bundle.release.is_soaking
+                && object.has_new_template()
+                && object.is_applied()
+                && !bundle.release.state.needs_baseline;
             if let LiveState::Live(live) = &object.observed
                 && let Some(workload) = live.workload.as_deref().filter(|_| is_monitored)
             {
                 let was_installed = object.is_from_ledger && bundle.installed;
-                let inputs =
-                    MonitorInputs { workload, assessment: &live.assessment, was_installed, replaces_stuck_pods, now };
+                let inputs = MonitorInputs {
+                    workload,
+                    assessment: &live.assessment,
+                    was_installed,
+                    replaces_stuck_pods,
+                    is_soaking,
+                    now,
+                };
                 let monitor = object.readiness.pods.get_or_insert_default();
                 reading += usize::from(monitor.is_reading);
-                match monitor.update(&inputs) {
+                let mut due_at = monitor.update(&inputs);
+                if bundle.release.state.needs_baseline && monitor.awaits_first_read() {
+                    // The release waits for this read.
+                    due_at = due_at.map(|at| at.min(self.now));
+                }
+                needs_nodes |= monitor.facts().needs_nodes;
+                match due_at {
                     Some(at) if at <= self.now => due.push((at, identity.clone())),
                     Some(at) => bundle.timer.wake_at(at),
                     None => {}
                 }
             }
             object.remember_failure(identity);
+        }
+        if needs_nodes {
+            self.check_nodes();
         }
         // Each response causes another pass, which starts the next read.
         due.sort();
@@ -49,6 +69,14 @@ impl BundleReconciler<'_> {
                 return;
             }
             self.start_pod_read(&identity);
+        }
+    }
+
+    fn check_nodes(&mut self) {
+        if self.may_act()
+            && let Some((request, op)) = self.nodes.start_read(self.now)
+        {
+            self.requests.send(&mut self.env, self.bundles, request, op);
         }
     }
 
@@ -69,7 +97,11 @@ impl BundleReconciler<'_> {
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
         // A failed Job is explained by its last attempt.
         let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
-        self.list_pods(identity, read, Box::new(PodScan::new(revision, reported)), None);
+        let mut scan = Box::new(PodScan::new(revision, reported));
+        scan.nodes = self.nodes.unusable(self.now);
+        scan.is_soaking = self.bundles.get(self.name).is_some_and(|bundle| bundle.release.is_soaking)
+            && self.object(identity).is_some_and(ObjectState::has_new_template);
+        self.list_pods(identity, read, scan, None);
     }
 
     fn list_pods(&mut self, identity: &Identity, read: PodRead, scan: Box<PodScan>, page: Option<String>) {
@@ -98,7 +130,11 @@ impl BundleReconciler<'_> {
             (PodStep::ListRevisions(_), Outcome::Listed(history)) => {
                 let Some((workload, monitor)) = self.current_read(identity, read) else { return };
                 let Some(revision) = workload.newest_revision(&history) else {
-                    return self.finish_pod_read(identity, read, ReadResult::Found { finding: None, pages: 0 });
+                    return self.finish_pod_read(
+                        identity,
+                        read,
+                        ReadResult::Found { finding: None, facts: PodFacts::default(), pages: 0 },
+                    );
                 };
                 monitor.set_revision(workload, revision.clone());
                 self.list_first_pods(identity, read, revision);
@@ -122,9 +158,9 @@ impl BundleReconciler<'_> {
         // The decision needs all Pods, and a status that is not about to change.
         let is_certain =
             page.next.is_none() && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
-        let pages = scan.pages;
+        let (pages, facts) = (scan.pages, scan.facts.clone());
         let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
-        self.finish_pod_read(identity, read, ReadResult::Found { finding, pages });
+        self.finish_pod_read(identity, read, ReadResult::Found { finding, facts, pages });
         if let Some(pod) = stuck.filter(|_| replaces_stuck_pods && is_certain) {
             self.delete_stuck_pod(identity, read, pod);
         }

@@ -194,6 +194,15 @@ impl BundleReconciler<'_> {
             Reason::Invalid | Reason::Forbidden if may_be_resolved_by_bundle(bundle, identity) => {
                 self.update_object(identity, pass)
             }
+            // The real apply reports it, and the rest of the bundle still goes back.
+            Reason::Invalid | Reason::Forbidden
+                if bundle.release.state.rollback.is_some()
+                    && object.exists()
+                    && (assign::is_protected(&identity.kind)
+                        || !bundle.objects.values().any(ObjectState::is_pruned_first)) =>
+            {
+                self.update_object(identity, pass)
+            }
             Reason::Invalid | Reason::Forbidden => {
                 failure.message =
                     format!("was rejected in the preflight dry-run: {}", with_remedy(bundle, identity, &failure));

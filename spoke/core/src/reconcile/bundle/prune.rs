@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::annotations::Replace;
-use proto_model::assign::Entry;
+use proto_model::assign::{Assignment, Entry};
 use proto_model::report::ProblemReason;
 use proto_model::{Identity, ObjectProblem, Permit};
 
@@ -19,9 +19,10 @@ use crate::object::order::Stage;
 use crate::object::prune::{self, Justification, OtherBundles, PruneRequest, PruneVerdict};
 use crate::port::{Live, Op, Outcome};
 use crate::reconcile::bundle_state::{Bundle, Plan, Step};
+use crate::reconcile::leftovers::UserSearch;
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::permit::{self, PruneAction, PruneScope};
-use crate::reconcile::request::{Action, into_failure};
+use crate::reconcile::request::{Action, Request, into_failure};
 use crate::reconcile::{dependencies, ownership};
 use crate::retry_state::{Operation, RetryState};
 
@@ -60,12 +61,17 @@ impl BundleReconciler<'_> {
         self.untrack_objects_claimed_by_others();
         ownership::find_new_owners(self.bundles, self.queue, self.env.store, self.name);
         let (now, budget, used) = (self.now, self.requests.step_budget(), self.permit_used());
+        let is_removal = !self.ledger.is_assigned(self.name);
         let Some(bundle) = self.bundle_mut() else { return Vec::new() };
         bundle.is_pruning = bundle.has_obsolete_objects();
         let new_owners = bundle.new_owners.take().unwrap_or_default();
         // `orphan` is also set on the assignment of a bundle that was orphaned and assigned again before this spoke saw the removal.
         let action_for = |identity: &Identity, object: &ObjectState| {
-            PruneAction::of(object, new_owners.get(identity), permit.orphan)
+            PruneAction::of(
+                object,
+                new_owners.get(identity),
+                permit.orphan || is_removal && permit.keep.contains(identity),
+            )
         };
         let stage_of = |identity: &Identity, object: &ObjectState| Stage::of(&identity.kind, object.tracked.order);
         let (mut steps, mut all_confirmed, mut last_stage) = (Vec::new(), true, None);
@@ -107,13 +113,51 @@ impl BundleReconciler<'_> {
                 let is_deleted = scope.includes(object) && action_for(identity, object) == PruneAction::Delete;
                 is_idle && is_deleted && Some(stage_of(identity, object)) == last_stage
             });
-            for (identity, object) in due.take(budget.saturating_sub(steps.len())) {
+            // A removal and `prune: first` do not wait for Pods, which may be what they are meant to stop.
+            let is_unused =
+                |identity| is_removal || scope == PruneScope::First || bundle.users.allow_deletion(identity);
+            let (due, awaited): (Vec<_>, Vec<_>) = due
+                .filter(|(identity, _)| !permit.keep.contains(identity))
+                .partition(|(identity, _)| is_unused(identity));
+            steps.extend(
+                (!awaited.is_empty())
+                    .then(|| Step::FindUsers(awaited.iter().map(|(identity, _)| (*identity).clone()).collect())),
+            );
+            for (identity, object) in due.into_iter().take(budget.saturating_sub(steps.len())) {
                 let is_terminating = object.live().is_some_and(|live| live.deleting.is_some());
                 steps.push(if is_terminating { Step::Get(identity.clone()) } else { Step::Delete(identity.clone()) });
             }
         }
         bundle.new_owners = Some(new_owners);
         steps
+    }
+
+    /// Looks for the Pods that need `due` objects, or that needed others at the last search.
+    pub(super) fn find_users(&mut self, due: &[Identity]) {
+        let may_act = self.may_act();
+        let bundle = self.bundles.get_mut(self.name).filter(|_| may_act);
+        if let Some(search) = bundle.and_then(|bundle| bundle.start_user_search(due, self.now)) {
+            let op = search.page(None);
+            self.requests.send(
+                &mut self.env,
+                self.bundles,
+                Request::Users { bundle: self.name.to_owned(), search },
+                op,
+            );
+        }
+    }
+
+    pub(in crate::reconcile) fn on_users(&mut self, mut search: UserSearch, outcome: Outcome) {
+        if let Some(op) =
+            self.bundles.get_mut(self.name).and_then(|bundle| bundle.on_user_page(&mut search, outcome, self.now))
+        {
+            self.requests.send(
+                &mut self.env,
+                self.bundles,
+                Request::Users { bundle: self.name.to_owned(), search },
+                op,
+            );
+        }
     }
 
     /// An obsolete shared object that another bundle claims leaves this inventory and stays in the cluster.
@@ -200,6 +244,9 @@ impl BundleReconciler<'_> {
             _ if self.has_desired_state() && object.needs_cleanup() => Justification::FinishedHook,
             // A change may have arrived during the GET.
             _ if !bundle.may_prune => return None,
+            Entry::Run(Assignment { permit, .. }) | Entry::Remove(permit) if permit.keep.contains(identity) => {
+                return None;
+            }
             Entry::Run(assignment) => {
                 Justification::Complete { is_in_variant: object.target.is_some(), permit: &assignment.permit }
             }
@@ -223,9 +270,17 @@ impl BundleReconciler<'_> {
     fn list_contents(&mut self, live: &Live) {
         // Objects that are about to be orphaned must survive, so they count as foreign.
         let is_orphaned = |object: &ObjectState| {
-            object.target.is_none() && PruneAction::of(object, None, false) == PruneAction::Orphan
+            object.leftover.is_some()
+                || object.target.is_none() && PruneAction::of(object, None, false) == PruneAction::Orphan
         };
-        let objects = self.bundles.all_objects().filter(|(_, object)| !is_orphaned(object));
+        let is_kept = |identity| {
+            self.ledger
+                .entries
+                .values()
+                .any(|(Entry::Run(Assignment { permit, .. }) | Entry::Remove(permit))| permit.keep.contains(identity))
+        };
+        let objects =
+            self.bundles.all_objects().filter(|(identity, object)| !is_orphaned(object) && !is_kept(identity));
         let inventoried = Arc::new(objects.filter_map(|(_, object)| object.tracked.uid.clone()).collect());
         let op = Op::Contents { of: live.identity.clone(), inventoried };
         self.send(&live.identity, Action::ListContents(Box::new(live.clone())), op);

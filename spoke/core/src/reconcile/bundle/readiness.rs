@@ -3,14 +3,12 @@
 //! A webhook configuration is created only when its Services have endpoints; until then it would reject the requests it intercepts.
 //! A Pending PersistentVolumeClaim is Healthy only if its StorageClass exists and waits for the first consumer.
 
-use std::collections::BTreeMap;
-
 use proto_model::{GroupKind, Identity};
 
 use super::BundleReconciler;
 use crate::limits;
 use crate::object::order;
-use crate::port::{Kind, Live, Op, Outcome};
+use crate::port::{Live, Op, Outcome};
 use crate::reconcile::object_state::StorageClassCheck;
 use crate::reconcile::request::{Action, Request, into_failure};
 use crate::retry_state::Operation;
@@ -26,9 +24,7 @@ impl BundleReconciler<'_> {
             self.queue.push(self.name);
             return true;
         };
-        let kind = Kind { kind: GroupKind::of("discovery.k8s.io/v1", "EndpointSlice"), version: "v1".into() };
-        let labels = BTreeMap::from([("kubernetes.io/service-name".to_owned(), service)]);
-        let (action, op) = (Action::ListEndpoints(index), Op::List { kind, namespace, name: String::new(), labels });
+        let (action, op) = (Action::ListEndpoints(index), super::endpoints::list_endpoints(namespace, service));
         if index == 0 {
             return self.start(identity, action, op);
         }

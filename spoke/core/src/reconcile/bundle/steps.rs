@@ -6,8 +6,9 @@ use proto_model::variant::Drift;
 use super::preflight;
 use crate::limits;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
+use crate::object::hook_run::Role;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
-use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::object_state::{ObjectState, Standing};
 
 pub(super) struct StepInputs {
     pub(super) now: u64,
@@ -42,6 +43,8 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
     let must_prune_first =
         may_apply && !inputs.is_removal && !inputs.is_revert && bundle.objects.iter().any(blocks_apply);
     may_apply &= !must_prune_first;
+    let is_rollback = bundle.release.state.rollback.is_some() && !inputs.is_removal;
+    bundle.waits_for_health = false;
     let (mut stage, mut all_finished, mut all_healthy) = (None, true, true);
     for (identity, object) in desired.in_order(&bundle.objects) {
         if steps.len() >= inputs.budget {
@@ -49,14 +52,16 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         }
         let Some(target) = &object.target else { continue };
         if let Some(previous) = stage.replace(target.stage).filter(|previous| *previous != target.stage) {
-            may_apply &= all_finished && (all_healthy || !target.stage.requires_healthy(&previous));
+            let lacks_health = !all_healthy && target.stage.requires_healthy(&previous);
+            bundle.waits_for_health |= may_apply && all_finished && lacks_health;
+            may_apply &= all_finished && !lacks_health;
         }
         // An operator who disables reconciliation of an object accepts that later stages proceed without it.
         let is_applied = object.is_applied() || object.is_reconcile_disabled() || object.is_idle_hook();
         let is_skipped_hook = inputs.is_removal && object.is_reconcile_disabled();
         if inputs.is_revert {
             all_finished &= object.is_restored_or_stuck();
-        } else {
+        } else if !(is_rollback && cannot_hold_rollback(object)) {
             all_finished &= is_applied && !object.blocks_next_stage(identity);
             all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
         }
@@ -66,6 +71,18 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         create_namespace_first(desired, &mut steps, &mut bundle.timer, inputs.now);
     }
     (steps, must_prune_first && desired.unknown_kinds.is_empty())
+}
+
+/// A rollback restores the other objects without one that refuses to go back, or that is down for a cause in the cluster.
+fn cannot_hold_rollback(object: &ObjectState) -> bool {
+    let is_ordinary = object.target.as_ref().is_some_and(|target| target.role == Role::Ordinary) && object.exists();
+    let is_refused = object.requests.retry.as_ref().is_some_and(|retry| retry.is_final);
+    is_ordinary
+        && if object.is_applied() {
+            !matches!(object.standing(), Standing::Waits | Standing::Fails)
+        } else {
+            is_refused
+        }
 }
 
 /// Replaces applies in the bundle's namespace with the creation of that namespace.

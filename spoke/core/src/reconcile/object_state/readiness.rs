@@ -2,13 +2,14 @@
 
 use proto_model::{Health, Identity, ProblemReason};
 
-use super::{ObjectState, Override};
+use super::{Loss, ObjectState, Override};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::order;
 use crate::port::Live;
-use crate::reconcile::pod_monitor::{PodMonitor, Verdict};
+use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
+use crate::reconcile::release::EndpointCheck;
 
 const FAILED_AND_DELETED: &str = "failed and was deleted; change it in Git to run it again";
 
@@ -22,6 +23,11 @@ pub(in crate::reconcile) struct Readiness {
     status_deadline: Option<u64>,
     /// Set for a workload.
     pub(crate) pods: Option<Box<PodMonitor>>,
+    /// Set for a Service whose endpoints are being read.
+    pub(crate) endpoints: Option<Box<EndpointCheck>>,
+    pub(crate) loss: Option<Loss>,
+    /// It has been Healthy with its desired content.
+    pub(crate) has_run: bool,
     /// The message for a failed Job or hook Pod once it has been deleted.
     pub(super) message_when_deleted: Option<Box<str>>,
 }
@@ -44,6 +50,7 @@ impl Default for StorageClassCheck {
 impl Readiness {
     /// Repeats the checks of other objects for a new desired state.
     pub(super) fn reset(&mut self) {
+        self.has_run = false;
         self.storage_class = StorageClassCheck::default();
         (self.endpoints_ready, self.endpoint_wait_since) = (false, None);
     }
@@ -62,8 +69,12 @@ impl ObjectState {
 
     /// The health of the live object, whichever content it has, and the reason.
     pub(crate) fn health(&self) -> (Health, &str) {
-        if let Some(verdict) = self.verdict() {
-            return (verdict.health, &verdict.message);
+        if let Some((health, _, message)) = self.hidden_problem() {
+            return (health, message);
+        }
+
+        if let Some(diagnosis) = self.diagnosis() {
+            return (diagnosis.health, &diagnosis.message);
         }
         match &self.observed {
             _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
@@ -93,8 +104,12 @@ impl ObjectState {
 
     /// The code for the message of [`Self::health`].
     pub(crate) fn reason(&self) -> Option<ProblemReason> {
-        match (self.verdict(), &self.observed) {
-            (Some(verdict), _) => verdict.reason,
+        if let Some((_, reason, _)) = self.hidden_problem() {
+            return Some(reason);
+        }
+
+        match (self.diagnosis(), &self.observed) {
+            (Some(diagnosis), _) => diagnosis.reason,
             _ if self.is_healthy() => None,
             (None, LiveState::Live(live)) => live.assessment.reason,
             (None, LiveState::Absent) => self.tracked.finished.map(|_| ProblemReason::JobFailed),
@@ -103,20 +118,22 @@ impl ObjectState {
     }
 
     pub(crate) fn is_crashing_update(&self) -> bool {
-        self.verdict().is_some_and(|verdict| verdict.is_crashing_update)
+        let is_crashing =
+            self.diagnosis().is_some_and(|diagnosis| diagnosis.is_crashing_update) && self.has_new_template();
+        (is_crashing || self.readiness.loss.is_some()) && self.standing() == super::Standing::Fails
     }
 
-    fn workload(&self) -> Option<&Workload> {
+    pub(crate) fn workload(&self) -> Option<&Workload> {
         self.live()?.workload.as_deref()
     }
 
-    fn verdict(&self) -> Option<&Verdict> {
+    fn diagnosis(&self) -> Option<&Diagnosis> {
         let monitor = self
             .readiness
             .pods
             .as_ref()
             .filter(|_| self.target.is_some() && !self.is_preexisting && !self.is_idle_hook())?;
-        monitor.verdict(self.workload()?, &self.live()?.assessment)
+        monitor.diagnosis(self.workload()?, &self.live()?.assessment)
     }
 
     /// Whether it is a Job that has not failed. Such a Job can be Degraded by its Pods, and can still succeed.

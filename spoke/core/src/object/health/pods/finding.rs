@@ -3,8 +3,8 @@
 //! A finding stays the same while the kubelet retries. A container that keeps exiting is reported as `CrashLoopBackOff`
 //! whether it is waiting, running or has just exited, and `ErrImagePull` is reported as `ImagePullBackOff`.
 
-use proto_model::ProblemReason;
 use proto_model::decrypted::Redactor;
+use proto_model::{Digest, ProblemReason};
 
 use super::wording;
 use crate::limits;
@@ -15,6 +15,8 @@ use crate::object::pod::{Container, ContainerExit, ContainerStatus, ContainerWai
 pub(crate) enum Cause {
     /// Such Pods are replaced but not deleted, so they may be old.
     Evicted,
+    /// It says nothing about the template, so any trouble on a live node comes first.
+    NodeNotReady,
     Starting,
     NotReady,
     Exited {
@@ -36,6 +38,7 @@ impl Cause {
                 ProblemReason::OutOfMemory
             }
             Self::Evicted => ProblemReason::PodFailed,
+            Self::NodeNotReady => ProblemReason::NodeNotReady,
             Self::Starting => ProblemReason::PodStarting,
             Self::NotReady => ProblemReason::NotReady,
             Self::Exited { .. } => ProblemReason::ContainerExited,
@@ -68,6 +71,10 @@ pub(crate) struct Finding {
     pub(crate) is_vague: bool,
     /// The Pod has an earlier revision of its workload.
     pub(crate) is_outdated: bool,
+    /// Identifies the container that exited, and its exit code.
+    pub(crate) exit: Option<Digest>,
+    /// That container has been ready for a while since.
+    pub(crate) is_recovering: bool,
 }
 
 /// Examines one Pod.
@@ -108,6 +115,25 @@ impl Inspector<'_> {
         // Of equals the first wins: an init container holds up those after it.
         let findings = self.containers().filter_map(|container| self.container(&container));
         findings.reduce(|worst, next| if next.cause > worst.cause { next } else { worst }).or_else(|| self.whole_pod())
+    }
+
+    /// A container that keeps restarting after runs that are too long for a back-off, as with a memory leak.
+    pub(super) fn slow_crash_loop(&self) -> Option<Finding> {
+        self.containers().filter(|container| container.status.restart_count >= limits::SLOW_CRASH_RESTARTS).find_map(
+            |container| {
+                let exit = container.status.last_state.terminated.as_ref()?;
+                let run = run_secs(exit)
+                    .filter(|run| (limits::CRASH_RECOVERY_SECS_MAX..limits::SLOW_CRASH_RUN_SECS_MAX).contains(run))?;
+                let running = self.now?.saturating_sub(container.status.state.running.as_ref()?.started_at.0?);
+                let is_recovering = running >= limits::CRASH_FRESH_SECS;
+                (running < 2 * run).then(|| Finding { is_recovering, ..self.exit(&container, exit, true) })
+            },
+        )
+    }
+
+    /// The finding of a Pod whose own status is no longer updated.
+    pub(super) fn on_lost_node(&self) -> Finding {
+        self.worded(Cause::NodeNotReady, None, &format!("node {} is NotReady", self.pod.spec.node_name))
     }
 
     /// What is wrong with one container, if anything.
@@ -159,7 +185,10 @@ impl Inspector<'_> {
             short_run_secs(exit).is_some_and(|run| running_secs < recovery(run))
         };
         match last_exit.filter(is_recent) {
-            Some(exit) => Some(self.exit(container, exit, *restart_count >= 2)),
+            Some(exit) => {
+                let is_recovering = container.status.ready && running_secs >= limits::CRASH_FRESH_SECS;
+                Some(Finding { is_recovering, ..self.exit(container, exit, *restart_count >= 2) })
+            }
             None => self.running(container),
         }
     }
@@ -220,8 +249,9 @@ impl Inspector<'_> {
             }
             false => self.worded(Cause::Exited { is_out_of_memory }, Some(container), &detail),
         };
+        let exit = Some(Digest::of_parts([container.status.name.as_bytes(), &exit.exit_code.to_be_bytes()]));
         // Each restart can make the Pod ready for a moment.
-        Finding { since: self.pod.metadata.creation_timestamp.0, ..finding }
+        Finding { exit, since: self.pod.metadata.creation_timestamp.0, ..finding }
     }
 
     fn image_pull(&self, container: &Subject<'_>, label: &str, waiting: &ContainerWaiting) -> Finding {
@@ -249,6 +279,8 @@ impl Inspector<'_> {
             since: self.pod.not_ready_since(),
             is_vague: false,
             is_outdated: false,
+            exit: None,
+            is_recovering: false,
         }
     }
 
@@ -269,9 +301,13 @@ impl Inspector<'_> {
 
 /// How long a container ran, unless that was too long for a crash loop.
 fn short_run_secs(exit: &ContainerExit) -> Option<u64> {
+    run_secs(exit).filter(|secs| *secs < limits::CRASH_RECOVERY_SECS_MAX)
+}
+
+/// `None` if the container did not end by itself.
+fn run_secs(exit: &ContainerExit) -> Option<u64> {
     // A container that could not be started has the epoch as its start time.
     let started = exit.started_at.0.filter(|started| *started > 0);
     let secs = started.zip(exit.finished_at.0).map_or(0, |(started, finished)| finished.saturating_sub(started));
-    let was_lost_with_its_node = matches!(exit.reason.as_str(), "Unknown" | "ContainerStatusUnknown");
-    (secs < limits::CRASH_RECOVERY_SECS_MAX && !was_lost_with_its_node).then_some(secs)
+    (!exit.was_lost_with_its_node()).then_some(secs)
 }

@@ -4,13 +4,15 @@
 //! [`Finding`], such as `Pod web-6f6, container app: CrashLoopBackOff: exit code 1`.
 
 mod finding;
+mod nodes;
 mod scan;
 mod stuck;
 mod wording;
 mod workload;
 
 pub(crate) use finding::{Cause, Finding, Inspector};
-pub(crate) use scan::PodScan;
+pub(crate) use nodes::UnusableNodes;
+pub(crate) use scan::{PodFacts, PodScan};
 pub(crate) use stuck::StuckPod;
 pub(crate) use wording::exit as describe_exit;
 pub use workload::Workload;

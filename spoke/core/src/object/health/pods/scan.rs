@@ -1,7 +1,10 @@
 //! Reduces a workload's Pods to the worst finding, one page at a time, so that memory does not grow with their number.
 
+use std::sync::Arc;
+
 use super::stuck::{PodState, StuckPod, StuckSearch};
-use super::{Cause, Controller, Finding, Inspector, Revision, Workload, wording};
+use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, wording};
+use crate::limits;
 use crate::object::pod::Pod;
 
 #[derive(Debug)]
@@ -13,11 +16,42 @@ pub(crate) struct PodScan {
     /// With its Pod's creation time.
     worst: Option<(Finding, Option<u64>)>,
     stuck: StuckSearch,
+    pub(crate) facts: PodFacts,
+    pub(crate) nodes: Arc<UnusableNodes>,
+    /// The Pods are new, so that all their restarts are the release's.
+    pub(crate) is_soaking: bool,
+}
+
+/// What a verdict needs to know besides the worst finding. Each flag is about at least one Pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PodFacts {
+    /// It has the current revision, and nothing is wrong with it.
+    pub(crate) has_working: bool,
+    /// It has an earlier revision, on a live node.
+    pub(crate) has_outdated: bool,
+    pub(crate) has_lost_readiness: bool,
+    /// Its node went down after it had started with the current revision.
+    pub(crate) has_lost_node: bool,
+    /// It is recovering from a reboot.
+    pub(crate) was_rebooted: bool,
+    /// Its node, or the lack of one, may explain its state.
+    pub(crate) needs_nodes: bool,
+    /// It cannot be scheduled while a node is in this state.
+    pub(crate) unusable_node: Option<String>,
 }
 
 impl PodScan {
     pub(crate) fn new(revision: Revision, reported: Option<String>) -> Self {
-        Self { revision, pages: 0, reported, worst: None, stuck: StuckSearch::default() }
+        Self {
+            revision,
+            pages: 0,
+            reported,
+            worst: None,
+            stuck: StuckSearch::default(),
+            facts: PodFacts::default(),
+            nodes: Arc::default(),
+            is_soaking: false,
+        }
     }
 
     /// `now` is in Unix seconds.
@@ -33,8 +67,18 @@ impl PodScan {
     fn add(&mut self, workload: &Workload, pod: &Pod, now: u64) {
         let is_updated = workload.controller == Controller::Deployment
             || self.revision.label.as_ref().is_none_or(|(_, current)| pod.revision() == current);
+        let inspector = Inspector { pod, names_pod: true, redactor: workload.redactor.as_ref(), now: Some(now) };
+        if self.nodes.not_ready.contains(&pod.spec.node_name) && !pod.has_ended() {
+            self.facts.needs_nodes = true;
+            self.facts.has_lost_node |= is_updated && pod.status.phase == "Running";
+            self.stuck.add_unreachable(pod);
+            return self.keep_worst(pod, Finding { is_outdated: !is_updated, ..inspector.on_lost_node() });
+        }
         let finding =
-            Inspector { pod, names_pod: true, redactor: workload.redactor.as_ref(), now: Some(now) }.inspect();
+            inspector.inspect().or_else(|| inspector.slow_crash_loop().filter(|_| self.is_soaking && is_updated));
+        if !pod.has_ended() {
+            self.add_facts(pod, finding.as_ref(), is_updated, now);
+        }
         if let Some(update) = &workload.rolling_update {
             let cause = finding.as_ref().map(|finding| finding.cause);
             // A Pod in a crash loop is ready for moments.
@@ -45,9 +89,35 @@ impl PodScan {
         let Some(finding) = finding.filter(|finding| is_relevant(workload, pod, finding.cause, is_updated)) else {
             return;
         };
-        let found = (Finding { is_outdated: !is_updated, ..finding }, pod.metadata.creation_timestamp.0);
+        self.keep_worst(pod, Finding { is_outdated: !is_updated, ..finding });
+    }
+
+    fn add_facts(&mut self, pod: &Pod, finding: Option<&Finding>, is_updated: bool, now: u64) {
+        let facts = &mut self.facts;
+        let is_current = is_updated && !pod.is_terminating();
+        facts.has_outdated |= !is_updated;
+        facts.has_working |= is_current && finding.is_none();
+        facts.has_lost_readiness |= is_current && pod.has_lost_readiness();
+        facts.was_rebooted |= finding.is_some() && pod.was_rebooted();
+        let is_slow =
+            !pod.is_ready() && pod.not_ready_since().is_some_and(|since| since + limits::POD_NODE_CHECK_SECS <= now);
+        facts.needs_nodes |= is_slow && !pod.spec.node_name.is_empty();
+        if finding.is_some_and(|finding| finding.cause == Cause::Unschedulable) {
+            facts.needs_nodes = true;
+            facts.unusable_node = self.nodes.describe();
+        }
+    }
+
+    fn keep_worst(&mut self, pod: &Pod, finding: Finding) {
+        let found = (finding, pod.metadata.creation_timestamp.0);
         let rank = |(finding, created): &(Finding, Option<u64>)| {
-            (!finding.is_outdated, finding.cause, self.reported.as_ref() == Some(&finding.pod), *created)
+            (
+                !finding.is_outdated,
+                finding.cause,
+                !finding.is_recovering,
+                self.reported.as_ref() == Some(&finding.pod),
+                *created,
+            )
         };
         if self.worst.as_ref().is_none_or(|worst| rank(&found) > rank(worst)) {
             self.worst = Some(found);
@@ -68,6 +138,8 @@ impl PodScan {
             since: None,
             is_vague: false,
             is_outdated: true,
+            exit: None,
+            is_recovering: false,
         };
         (Some(finding), stuck)
     }

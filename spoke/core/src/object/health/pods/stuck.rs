@@ -97,6 +97,11 @@ impl StuckSearch {
         }
     }
 
+    /// Deleting a Pod on a lost node does not replace it.
+    pub(super) fn add_unreachable(&mut self, pod: &Pod) {
+        self.has_terminating_pod |= pod.is_terminating();
+    }
+
     /// The Pod to replace next. There is none while Kubernetes is still replacing one.
     pub(super) fn finish(self, update: &RollingUpdate) -> Option<StuckPod> {
         let waits_its_turn = |candidate: &Candidate| match (candidate.has_previous_revision, update.is_parallel) {

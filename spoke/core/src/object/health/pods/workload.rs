@@ -1,6 +1,6 @@
 //! The fields of a workload that find its Pods and identify those with its current revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::decrypted::Redactor;
@@ -36,13 +36,82 @@ pub struct Workload {
     /// Paused or scaled to zero.
     pub(crate) is_idle: bool,
     pub(crate) lacks_ready_pods: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) pods: PodCounts,
+    pub(crate) template: Template,
     pub(crate) has_readiness_probe: bool,
     /// How long it may be down before it is Degraded.
     pub(crate) deadline_secs: u64,
     /// Whether Pods of earlier revisions stay by design: under `OnDelete`, or below a partition.
-    pub(super) keeps_old_pods: bool,
+    pub(crate) keeps_old_pods: bool,
     pub(super) rolling_update: Option<RollingUpdate>,
     pub(super) redactor: Option<Redactor>,
+}
+
+/// From a workload's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PodCounts {
+    pub(crate) desired: i64,
+    pub(crate) ready: i64,
+    /// With the current template.
+    pub(crate) updated: i64,
+    pub(crate) outdated: i64,
+}
+
+impl PodCounts {
+    fn of(controller: Controller, object: &Json) -> Self {
+        let count = |field: &str| object["status"][field].as_i64().unwrap_or(0);
+        let replicas = number(object, "/spec/replicas").unwrap_or(1);
+        let (desired, [ready, updated, all]) = match controller {
+            Controller::DaemonSet => {
+                (count("desiredNumberScheduled"), ["numberReady", "updatedNumberScheduled", "currentNumberScheduled"])
+            }
+            Controller::Deployment | Controller::StatefulSet => {
+                (replicas, ["readyReplicas", "updatedReplicas", "replicas"])
+            }
+            Controller::ReplicaSet | Controller::Job { .. } => (replicas, ["readyReplicas", "replicas", "replicas"]),
+        };
+        Self { desired, ready: count(ready), updated: count(updated), outdated: (count(all) - count(updated)).max(0) }
+    }
+}
+
+/// What a verdict needs of a Pod template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Template {
+    pub(crate) labels: BTreeMap<String, String>,
+    /// Digest of the fields that decide which nodes can take the Pod.
+    pub(crate) placement: Digest,
+    /// Without those that depend on a secret.
+    pub(crate) images: BTreeSet<String>,
+}
+
+impl Template {
+    fn of(template: &Json, redactor: Option<&Redactor>) -> Self {
+        const PLACEMENT: [&str; 8] = [
+            "nodeName",
+            "nodeSelector",
+            "affinity",
+            "tolerations",
+            "topologySpreadConstraints",
+            "resources",
+            "runtimeClassName",
+            "schedulingGates",
+        ];
+        let spec = &template["spec"];
+        let items = |field: &str| spec[field].as_array().into_iter().flatten();
+        let containers = || items("initContainers").chain(items("containers"));
+        let claims = items("volumes").filter_map(|volume| volume.get("persistentVolumeClaim"));
+        let needs = containers().flat_map(|container| [&container["resources"], &container["ports"]]);
+        let placement = PLACEMENT.iter().map(|field| &spec[field]).chain(claims).chain(needs);
+        let is_public =
+            |image: &&str| !image.is_empty() && redactor.is_none_or(|redactor| redactor.redact(image) == *image);
+        let images = containers().filter_map(|container| container["image"].as_str()).filter(is_public);
+        Self {
+            labels: serde_json::from_value(template["metadata"]["labels"].clone()).unwrap_or_default(),
+            placement: Digest::of_json(&placement.cloned().collect()),
+            images: images.map(str::to_owned).collect(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,10 +150,8 @@ impl Workload {
         }
         let count = |pointer| number(object, pointer).unwrap_or(0);
         let generation = count("/metadata/generation");
-        let (desired, ready) = match controller {
-            Controller::DaemonSet => (count("/status/desiredNumberScheduled"), count("/status/numberReady")),
-            _ => (number(object, "/spec/replicas").unwrap_or(1), count("/status/readyReplicas")),
-        };
+        let pods = PodCounts::of(controller, object);
+        let redactor = Redactor::of(object);
         let marker = match controller {
             Controller::Deployment => object::annotation(object, DEPLOYMENT_REVISION).unwrap_or_default(),
             Controller::DaemonSet => object::annotation(object, DAEMON_SET_REVISION).unwrap_or_default(),
@@ -102,14 +169,17 @@ impl Workload {
             revision_marker: marker.to_owned(),
             is_observed: is_job || number(object, "/status/observedGeneration").is_some_and(|seen| seen >= generation),
             is_revised: marker.parse().unwrap_or(generation) > 1,
-            is_idle: desired == 0 || spec["paused"] == true,
-            lacks_ready_pods: !is_job && ready < desired,
+            is_idle: pods.desired == 0 || spec["paused"] == true,
+            lacks_ready_pods: !is_job && pods.ready < pods.desired,
+            is_paused: spec["paused"] == true,
+            pods,
+            template: Template::of(&spec["template"], redactor.as_ref()),
             has_readiness_probe: containers.any(|container| container["readinessProbe"].is_object()),
             deadline_secs: deadline.and_then(|secs| secs.try_into().ok()).unwrap_or(limits::WORKLOAD_DOWN_SECS),
             keeps_old_pods: spec["updateStrategy"]["type"] == "OnDelete"
                 || count("/spec/updateStrategy/rollingUpdate/partition") > 0,
             rolling_update: RollingUpdate::of(object).filter(|_| controller == Controller::StatefulSet),
-            redactor: Redactor::of(object),
+            redactor,
         })
     }
 

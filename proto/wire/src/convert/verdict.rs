@@ -1,0 +1,61 @@
+//! Converts rollout notices, and a report's verdict and notes.
+
+use proto_model::limits;
+use proto_model::name::check_full_bundle;
+use proto_model::verdict::{IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus, Rollback, RolloutNotice, Verdict};
+
+use super::report::{read_identity, write_identity};
+use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
+use crate::sync as msg;
+
+impl From<&RolloutNotice> for msg::RolloutNotice {
+    fn from(notice: &RolloutNotice) -> Self {
+        Self {
+            bundle: notice.bundle.clone(),
+            release: digest_bytes(&notice.release),
+            compared_with: optional_bytes(notice.compared_with.as_ref()),
+            soaking: notice.is_soaking,
+            rollback: notice.rollback.is_some(),
+            upgrade_hooks: notice.rollback.is_some_and(|rollback| rollback.runs_upgrade_hooks),
+        }
+    }
+}
+
+impl TryFrom<msg::RolloutNotice> for RolloutNotice {
+    type Error = WireError;
+
+    fn try_from(notice: msg::RolloutNotice) -> Result<Self, WireError> {
+        check_full_bundle(&notice.bundle)?;
+        Ok(Self {
+            bundle: notice.bundle,
+            release: digest("rollout_notice.release", &notice.release)?,
+            compared_with: optional_digest("rollout_notice.compared_with", &notice.compared_with)?,
+            is_soaking: notice.soaking,
+            rollback: notice.rollback.then_some(Rollback { runs_upgrade_hooks: notice.upgrade_hooks }),
+        })
+    }
+}
+
+pub(super) fn write_note(note: &Note) -> msg::Note {
+    msg::Note { object: Some(write_identity(&note.object)), message: note.message.clone() }
+}
+
+fn read_note(note: msg::Note) -> Result<Note, WireError> {
+    Ok(Note {
+        object: read_identity(required("note.object", note.object)?)?,
+        message: required_text("note.message", note.message, limits::PROBLEM_BYTES_MAX)?,
+    })
+}
+
+pub(super) fn read_release(report: &msg::Report) -> Result<ReleaseStatus, WireError> {
+    at_most("report.notes", report.notes.len(), NOTES_MAX)?;
+    at_most("report.idle_images", report.idle_images.len(), IMAGES_MAX)?;
+    let read_image = |image| required_text("report.idle_images", image, limits::PROBLEM_BYTES_MAX);
+    Ok(ReleaseStatus {
+        verdict: Verdict::ALL.iter().copied().find(|verdict| verdict.as_str() == report.verdict),
+        notes: report.notes.iter().cloned().map(read_note).collect::<Result<_, _>>()?,
+        idle_images: report.idle_images.iter().cloned().map(read_image).collect::<Result<_, _>>()?,
+        has_postponed_deletions: report.has_postponed_deletions,
+        has_kept_objects: report.has_kept_objects,
+    })
+}

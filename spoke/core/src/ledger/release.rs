@@ -1,0 +1,93 @@
+//! The ledger record of a bundle's current release: what it changed, and how the cluster was before it.
+//!
+//! It decides no deletion, so an unreadable record counts as missing. Older spokes ignore it.
+
+use std::collections::BTreeSet;
+
+use proto_model::stored::is_default;
+use proto_model::verdict::Rollback;
+use proto_model::{Digest, Identity, ProblemReason};
+use serde::{Deserialize, Serialize};
+
+const VERSION: u32 = 1;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// See [`release_id`](proto_model::verdict::release_id).
+    pub id: Digest,
+    pub rollback: Option<Rollback>,
+    /// Nothing is applied until the state before the release has been recorded.
+    pub needs_baseline: bool,
+    /// Its verdict has been `Passing`.
+    pub has_passed: bool,
+}
+
+/// One object before the release, and what the release did to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Baseline {
+    /// By this release, or by an unfinished one before it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_changed: bool,
+    /// The API server refused to roll it back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_unreverted: bool,
+    /// Set if it was broken.
+    #[serde(skip_serializing_if = "is_default")]
+    pub symptom: Option<Box<Symptom>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub workload: Option<Box<WorkloadBefore>>,
+    /// For a Service that had ready endpoints, the names of their ports.
+    #[serde(skip_serializing_if = "is_default")]
+    pub served_ports: Option<BTreeSet<String>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkloadBefore {
+    /// Identifies the object and its Pod template.
+    pub subject: Digest,
+    pub placement: Digest,
+    /// Those of the last template that had Pods.
+    pub images: BTreeSet<String>,
+    pub had_pods: bool,
+}
+
+/// The way in which an object is broken.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Symptom {
+    pub reason: Option<ProblemReason>,
+    /// Digest of the exit code and its container or, without a reason, of the message.
+    pub detail: Option<Digest>,
+    /// Some of its Pods work.
+    pub is_partial: bool,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseRecord {
+    version: u32,
+    pub release: Release,
+    pub objects: Vec<(Identity, Baseline)>,
+}
+
+impl ReleaseRecord {
+    #[must_use]
+    pub fn new(release: Release, objects: Vec<(Identity, Baseline)>) -> Self {
+        Self { version: VERSION, release, objects }
+    }
+
+    #[must_use]
+    pub fn key(bundle: &str) -> String {
+        format!("release/{bundle}")
+    }
+
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        // Serializing plain structs to memory cannot fail.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok().filter(|record: &Self| record.version == VERSION)
+    }
+}

@@ -1,0 +1,75 @@
+//! The ConfigMaps, Secrets, claims and service account that a Pod needs in order to restart or be replaced.
+
+use proto_model::{GroupKind, Identity};
+use serde::Deserialize;
+
+use super::Pod;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(super) struct Reference {
+    #[serde(alias = "secretName", alias = "claimName")]
+    name: Box<str>,
+    optional: Option<bool>,
+}
+
+/// A volume, or a source of a projected one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Volume {
+    config_map: Option<Reference>,
+    secret: Option<Reference>,
+    persistent_volume_claim: Option<Reference>,
+    projected: Option<Projection>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+struct Projection {
+    sources: Option<Vec<Volume>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct EnvVariable {
+    value_from: Option<Box<EnvSource>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct EnvSource {
+    #[serde(alias = "configMapKeyRef")]
+    config_map_ref: Option<Reference>,
+    #[serde(alias = "secretKeyRef")]
+    secret_ref: Option<Reference>,
+}
+
+impl Pod {
+    pub(crate) fn can_need(kind: &GroupKind) -> bool {
+        ["ConfigMap", "Secret", "PersistentVolumeClaim", "ServiceAccount"].iter().any(|name| kind.is("", name))
+    }
+
+    /// `object` is in the Pod's namespace. Removing the target of an optional reference is a way to configure a Pod.
+    pub(crate) fn needs(&self, object: &Identity) -> bool {
+        let spec = &self.spec;
+        let projected = spec.volumes.iter().filter_map(|volume| volume.projected.as_ref()?.sources.as_ref()).flatten();
+        let volumes = spec.volumes.iter().chain(projected);
+        let environment = spec.init_containers.iter().chain(&spec.containers).flat_map(|container| {
+            container.env.iter().filter_map(|variable| variable.value_from.as_deref()).chain(&container.env_from)
+        });
+        let is_required = |reference: &Reference| *reference.name == object.name && reference.optional != Some(true);
+        match object.kind.kind.as_str() {
+            "ConfigMap" => volumes
+                .flat_map(|volume| &volume.config_map)
+                .chain(environment.flat_map(|source| &source.config_map_ref))
+                .any(is_required),
+            "Secret" => volumes
+                .flat_map(|volume| &volume.secret)
+                .chain(environment.flat_map(|source| &source.secret_ref))
+                .chain(&spec.image_pull_secrets)
+                .any(is_required),
+            "PersistentVolumeClaim" => volumes.flat_map(|volume| &volume.persistent_volume_claim).any(is_required),
+            "ServiceAccount" => spec.service_account_name == object.name,
+            _ => false,
+        }
+    }
+}

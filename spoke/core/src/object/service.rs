@@ -1,0 +1,46 @@
+//! What a Service selects, and which of its ports have ready endpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::GroupKind;
+use serde_json::Value as Json;
+
+use super::order::has_ready_endpoint;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    selector: BTreeMap<String, String>,
+    /// Their names. That of a single port may be empty.
+    ports: BTreeSet<String>,
+}
+
+impl Service {
+    /// `None` unless Kubernetes derives its endpoints from Pods.
+    pub(crate) fn of(kind: &GroupKind, manifest: &Json) -> Option<Self> {
+        let spec = manifest.get("spec").filter(|spec| kind.is("", "Service") && spec["type"] != "ExternalName")?;
+        let selector: BTreeMap<String, String> = serde_json::from_value(spec["selector"].clone()).ok()?;
+        (!selector.is_empty()).then(|| Self { selector, ports: port_names(spec).collect() })
+    }
+
+    pub(crate) fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+    }
+
+    /// Whether a port that was served is still declared and no longer served, or all were replaced by such ports.
+    pub(crate) fn has_lost_port(&self, before: &BTreeSet<String>, now: &BTreeSet<String>) -> bool {
+        let has_lost_all = now.is_empty() && !before.is_empty() && !self.ports.is_empty();
+        has_lost_all || before.intersection(&self.ports).any(|port| !now.contains(port))
+    }
+}
+
+/// `None` if no endpoint is ready. Kubernetes leaves out a port whose named `targetPort` the Pods lack.
+pub(crate) fn served_ports(slices: &[Arc<Json>]) -> Option<BTreeSet<String>> {
+    let mut ready = slices.iter().filter(|slice| has_ready_endpoint(slice)).peekable();
+    ready.peek()?;
+    Some(ready.flat_map(|slice| port_names(slice)).collect())
+}
+
+fn port_names(parent: &Json) -> impl Iterator<Item = String> {
+    parent["ports"].as_array().into_iter().flatten().map(|port| port["name"].as_str().unwrap_or_default().to_owned())
+}

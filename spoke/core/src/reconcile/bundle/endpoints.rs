@@ -1,0 +1,158 @@
+//! Reads the endpoints of a bundle's Services: once before a release, once after it, and throughout its soak.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::{Digest, GroupKind, Identity};
+
+use super::BundleReconciler;
+use crate::limits;
+use crate::object::health::Workload;
+use crate::object::service::{self, Service};
+use crate::port::{Kind, Op, Outcome};
+use crate::reconcile::bundle_state::Bundle;
+use crate::reconcile::object_state::{Loss, ObjectState};
+use crate::reconcile::release::EndpointCheck;
+use crate::reconcile::request::{Request, into_failure};
+
+impl BundleReconciler<'_> {
+    pub(super) fn monitor_endpoints(&mut self) {
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let release = bundle.release.state.id;
+        for identity in due_services(bundle, self.now) {
+            if !self.admit() {
+                return;
+            }
+            self.update_object(&identity, |object| {
+                object.readiness.endpoints.iter_mut().for_each(|check| check.due_at = None)
+            });
+            let op = list_endpoints(identity.namespace.clone(), identity.name.clone());
+            let request = Request::Endpoints { bundle: self.name.to_owned(), identity, release };
+            self.requests.send(&mut self.env, self.bundles, request, op);
+        }
+    }
+
+    pub(in crate::reconcile) fn on_service_endpoints(
+        &mut self,
+        identity: &Identity,
+        release: Digest,
+        outcome: Outcome,
+    ) {
+        let Some(bundle) = self.bundles.get_mut(self.name).filter(|bundle| bundle.release.state.id == release) else {
+            return;
+        };
+        let served = match outcome {
+            Outcome::Listed(slices) => Ok(service::served_ports(&slices)),
+            other => Err(into_failure(other)),
+        };
+        let loss = served.as_ref().ok().and_then(|served| find_loss(bundle, identity, served.as_ref()));
+        let Some(object) = bundle.objects.get_mut(identity) else { return };
+        let Some(check) = object.readiness.endpoints.as_mut().filter(|check| check.due_at.is_none()) else { return };
+        check.due_at = Some(self.now + limits::ENDPOINTS_READ_MILLIS);
+        match served {
+            Err(failure) if failure.reason.is_final() => {
+                (check.has_result, check.is_forbidden, object.readiness.loss) = (true, true, None);
+            }
+            Err(failure) if failure.reason == crate::port::Reason::NoSuchKind => check.has_result = true,
+            Err(_) => check.due_at = Some(self.now + limits::POD_READ_MILLIS),
+            Ok(served) if bundle.release.state.needs_baseline => {
+                if let Some(served) = served {
+                    object.baseline.served_ports.get_or_insert_default().extend(served);
+                }
+                check.has_result = true;
+            }
+            Ok(_) if loss.is_some() && !check.is_suspect => {
+                (check.is_suspect, check.due_at) = (true, Some(self.now + limits::ENDPOINTS_SETTLE_MILLIS));
+            }
+            Ok(_) => (check.has_result, check.is_suspect, object.readiness.loss) = (true, loss.is_some(), loss),
+        }
+    }
+}
+
+pub(super) fn list_endpoints(namespace: String, service: String) -> Op {
+    let kind = Kind { kind: GroupKind::of("discovery.k8s.io/v1", "EndpointSlice"), version: "v1".into() };
+    let labels = BTreeMap::from([("kubernetes.io/service-name".to_owned(), service)]);
+    Op::List { kind, namespace, name: String::new(), labels }
+}
+
+/// Starts and ends the checks, and returns the Services to read now.
+fn due_services(bundle: &mut Bundle, now: u64) -> Vec<Identity> {
+    let is_before = bundle.release.state.needs_baseline;
+    let is_judging = bundle.is_judging();
+    let services = bundle.targets().filter(|(_, object)| {
+        let is_forbidden = object.readiness.endpoints.as_ref().is_some_and(|check| check.is_forbidden);
+        service_of(object).is_some() && !is_forbidden
+    });
+    let wanted = services.map(|(identity, object)| {
+        let is_open = (is_judging || object.readiness.loss.is_some()) && object.baseline.served_ports.is_some();
+        (
+            identity.clone(),
+            if is_before { object.exists() } else { is_open && must_have_endpoints(bundle, identity, object) },
+        )
+    });
+    let mut due = Vec::new();
+    for (identity, is_wanted) in wanted.collect::<Vec<_>>() {
+        let Some(readiness) = bundle.objects.get_mut(&identity).map(|object| &mut object.readiness) else { continue };
+        if !is_wanted {
+            (readiness.endpoints, readiness.loss) = (None, None);
+            continue;
+        }
+        let check = readiness.endpoints.get_or_insert_with(|| {
+            let due_at = Some(if is_before { now } else { now + limits::ENDPOINTS_SETTLE_MILLIS });
+            // A release that has passed goes on passing until a read says otherwise.
+            Box::new(EndpointCheck { due_at, has_result: bundle.release.state.has_passed, ..EndpointCheck::default() })
+        });
+        match check.due_at {
+            Some(at) if at <= now => due.push(identity),
+            Some(at) => bundle.timer.wake_at(at),
+            None => {}
+        }
+    }
+    due
+}
+
+fn service_of(object: &ObjectState) -> Option<&Service> {
+    object.target.as_ref().filter(|target| !target.allows_empty && !object.is_idle_hook())?.service.as_deref()
+}
+
+/// The bundle's workloads in a Service's namespace.
+fn neighbours<'a>(bundle: &'a Bundle, service: &'a Identity) -> impl Iterator<Item = &'a Workload> {
+    let objects = bundle.targets().filter(|(identity, _)| identity.namespace == service.namespace);
+    objects.filter_map(|(_, object)| object.workload()).filter(|workload| !workload.is_job())
+}
+
+/// False while another object explains a lack of endpoints, or Git declares it by removing or scaling down the Pods.
+fn must_have_endpoints(bundle: &Bundle, identity: &Identity, object: &ObjectState) -> bool {
+    let Some(service) = service_of(object) else { return false };
+    let only_removes = bundle.targets().all(|(_, other)| !other.baseline.is_changed);
+    if only_removes || !bundle.is_applied() || bundle.has_obsolete_objects() {
+        return false;
+    }
+    let selected: Vec<&Workload> =
+        neighbours(bundle, identity).filter(|workload| service.selects(&workload.template.labels)).collect();
+    if selected.is_empty() {
+        // A custom resource may create the Pods.
+        let is_explanation = |other: &ObjectState| {
+            other.workload().is_none()
+                && service_of(other).is_none()
+                && !other.is_healthy()
+                && other.baseline.symptom.is_none()
+        };
+        return !bundle.targets().any(|(_, other)| is_explanation(other));
+    }
+    let is_updated =
+        |workload: &&Workload| workload.is_observed && (workload.pods.outdated == 0 || workload.keeps_old_pods);
+    selected.iter().all(is_updated)
+        && selected.iter().any(|workload| workload.pods.desired > 0 && workload.pods.ready > 0)
+}
+
+fn find_loss(bundle: &Bundle, identity: &Identity, served: Option<&BTreeSet<String>>) -> Option<Loss> {
+    let object = bundle.objects.get(identity)?;
+    let (service, before) = service_of(object).zip(object.baseline.served_ports.as_ref())?;
+    if let Some(served) = served {
+        return service.has_lost_port(before, served).then_some(Loss::Port);
+    }
+    let mut workloads = neighbours(bundle, identity).peekable();
+    let selects_none =
+        workloads.peek().is_some() && workloads.all(|workload| !service.selects(&workload.template.labels));
+    Some(if selects_none && !bundle.release.state.has_passed { Loss::Selection } else { Loss::Endpoints })
+}

@@ -1,0 +1,214 @@
+//! Compares one object with its state before the release.
+//!
+//! Example: the release changes the image of `web`, and `printer` was crashing before it.
+//!
+//! | object | now | standing |
+//! |---|---|---|
+//! | `web` | its new Pods are starting | `Waits` |
+//! | `web` | it was Healthy with the new image, and one of two Pods was evicted | `Works` |
+//! | `web` | its new Pods crash | `Fails` |
+//! | `web` | someone has paused it | `Untried(Paused)` |
+//! | `printer` | it still crashes | `Unrelated(AlreadyBroken)` |
+
+use proto_model::{Digest, Health, ProblemReason};
+
+use super::ObjectState;
+use crate::ledger::release::Symptom;
+use crate::limits;
+use crate::object::health::Workload;
+use crate::object::health::pods::{Cause, Controller};
+use crate::reconcile::pod_monitor::PodMonitor;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Works,
+    /// It does not work, and the release has not changed it.
+    Unrelated(Obstacle),
+    /// It cannot try what the release has changed.
+    Untried(Obstacle),
+    Waits,
+    Fails,
+}
+
+/// A cause in the cluster, for which no release is to blame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Paused,
+    /// A node is NotReady, or none has room for a template that had room before.
+    Node,
+    AlreadyBroken,
+}
+
+/// What a release has taken from an object whose own status looks fine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loss {
+    Nodes,
+    /// The Service's selector matches none of the bundle's Pod templates.
+    Selection,
+    Port,
+    /// The Pods may be another controller's, and only restarting.
+    Endpoints,
+}
+
+impl ObjectState {
+    /// A problem that the object's status does not show.
+    pub(super) fn hidden_problem(&self) -> Option<(Health, ProblemReason, &'static str)> {
+        if self.is_paused_by_hand() {
+            let message = "is paused in the cluster, not in Git, and has not finished its update; run `kubectl rollout resume` for it";
+            return Some((Health::Progressing, ProblemReason::Paused, message));
+        }
+        Some(match self.readiness.loss? {
+            Loss::Nodes => (
+                Health::Degraded,
+                ProblemReason::NoNodes,
+                "has lost all its nodes; check its nodeSelector, affinity and tolerations, or annotate it \
+                 drover.dev/allow-empty: \"true\"",
+            ),
+            Loss::Selection => (
+                Health::Degraded,
+                ProblemReason::NoEndpoints,
+                "has lost all its endpoints: its selector matches no Pod template; correct it, or annotate it \
+                 drover.dev/allow-empty: \"true\"",
+            ),
+            Loss::Port => (
+                Health::Degraded,
+                ProblemReason::NoEndpoints,
+                "has lost the endpoints of a port: no Pod has a container port with the name in its targetPort",
+            ),
+            Loss::Endpoints => (
+                Health::Progressing,
+                ProblemReason::NoEndpoints,
+                "has lost all its endpoints; check its selector and Pods, or annotate it drover.dev/allow-empty: \"true\"",
+            ),
+        })
+    }
+
+    pub(crate) fn is_paused_by_hand(&self) -> bool {
+        let is_unfinished =
+            |workload: &Workload| !workload.is_observed || workload.pods.outdated > 0 || workload.lacks_ready_pods;
+        self.target.as_ref().is_some_and(|target| !target.is_paused && !target.policy.create_only)
+            && self.workload().is_some_and(|workload| workload.is_paused && is_unfinished(workload))
+    }
+
+    /// Also true for a workload whose earlier template is unknown.
+    pub(crate) fn has_new_template(&self) -> bool {
+        let before = self.baseline.workload.as_ref().map(|before| before.subject);
+        self.workload().is_some_and(|workload| Some(workload.subject) != before)
+    }
+
+    pub(crate) fn has_lost_its_nodes(&self) -> bool {
+        let Some((workload, before)) = self.workload().zip(self.baseline.workload.as_ref()) else { return false };
+        let is_empty =
+            workload.controller == Controller::DaemonSet && workload.is_observed && workload.pods.desired == 0;
+        let is_declared = self.target.as_ref().is_none_or(|target| target.allows_empty);
+        is_empty && before.had_pods && before.placement != workload.template.placement && !is_declared
+    }
+
+    pub(crate) fn pods(&self) -> Option<(&Workload, &PodMonitor)> {
+        self.workload().zip(self.readiness.pods.as_deref()).filter(|(workload, monitor)| monitor.is_about(workload))
+    }
+
+    /// For an object that has been applied.
+    pub(crate) fn standing(&self) -> Standing {
+        let (health, _) = self.health();
+        if health == Health::Healthy {
+            let is_unchecked = self.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);
+            return if is_unchecked { Standing::Waits } else { Standing::Works };
+        }
+        if self.is_paused_by_hand() {
+            return Standing::Untried(Obstacle::Paused);
+        }
+        if self.is_broken_as_before() {
+            return self.held_by(Obstacle::AlreadyBroken);
+        }
+        let by_health = if health == Health::Degraded { Standing::Fails } else { Standing::Waits };
+        self.pods().and_then(|(workload, monitor)| self.by_pods(workload, monitor, health)).unwrap_or(by_health)
+    }
+
+    /// A new label gives a workload's Pods nothing new to run. A rollback has the earlier template, and Pods to replace.
+    fn has_change_to_try(&self) -> bool {
+        let Some(workload) = self.workload() else { return self.baseline.is_changed };
+        let is_updating =
+            !workload.is_observed || workload.pods.outdated > 0 || workload.pods.updated < workload.pods.desired;
+        self.has_new_template() || self.baseline.is_changed && is_updating
+    }
+
+    fn held_by(&self, obstacle: Obstacle) -> Standing {
+        let is_changed = self.has_change_to_try() || obstacle == Obstacle::Node && self.baseline.is_changed;
+        if is_changed { Standing::Untried(obstacle) } else { Standing::Unrelated(obstacle) }
+    }
+
+    /// `None` if the Pods add nothing to the health.
+    fn by_pods(&self, workload: &Workload, monitor: &PodMonitor, health: Health) -> Option<Standing> {
+        let facts = monitor.facts();
+        // Outdated Pods are then being replaced by a restart, or by an edit in the cluster.
+        let is_updated = workload.pods.outdated == 0 || workload.keeps_old_pods;
+        let stays_available = self.readiness.has_run && workload.pods.ready > 0 && is_updated;
+        let could_be_placed =
+            self.baseline.workload.as_ref().is_some_and(|before| before.placement == workload.template.placement);
+        match monitor.finding().map(|finding| finding.cause) {
+            Some(Cause::NodeNotReady) if workload.controller == Controller::DaemonSet && self.has_change_to_try() => {
+                // A new network or storage agent can be what took its node down.
+                let is_done_elsewhere = facts.has_working && !facts.has_outdated && !facts.has_lost_node;
+                Some(if is_done_elsewhere { Standing::Works } else { Standing::Untried(Obstacle::Node) })
+            }
+            Some(Cause::NodeNotReady | Cause::Unschedulable) if stays_available => Some(Standing::Works),
+            Some(Cause::NodeNotReady) => Some(self.held_by(Obstacle::Node)),
+            Some(Cause::Unschedulable)
+                if self.readiness.has_run || could_be_placed && facts.unusable_node.is_some() =>
+            {
+                Some(self.held_by(Obstacle::Node))
+            }
+            _ if workload.is_job() => None,
+            Some(Cause::CrashLoop { .. }) => Some(Standing::Fails),
+            _ if facts.has_lost_readiness => (workload.pods.ready == 0).then_some(Standing::Fails),
+            Some(cause) if !cause.is_routine() => None,
+            _ => (stays_available && health == Health::Progressing).then_some(Standing::Works),
+        }
+    }
+
+    fn symptom(&self) -> Symptom {
+        // A crash loop passes through single exits.
+        let reason = self
+            .reason()
+            .map(|reason| if reason == ProblemReason::ContainerExited { ProblemReason::CrashLoop } else { reason });
+        let exit = self.pods().and_then(|(_, monitor)| monitor.finding()?.exit);
+        Symptom {
+            reason,
+            detail: exit.or_else(|| reason.is_none().then(|| Digest::of(self.health().1.as_bytes()))),
+            is_partial: self.pods().is_some_and(|(_, monitor)| monitor.facts().has_working),
+        }
+    }
+
+    /// The symptom to remember when a release begins. `None` if the object works, or is probably about to.
+    pub(crate) fn lasting_symptom(&self, now_unix_secs: u64) -> Option<Symptom> {
+        let is_lasting = match (self.health().0, self.pods()) {
+            (Health::Healthy | Health::Unknown, _) => false,
+            _ if self.hidden_problem().is_some() || self.live().is_none() && self.tracked.finished.is_none() => false,
+            (health, Some((_, monitor))) => match monitor.finding() {
+                Some(finding) if finding.cause == Cause::NodeNotReady => false,
+                Some(finding) if finding.cause.is_routine() => {
+                    finding.since.is_some_and(|since| since + limits::BASELINE_STARTING_SECS <= now_unix_secs)
+                }
+                Some(finding) => !matches!(finding.cause, Cause::Exited { .. }),
+                None => health == Health::Degraded,
+            },
+            // Changing an object makes it Progressing anyway.
+            (health, None) => health == Health::Degraded || self.is_applied(),
+        };
+        // A Job that runs again is a new attempt.
+        let runs_again =
+            !self.is_applied() && (self.tracked.finished.is_some() || self.workload().is_some_and(Workload::is_job));
+        (is_lasting && !runs_again).then(|| self.symptom())
+    }
+
+    fn is_broken_as_before(&self) -> bool {
+        let Some(before) = self.baseline.symptom.as_ref().filter(|_| self.health().0 != Health::Unknown) else {
+            return false;
+        };
+        let now = self.symptom();
+        let is_worse = before.is_partial && !now.is_partial;
+        let is_same = before.reason == now.reason && before.detail.zip(now.detail).is_none_or(|(old, new)| old == new);
+        !is_worse && (is_same || !self.has_change_to_try())
+    }
+}

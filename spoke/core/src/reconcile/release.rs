@@ -1,0 +1,242 @@
+//! Follows a bundle from one release to the next, and decides which state of the cluster a release is compared with.
+//!
+//! That is the state before the last *unproven* releases. If release 2 breaks `worker` at the canary and release 3 changes
+//! only `web`, then `worker` is not "already broken" for release 3, which would carry the fault to the next wave. A rollback
+//! keeps the baseline too, because that is what it has to restore.
+
+use proto_model::Digest;
+use proto_model::hook::Event;
+use proto_model::stored::is_default;
+use proto_model::verdict::RolloutNotice;
+
+use super::bundle_state::Bundle;
+use super::object_state::{Loss, ObjectState, Standing};
+use crate::effect::Now;
+use crate::ledger::release::{Baseline, Release, ReleaseRecord, WorkloadBefore};
+use crate::limits;
+use crate::object::diff::LiveState;
+use crate::port::Write;
+
+#[derive(Debug, Default)]
+pub(super) struct ReleaseTracker {
+    pub(super) state: Release,
+    pub(super) is_soaking: bool,
+    /// Set after a reboot, or after a workload that had run was down for no fault of its own. Others may crash until it is
+    /// back. Holds the last time at which anything was still down.
+    pub(super) disrupted_at: Option<u64>,
+    baseline_deadline: Option<u64>,
+    /// Digest of the record in the ledger.
+    stored: Option<Digest>,
+}
+
+/// The reads of one Service's endpoints.
+#[derive(Debug, Default)]
+pub(crate) struct EndpointCheck {
+    /// `None` while a read is in flight.
+    pub(super) due_at: Option<u64>,
+    pub(super) has_result: bool,
+    /// The last read found a loss. The next one confirms it, because the endpoints may only have been late.
+    pub(super) is_suspect: bool,
+    pub(super) is_forbidden: bool,
+}
+
+impl Bundle {
+    pub(super) fn load_release(&mut self, bytes: &[u8], now: u64) {
+        self.release.stored = Some(Digest::of(bytes));
+        let Some(record) = ReleaseRecord::decode(bytes) else { return };
+        for (identity, baseline) in record.objects {
+            if let Some(object) = self.objects.get_mut(&identity) {
+                object.baseline = baseline;
+            }
+        }
+        // The spoke may have restarted because the whole site did.
+        self.release.disrupted_at = record.release.has_passed.then_some(now);
+        self.release.state = record.release;
+    }
+
+    /// Adds the record to a write of the inventory, if it has changed. A bundle with nothing to compare needs none.
+    pub(super) fn write_release(&mut self, name: &str, write: &mut Write) {
+        let has_content =
+            |object: &ObjectState| !is_default(&Baseline { is_changed: false, ..object.baseline.clone() });
+        if self.objects.is_empty() {
+            write.deletes.extend(self.release.stored.take().map(|_| ReleaseRecord::key(name)));
+        } else if self.release.stored.is_some()
+            || self.release.state.rollback.is_some()
+            || self.objects.values().any(has_content)
+        {
+            let objects = self.objects.iter().filter(|(_, object)| !is_default(&object.baseline));
+            let objects = objects.map(|(identity, object)| (identity.clone(), object.baseline.clone())).collect();
+            let bytes = ReleaseRecord::new(self.release.state.clone(), objects).encode();
+            let digest = Digest::of(&bytes);
+            if self.release.stored.replace(digest) != Some(digest) {
+                write.puts.push((ReleaseRecord::key(name), bytes));
+            }
+        }
+    }
+
+    /// Call it if the ledger may lack the last record.
+    pub(super) fn distrust_stored_release(&mut self) {
+        self.release.stored = self.release.stored.map(|_| Digest::default());
+    }
+
+    fn mark_release_unsaved(&mut self, now: u64) {
+        if self.release.stored.is_some() {
+            self.mark_unsaved(now);
+        }
+    }
+
+    /// Call it before the bundle is planned for the release `id`, which has this variant.
+    pub(super) fn begin_release(&mut self, id: Digest, variant: Digest, notice: Option<&RolloutNotice>, now: u64) {
+        if self.release.state.id == id {
+            return;
+        }
+        let notice = notice.filter(|notice| notice.release == id);
+        let previous = std::mem::take(&mut self.release.state);
+        let rollback = notice.and_then(|notice| notice.rollback);
+        let was_applied = self.targets().all(|(_, object)| object.is_applied());
+        let follows_proven = notice.map_or(previous.has_passed, |notice| notice.compared_with == Some(previous.id));
+        // An earlier process has begun this release, and has left no record of it.
+        let is_under_way = self.planned_inputs.is_none() && self.variant == Some(variant);
+        let is_fresh =
+            self.installed && rollback.is_none() && follows_proven && (was_applied || previous.rollback.is_none());
+        let needs_baseline = !is_under_way && (is_fresh || previous.needs_baseline);
+        self.release.state = Release { id, rollback, needs_baseline, has_passed: false };
+        (self.release.baseline_deadline, self.release.disrupted_at) = (None, None);
+        for object in self.objects.values_mut() {
+            let is_healthy = object.is_healthy();
+            let is_unserved = object.readiness.loss.take().is_some() || !previous.has_passed;
+            object.readiness.endpoints = None;
+            let baseline = &mut object.baseline;
+            baseline.symptom.take_if(|_| is_healthy);
+            if is_under_way {
+                *baseline = Baseline::default();
+            } else if needs_baseline {
+                baseline.is_changed = false;
+                // Otherwise the release after a failed one could leave the Service down, and pass.
+                baseline.served_ports.take_if(|_| !is_unserved);
+            }
+        }
+        self.mark_release_unsaved(now);
+    }
+
+    /// A spoke that restarted just after storing a rollback has begun it as an upgrade.
+    pub(super) fn resume_rollback(&mut self, notice: &RolloutNotice, now: u64) {
+        let Some(rollback) = notice.rollback.filter(|_| self.release.state.rollback.is_none() && !self.is_current())
+        else {
+            return;
+        };
+        self.release.state.rollback = Some(rollback);
+        let is_unfinished = self.targets().any(|(_, object)| !object.is_applied());
+        if let Some(run) = self
+            .hooks
+            .run
+            .as_mut()
+            .filter(|run| is_unfinished && !rollback.runs_upgrade_hooks && run.event == Some(Event::Upgrade))
+        {
+            // The next plan starts another run.
+            run.content.clear();
+        }
+        self.objects.values_mut().for_each(|object| object.requests.retry = None);
+        self.invalidate_plan();
+        self.mark_unsaved(now);
+    }
+
+    /// Records the state before the release, once it is known. Returns whether the release may be applied.
+    pub(super) fn take_baseline(&mut self, time: Now) -> bool {
+        if !self.release.state.needs_baseline {
+            return true;
+        }
+        let now = time.mono_millis;
+        let deadline = *self.release.baseline_deadline.get_or_insert(now + limits::BASELINE_WAIT_MILLIS);
+        if now < deadline && self.targets().any(|(identity, object)| is_being_read(identity, object)) {
+            self.timer.wake_at(deadline);
+            return false;
+        }
+        for object in self.objects.values_mut() {
+            object.baseline.symptom = object.lasting_symptom(time.unix_millis / 1_000).map(Box::new);
+            if !object.has_lost_its_nodes() {
+                object.baseline.workload = workload_before(object);
+            }
+            object.readiness.endpoints.take_if(|check| !check.is_forbidden);
+        }
+        self.release.state.needs_baseline = false;
+        self.mark_release_unsaved(now);
+        true
+    }
+
+    /// Notes what the release has changed and what has run. Call it after the health of the workloads was updated.
+    pub(super) fn observe_release(&mut self, now: u64) {
+        let Release { has_passed, needs_baseline, .. } = self.release.state;
+        let is_judging = self.is_judging();
+        let (mut is_disrupted, mut is_down) = (false, false);
+        for object in self.objects.values_mut().filter(|object| object.target.is_some()) {
+            if !object.is_applied() {
+                object.baseline.is_changed |= !object.is_idle_hook();
+                object.baseline.is_unreverted = false;
+                continue;
+            }
+            if object.workload().is_some() && (is_judging || object.readiness.loss.is_some()) {
+                object.readiness.loss = (!needs_baseline && object.has_lost_its_nodes()).then_some(Loss::Nodes);
+            }
+            object.readiness.has_run |= has_passed || object.is_healthy();
+            is_disrupted |= is_interrupted(object);
+            is_down |= matches!(object.standing(), Standing::Waits | Standing::Fails);
+        }
+        let disrupted_at = &mut self.release.disrupted_at;
+        let is_recent = disrupted_at.is_some_and(|at| now < at + limits::DISRUPTION_MILLIS);
+        if is_disrupted || is_recent && is_down {
+            *disrupted_at = Some(now);
+        } else if !is_recent {
+            *disrupted_at = None;
+        }
+    }
+
+    /// Whether a new loss of endpoints or nodes is still the release's doing.
+    pub(super) fn is_judging(&self) -> bool {
+        self.release.is_soaking || !self.release.state.has_passed
+    }
+
+    pub(super) fn record_pass(&mut self, now: u64) {
+        if !std::mem::replace(&mut self.release.state.has_passed, true) {
+            self.mark_release_unsaved(now);
+        }
+    }
+
+    /// Whether everything is applied, and works as far as the release is concerned.
+    pub(super) fn has_done_its_part(&self) -> bool {
+        let is_done = |object: &ObjectState| {
+            object.is_healthy() || matches!(object.standing(), Standing::Works | Standing::Unrelated(_))
+        };
+        !self.has_pending_hook_phase() && self.is_applied() && self.targets().all(|(_, object)| is_done(object))
+    }
+}
+
+fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool {
+    let has_status = || crate::object::health::depth(&identity.kind) == crate::port::Depth::Whole;
+    let is_unobserved = object.observed == LiveState::Unknown && object.exists() && has_status();
+    let has_unread_pods = object
+        .pods()
+        .is_some_and(|(workload, monitor)| workload.is_observed && !monitor.has_read() && !object.is_healthy());
+    is_unobserved
+        || has_unread_pods && !object.is_paused_by_hand()
+        || object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result)
+}
+
+fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
+    let workload = object.workload()?;
+    let earlier = object.baseline.workload.as_ref().filter(|_| workload.pods.updated == 0);
+    Some(Box::new(WorkloadBefore {
+        subject: workload.subject,
+        placement: workload.template.placement,
+        images: earlier.map_or(&workload.template.images, |earlier| &earlier.images).clone(),
+        had_pods: workload.pods.desired > 0,
+    }))
+}
+
+fn is_interrupted(object: &ObjectState) -> bool {
+    let Some((workload, monitor)) = object.pods().filter(|_| object.baseline.symptom.is_none()) else { return false };
+    let is_replacing_pods =
+        monitor.finding().is_some_and(|finding| finding.cause.is_routine()) && !monitor.facts().has_lost_readiness;
+    let is_down = object.readiness.has_run && workload.lacks_ready_pods && workload.pods.ready == 0;
+    monitor.facts().was_rebooted || is_down && is_replacing_pods
+}

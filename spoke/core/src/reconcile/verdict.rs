@@ -1,0 +1,213 @@
+//! Combines the standings of a bundle's objects into the verdict on its release, and words what that does not cover.
+
+use std::collections::BTreeSet;
+
+use proto_model::report::{abridge_message, truncate_message};
+use proto_model::verdict::{IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus, Verdict};
+use proto_model::{Health, Identity, Sync};
+
+use super::bundle_state::Bundle;
+use super::leftovers::Leftover;
+use super::nodes::NodeMonitor;
+use super::object_state::{ObjectState, Obstacle, Standing};
+use crate::object::health;
+use crate::object::health::pods::Cause;
+use crate::object::hook_run::Role;
+use crate::port::Depth;
+use crate::status::report::Summary;
+
+pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> ReleaseStatus {
+    let applied = bundle.targets().filter(|(_, object)| object.is_applied());
+    let mut troubled: Vec<_> = applied
+        .map(|(identity, object)| (identity, object, object.standing()))
+        .filter(|(_, object, standing)| *standing != Standing::Works || !object.is_healthy())
+        .collect();
+    troubled.sort_by_key(|(.., standing)| (!matches!(standing, Standing::Untried(_)), *standing == Standing::Works));
+    let verdict = combine(bundle, summary, &troubled.iter().map(|(.., standing)| *standing).collect::<Vec<_>>());
+
+    let causes = troubled
+        .iter()
+        .filter_map(|(identity, object, standing)| Some((*identity, describe(object, *standing, verdict)?)));
+    let leftovers = bundle.objects.iter().filter_map(|(identity, object)| Some((identity, describe_leftover(object)?)));
+    let restarts_nothing = restarts_nothing(bundle);
+    let gaps = bundle.targets().filter_map(|(identity, object)| {
+        let untried = || {
+            untried_by_design(identity, object, restarts_nothing).filter(|_| bundle.release.state.rollback.is_none())
+        };
+        Some((identity, missing_permission(object, nodes).or_else(|| untried().map(str::to_owned))?))
+    });
+    let notes = causes.chain(leftovers).chain(gaps).take(NOTES_MAX);
+
+    // Without its Pods, an eviction looks like a crash.
+    let is_blind = troubled.iter().any(|(_, object, _)| {
+        object.pods().is_some_and(|(_, monitor)| monitor.missing_permission().is_some()) && !object.is_paused_by_hand()
+    });
+    ReleaseStatus {
+        verdict: (!is_blind).then_some(verdict),
+        notes: notes
+            .map(|(identity, message)| Note { object: identity.clone(), message: abridge_message(&message) })
+            .collect(),
+        idle_images: idle_images(bundle),
+        has_postponed_deletions: bundle
+            .objects
+            .values()
+            .any(|object| matches!(object.leftover, Some(Leftover::InUse(_)))),
+        has_kept_objects: bundle.objects.values().any(|object| object.leftover == Some(Leftover::KeptByRollback)),
+    }
+}
+
+/// `troubled` has the standings of the applied objects that are not both Healthy and working.
+fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict {
+    if bundle.release.state.needs_baseline {
+        return Verdict::Pending;
+    }
+    if troubled.contains(&Standing::Fails) {
+        return if bundle.release.disrupted_at.is_some() { Verdict::Pending } else { Verdict::Failing };
+    }
+    if troubled.contains(&Standing::Waits)
+        || summary.health == Health::Unknown
+        || !matches!(summary.sync, Sync::Applied | Sync::Applying)
+    {
+        return Verdict::Pending;
+    }
+    if !bundle.is_applied() || bundle.has_pending_hook_phase() {
+        // Later stages and hooks wait for health, whoever is to blame.
+        let is_stalled = !troubled.is_empty() && (bundle.waits_for_health || bundle.is_applied());
+        return if is_stalled { Verdict::NoEvidence } else { Verdict::Pending };
+    }
+    if troubled.iter().any(|standing| matches!(standing, Standing::Untried(_))) {
+        return Verdict::NoEvidence;
+    }
+    if summary.sync != Sync::Applied {
+        return Verdict::Pending;
+    }
+    // A change that no object has tried, such as a ConfigMap's, may be meant for the broken one.
+    let needs_proof = troubled.iter().any(|standing| matches!(standing, Standing::Unrelated(_)))
+        && bundle.release.state.rollback.is_none();
+    if needs_proof && !bundle.targets().any(|(identity, object)| has_tried_change(identity, object)) {
+        Verdict::NoEvidence
+    } else {
+        Verdict::Passing
+    }
+}
+
+fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
+    let is_ordinary = object.target.as_ref().is_some_and(|target| target.role == Role::Ordinary);
+    let can_tell = match object.workload() {
+        Some(workload) => workload.pods.updated > 0,
+        None => {
+            health::depth(&identity.kind) == Depth::Whole && !health::is_built_in(&identity.kind.group)
+                || object.baseline.served_ports.is_some()
+        }
+    };
+    is_ordinary && object.baseline.is_changed && can_tell && object.standing() == Standing::Works
+}
+
+fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Option<String> {
+    let (_, message) = object.health();
+    let pods = object.pods().map(|(_, monitor)| monitor);
+    let is_on_lost_node =
+        pods.and_then(|monitor| monitor.finding()).is_some_and(|finding| finding.cause == Cause::NodeNotReady);
+    let obstacle = match standing {
+        Standing::Unrelated(obstacle) | Standing::Untried(obstacle) => obstacle,
+        Standing::Works if is_on_lost_node => Obstacle::Node,
+        Standing::Works if verdict == Verdict::NoEvidence => {
+            return Some(format!("must be Healthy before the rest is applied: {message}"));
+        }
+        Standing::Works | Standing::Waits | Standing::Fails => return None,
+    };
+    Some(match obstacle {
+        Obstacle::Paused => message.to_owned(),
+        Obstacle::AlreadyBroken => {
+            format!("was already broken before the release ({message}); repair it in the cluster or in Git")
+        }
+        Obstacle::Node if is_on_lost_node => format!("{message}; bring the node back, or delete it"),
+        Obstacle::Node => match pods.and_then(|monitor| monitor.facts().unusable_node.as_ref()) {
+            Some(node) => {
+                format!("has a Pod that cannot be scheduled while {node}; bring the node back, or add another")
+            }
+            None => format!("{message}; make room for it"),
+        },
+    })
+}
+
+fn describe_leftover(object: &ObjectState) -> Option<String> {
+    match &object.leftover {
+        Some(Leftover::KeptByRollback) => Some("stays after the rollback, because deleting it needs an approval".into()),
+        Some(Leftover::InUse(user)) => Some(format!("is no longer declared, and stays until {user} stops using it")),
+        None => object.baseline.is_unreverted.then(|| {
+            "stays as the undone release left it, because the API server refuses its earlier size or fields; keep the newer values in Git".into()
+        }),
+    }
+}
+
+fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<String> {
+    if object.readiness.endpoints.as_ref().is_some_and(|check| check.is_forbidden) {
+        return Some("is not checked for endpoints, because listing endpointslices is forbidden".into());
+    }
+    let (_, monitor) = object.pods()?;
+    let nodes = (nodes.is_forbidden && monitor.facts().needs_nodes).then_some("the spoke is forbidden to list nodes");
+    monitor
+        .missing_permission()
+        .or(nodes)
+        .map(|permission| format!("is judged by its health alone, because {permission}"))
+}
+
+/// Whether the bundle has workloads that keep running, and the release gives none of them a new template.
+fn restarts_nothing(bundle: &Bundle) -> bool {
+    let objects = bundle.targets().map(|(_, object)| object);
+    let mut workloads =
+        objects.filter(|object| object.workload().is_some_and(|workload| !workload.is_job())).peekable();
+    workloads.peek().is_some() && workloads.all(|object| object.is_applied() && !object.has_new_template())
+}
+
+/// Where Git itself means that nothing tries a change.
+fn untried_by_design(identity: &Identity, object: &ObjectState, restarts_nothing: bool) -> Option<&'static str> {
+    if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() {
+        return None;
+    }
+    let is_configuration = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
+    match object.workload() {
+        Some(workload) if workload.is_job() || workload.pods.updated > 0 || !object.has_new_template() => None,
+        Some(workload) if workload.pods.desired == 0 => Some("has no Pods, so no Pod has tried the change"),
+        Some(workload) if workload.is_paused => Some("is paused in Git, so no Pod has tried the change"),
+        Some(workload) => workload
+            .keeps_old_pods
+            .then_some("keeps its Pods (OnDelete or a partition), so no Pod has tried the change"),
+        None if identity.kind.is("batch", "CronJob") => {
+            Some("runs on its schedule, so no Pod has tried the change for the rollout")
+        }
+        None if is_configuration && restarts_nothing => {
+            Some("changed without a restart, so no Pod has tried starting with it; see restartOnChange")
+        }
+        None => None, //UNDERSTOOD
+    }
+}
+
+/// The images that only workloads without a running, updated Pod have.
+fn idle_images(bundle: &Bundle) -> Vec<String> {
+    let (mut idle, mut running) = (BTreeSet::new(), BTreeSet::new());
+    for object in bundle.objects.values() {
+        let Some((workload, monitor)) = object.pods() else { continue };
+        let cannot_start = !monitor.facts().has_working
+            && monitor.finding().is_some_and(|finding| {
+                matches!(finding.cause, Cause::ImagePull | Cause::Config | Cause::Unschedulable | Cause::NodeNotReady)
+            });
+        let is_held =
+            workload.is_observed && workload.pods.updated == 0 && (workload.is_idle || workload.keeps_old_pods);
+        if !workload.is_job() && (is_held || cannot_start) {
+            idle.extend(&workload.template.images);
+            running.extend(
+                object
+                    .baseline
+                    .workload
+                    .iter()
+                    .filter(|_| workload.pods.outdated > 0)
+                    .flat_map(|before| &before.images),
+            );
+        } else {
+            running.extend(&workload.template.images);
+        }
+    }
+    idle.difference(&running).take(IMAGES_MAX).map(|image| truncate_message(image)).collect()
+}
