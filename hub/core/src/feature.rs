@@ -135,6 +135,10 @@ features! {
     LateVariables { level: 9, text: "`late` variables", fields: ["Bundle.variables.*.late"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
     Guarantees { level: 10, text: "the rollout guarantees" }
+    Verdicts {
+        level: 10, text: "verdicts, rollbacks that keep protected objects, and `rollbackHooks`",
+        fields: ["RolloutPolicy.rollbackHooks"]
+    }
 }
 
 impl Feature {

@@ -128,6 +128,8 @@ pub const OPERATOR_QUEUE_MAX: usize = 256;
 
 /// Deletions that the guard always allows per bundle and cluster, regardless of the percentage.
 pub const GUARD_FLOOR_OBJECTS: u64 = 5;
+/// How long a broken cluster that is being rolled back can keep a fix waiting.
+pub const STUCK_ROLLBACK_MILLIS: u64 = 30_000;
 /// The window over which the guard sums deletions.
 pub const GUARD_WINDOW_SECS: u64 = 24 * 3600;
 

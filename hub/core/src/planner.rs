@@ -144,7 +144,7 @@ fn schedule_moves(
     loop {
         let mut again = BTreeMap::new();
         for plan in &mut *plans {
-            let again_at_millis = rollout_gate::evaluate_plan(observed.0, observed.1, plan);
+            let again_at_millis = rollout_gate::evaluate_plan(fleet, observed.0, observed.1, plan);
             again.extend(again_at_millis.map(|at| (plan.name.to_owned(), at)));
             plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan);
         }

@@ -326,6 +326,7 @@ impl Simulation {
             objects: 1,
             problems: Vec::new(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: self.unix_millis(),
         };
         self.queue.report(cluster.to_owned(), known.session_id(), report);

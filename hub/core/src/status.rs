@@ -27,6 +27,7 @@ pub mod scoped;
 mod stages;
 mod summary;
 mod suspension;
+mod verdicts;
 pub mod versions;
 
 use std::collections::BTreeMap;
@@ -192,6 +193,8 @@ pub struct BundleView {
     pub objects: u64,
     /// Since when sync and health have been unchanged, if known.
     pub since_unix_millis: Option<u64>,
+    /// What a rollback has left, if an approval would delete it.
+    pub kept_objects: Vec<String>,
     /// The last report on the current assignment.
     pub report: Option<Arc<Report>>,
 }
@@ -335,6 +338,7 @@ impl ClusterBundle<'_> {
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
+            kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
             may_be_rolled_back: assigned != goal && bundle.rollout.is_some() && bundle.gone_back.contains(number),
             sync,
             // The last reported health cannot be trusted while the spoke is disconnected.

@@ -425,7 +425,7 @@ impl Hub {
             auth: self.auth.clone(),
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
             rollouts: RolloutQueries::new(self.status.clone(), self.bodies.clone()),
-            versions: api::status::VersionQueries::new(self.indexer.clone(), self.bodies.clone()),
+            versions: api::status::VersionQueries::new(self.indexer.clone(), self.bodies.clone(), self.status.clone()),
             history: HistoryQueries::new(self.history.clone()),
             changes: api::status::ChangeQueries::new(self.bodies.clone(), self.status.clone()),
             details,

@@ -232,6 +232,7 @@ impl PlannerBench {
                 objects: 1,
                 problems: Vec::new(),
                 problems_more: 0,
+                release: Default::default(),
                 since_unix_millis: 0,
             };
             self.queue.report(cluster.to_owned(), known.session_id(), report);

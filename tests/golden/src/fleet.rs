@@ -379,6 +379,7 @@ fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Optio
         objects: u64::from(assigned.is_some()),
         problems: scripted.map(problem).into_iter().collect(),
         problems_more: 0,
+        release: Default::default(),
         since_unix_millis: NOW,
     }
 }

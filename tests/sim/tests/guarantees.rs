@@ -10,8 +10,12 @@ fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+fn month(seed: u64) -> Month {
+    if seed.is_multiple_of(2) { Month::generate(seed) } else { Month::with_troubled_sites(seed) }
+}
+
 fn print_shrunk(seed: u64, rule: &str) {
-    let month = shrink(Month::generate(seed), |month| month.play().breaches.iter().any(|breach| breach.rule == rule));
+    let month = shrink(month(seed), |month| month.play().breaches.iter().any(|breach| breach.rule == rule));
     let played = month.play();
     for breach in played.breaches.iter().filter(|breach| breach.rule == rule) {
         println!("\nseed {seed}: {}", report(&month, &played.records, breach));
@@ -29,7 +33,7 @@ fn generated_months_keep_the_guarantees() {
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
 
     for seed in first..first + count {
-        let breaches = Month::generate(seed).play().breaches;
+        let breaches = month(seed).play().breaches;
         for guarantee in Guarantee::ALL {
             let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);

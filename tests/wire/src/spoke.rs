@@ -248,6 +248,7 @@ fn healthy_report(bundle: &str, entry: &Entry, generation: u64) -> Report {
         objects,
         problems: Vec::new(),
         problems_more: 0,
+        release: Default::default(),
         since_unix_millis: 1,
     }
 }

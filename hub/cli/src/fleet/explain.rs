@@ -80,6 +80,16 @@ pub fn text(
         text.push('\n');
         write_state(&mut text, bundle, display);
         write_problems(&mut text, bundle);
+        for note in
+            bundle.notes.iter().filter(|note| bundle.hold.as_ref().is_none_or(|hold| !hold.message.contains(*note)))
+        {
+            let _ = writeln!(
+                text,
+                "  {}: {}",
+                Tone::Faint.paint("note", display.has_colour),
+                proto_model::printable::line(note)
+            );
+        }
         for note in notes.iter().filter(|note| note.bundle == bundle.bundle) {
             let message = format!("{}: {}", Tone::Faint.paint("note", display.has_colour), note.message);
             let _ = writeln!(text, "  {}", defect_line(&note.file, non_zero(note.line), &message));

@@ -296,6 +296,12 @@ pub struct ExplainBundle {
     pub problems: Vec<Problem>,
     /// Number of problems that are not listed.
     pub problems_more: u64,
+    /// The spoke's verdict on the release: `Passing`, `Pending`, `Failing` or `NoEvidence`. Absent if health decides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<String>,
+    /// What the verdict does not cover.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verdict_notes: Vec<String>,
     /// Notes from rendering, such as Helm tests that were skipped.
     pub notes: Vec<SourceDefect>,
 }
@@ -528,6 +534,8 @@ impl ExplainBundle {
             goal_variant: non_empty(&bundle.goal_variant),
             problems: bundle.problems.iter().map(Problem::from).collect(),
             problems_more: u64::from(bundle.problems_omitted),
+            verdict: non_empty(&bundle.verdict),
+            verdict_notes: bundle.notes.clone(),
             notes: notes.iter().filter(|note| note.bundle == bundle.bundle).map(SourceDefect::from).collect(),
         }
     }

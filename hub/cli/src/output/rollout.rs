@@ -83,6 +83,9 @@ pub struct Rollout {
     /// Up to 20 clusters that are offline, suspended or not joined, if the current wave waits only for such clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_clusters: Vec<String>,
+    /// What the clusters' verdicts do not cover, and what a rollback has left.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// The number of clusters whose generated values are not rendered yet; absent if there are none.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub unrendered_clusters: u64,
@@ -433,6 +436,7 @@ impl From<status::RolloutDetails> for Rollout {
             blocked_by_defect: rollout.blocked_by_defect,
             unrendered_clusters: rollout.unrendered_clusters.into(),
             awaited_clusters: rollout.awaited_clusters,
+            notes: rollout.notes,
         }
     }
 }

@@ -53,6 +53,10 @@ pub struct Version {
     pub offline: u32,
     /// The number that have a newer assignment, have drifted, or have not connected since a hub recovery.
     pub unconfirmed: u32,
+    /// The number in which no Pod runs one of the images.
+    pub not_running: u32,
+    /// Those images, in one such cluster.
+    pub not_running_images: Vec<String>,
 }
 
 impl From<&wire::VersionCell> for VersionCell {
@@ -67,6 +71,8 @@ impl From<&wire::VersionCell> for VersionCell {
             example_clusters: version.example_clusters.clone(),
             offline: version.offline,
             unconfirmed: version.unconfirmed,
+            not_running: version.not_running,
+            not_running_images: version.not_running_images.clone(),
         });
         Self {
             bundle: cell.bundle.clone(),

@@ -149,6 +149,15 @@ fn describe_blocked_deletions(status: &FleetStatus, bundle: &str) -> Option<Stri
         if let Some(hold) = hold.filter(|hold| hold.kind() == HoldKind::Guard) {
             groups.entry((&hold.objects, u64::from(hold.objects_total))).or_default().push(&cluster.name);
         }
+        for kept in cluster
+            .deployments
+            .iter()
+            .filter(|status| status.bundle == bundle)
+            .map(|status| &status.kept_objects)
+            .filter(|kept| !kept.is_empty())
+        {
+            groups.entry((kept, kept.len() as u64)).or_default().push(&cluster.name);
+        }
     }
     let mut text = String::new();
     for ((objects, total), clusters) in groups {

@@ -83,10 +83,21 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.commit.as_deref().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
-            Cell::from(rollout.message.as_deref().unwrap_or_default()),
+            Cell::from(reason(rollout)),
         ]);
     }
     table
+}
+
+fn reason(rollout: &Rollout) -> String {
+    let note = further_notes(rollout).next().map(|note| format!("note: {note}"));
+    rollout.message.iter().cloned().chain(note).collect::<Vec<_>>().join("; ")
+}
+
+/// The notes that the hub's message does not quote. Each begins with its cluster.
+fn further_notes(rollout: &Rollout) -> impl Iterator<Item = &String> {
+    let message = rollout.message.as_deref().unwrap_or_default();
+    rollout.notes.iter().filter(|note| note.split_once(": ").is_none_or(|(_, text)| !message.contains(text)))
 }
 
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
@@ -111,6 +122,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
+    further_notes(rollout).for_each(|note| output::push_line(&mut text, &format!("Note: {note}.")));
     let progress = hub_core::status::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
     // The hub's message may have shown it already.
     if rollout.unrendered_clusters > 0 && !text.contains(&progress) {
@@ -252,7 +264,7 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
     }
     if rollout.is_rollback && rollout.has_queued && rollout.pinned.is_none() {
         notes.push(
-            "The release in Git failed and is being rolled back. A fix is deployed once the rollback has finished."
+            "The release in Git failed and is being rolled back. A fix is deployed once the rollback has finished or is stuck."
                 .into(),
         );
     } else if rollout.has_queued && rollout.pinned.is_none() {

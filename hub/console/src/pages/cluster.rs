@@ -145,6 +145,7 @@ fn causes(deployment: &BundleDeployment, details: Option<&DeploymentDetails>) ->
         }
         @if more > 0 { p.muted { (view::count(more, "more problem")) } }
         @if let Some(hold) = &deployment.hold { (view::hold(hold)) }
+        @for note in details.iter().flat_map(|details| &details.notes) { p.muted { "Note: " (view::message(note)) } }
         @for one in suspensions { p { strong { "Suspended: " } (view::message(&one.message)) } }
         @if deployment.drifted { p { strong { "Drifted: " } "an object was changed outside Drover" } }
         @if !deployment.up_to_date { p { a href=(Location::of("rollouts", &deployment.bundle)) { "See the rollout" } } }

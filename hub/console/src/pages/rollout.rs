@@ -67,6 +67,7 @@ fn notices(overview: &Overview) -> Markup {
         @if let Some(failure) = failure {
             (view::notice(Tone::Off, &format!("The previous rollout failed in {}", failure.cluster), view::message(&failure.message)))
         }
+        @for note in &rollout.notes { (view::notice(Tone::Off, "Note", view::message(note))) }
         @if rollout.unrendered_clusters > 0 {
             (view::notice(Tone::Wait, "Rendering", html! {
                 "Generated values are ready for " (view::number(rollout.clusters.saturating_sub(rollout.unrendered_clusters)))
@@ -74,7 +75,7 @@ fn notices(overview: &Overview) -> Markup {
             }))
         }
         @if !rollout.awaited_clusters.is_empty() {
-            (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended or not joined", html! {
+            (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended, not joined or without evidence", html! {
                 span.links { @for cluster in &rollout.awaited_clusters {
                     @if overview.may_operate {
                         a href=(Action::Skip.link(rollout).with("cluster", cluster)) { "Skip " (cluster) }

@@ -51,7 +51,7 @@ pub struct ObjectMeta {
     /// The apply and prune options from its annotations.
     pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
-    pub is_delete_hook: bool,
+    pub is_dormant_hook: bool,
     /// Whether it is a Secret that the spoke decrypts.
     pub is_encrypted: bool,
     /// Whether it is a file of encrypted variables that the spoke must merge after decryption.
@@ -178,7 +178,7 @@ impl ObjectMeta {
         let api_version = manifest.get("apiVersion").and_then(Json::as_str).unwrap_or_default().to_owned();
         // Invalid annotations were already reported as defects of the rendering.
         let policy = ObjectPolicy::read_live(&manifest);
-        let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
+        let is_dormant_hook = Hook::of(&manifest).is_some_and(Hook::is_dormant);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let is_encrypted = manifest.get(encrypted::FILES_FIELD).is_some();
         let mut encrypted_vars = settings.ansible.iter().flat_map(|playbooks| &playbooks.encrypted_vars);
@@ -193,7 +193,7 @@ impl ObjectMeta {
             labels,
             uses,
             policy,
-            is_delete_hook,
+            is_dormant_hook,
             is_encrypted,
             has_merge_keys,
             is_template,
@@ -215,7 +215,7 @@ impl ObjectMeta {
         if self.is_encrypted {
             return encrypted::APPLY_RULES;
         }
-        if self.is_delete_hook {
+        if self.is_dormant_hook {
             return DELETE_HOOK_RULES;
         }
         if self.policy == ObjectPolicy::default() { 0 } else { BASELINE_APPLY_RULES }

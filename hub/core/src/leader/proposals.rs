@@ -499,7 +499,9 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(report.installed) << 2;
     let is_crashing = report.has_crashing_update() && fleet.supports(Feature::Relapses);
     let is_reverted = report.has_reason(ProblemReason::CutOff) && fleet.supports(Feature::CutOffReverts);
-    let status = Observed(report.sync, report.health, flags | u8::from(is_crashing) << 3 | u8::from(is_reverted) << 4);
+    let flags = flags | u8::from(is_crashing) << 3 | u8::from(is_reverted) << 4;
+    let verdict = if fleet.supports(Feature::Verdicts) { crate::state::Verdicts::flags_of(&report.release) } else { 0 };
+    let status = Observed(report.sync, report.health, u16::from(flags) | verdict);
     let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {
         if !report.is_about(pair.variant, pair.variables) {

@@ -1,9 +1,9 @@
 //! The working state of one bundle during planning, and its conversion into moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::Permit;
+use proto_model::{Identity, Permit};
 use roaring::RoaringBitmap;
 
 use super::decision::{Admitted, AdmittedMoves, Holds, Reason, Route};
@@ -53,6 +53,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) requested: BTreeMap<Route, RoaringBitmap>,
     /// The removals of the off-goal clusters that have any.
     pub(super) removals: BTreeMap<u32, Arc<Removals>>,
+    /// What earlier rollbacks have left in off-goal clusters.
+    kept: BTreeMap<u32, BTreeSet<Identity>>,
     /// Clusters whose window is open. A bundle that is pulled along ignores its own window there.
     pub(super) in_window: RoaringBitmap,
     /// Whether the current wave waits for another bundle's later wave, which may in turn wait for this bundle.
@@ -78,6 +80,7 @@ impl<'a> BundlePlan<'a> {
             dependencies,
             requested,
             removals: BTreeMap::new(),
+            kept: BTreeMap::new(),
             in_window: RoaringBitmap::new(),
             is_stalled: false,
             steps: Vec::new(),
@@ -106,6 +109,8 @@ impl<'a> BundlePlan<'a> {
     pub(super) fn guard(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, undeclared: &RoaringBitmap) {
         let bundle = self.bundle;
         let available = self.available();
+        guard::spare_in_rollback(fleet, bundle, hub, &mut self.removals);
+        self.kept = guard::still_kept(fleet, facts, bundle, &self.members.off_goal);
         let mut removals = self.removals.clone();
         removals.retain(|cluster, _| available.contains(*cluster));
         let mut held: RoaringBitmap =
@@ -234,9 +239,12 @@ impl<'a> BundlePlan<'a> {
         permits.retain(|(cluster, ..)| !moving.clusters().contains(*cluster));
         let mut moves =
             BundleMoves { bundle: self.name.to_owned(), steps: self.steps.clone(), permits, ..BundleMoves::default() };
+        let mut kept = self.kept.clone();
+        kept.retain(|cluster, _| clusters.contains(*cluster) && moving.clusters().contains(*cluster));
         for (cluster, removals) in self.moving_removals().filter(|(cluster, _)| clusters.contains(*cluster)) {
             let mut permit = removals.permit(hub);
             permit.protected.extend(removals.permit(&self.bundle.guard).protected);
+            permit.keep.extend(kept.remove(&cluster).unwrap_or_default());
             if permit != Permit::default() {
                 moves.permits.push((cluster, permit, removals.counted));
             }
@@ -255,6 +263,9 @@ impl<'a> BundlePlan<'a> {
                 moves.keeps_objects.0.insert(cluster);
             }
         }
+        moves
+            .permits
+            .extend(kept.into_iter().map(|(cluster, keep)| (cluster, Permit { keep, ..Permit::default() }, 0)));
         let objects =
             |cluster: u32| (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64));
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));

@@ -66,6 +66,8 @@ enum WaveEffect {
     Waits,
     /// A rollback goes on without it.
     WaitsUnlessRollback,
+    /// It goes on without as many such clusters as it could lose to failures.
+    WaitsBeyondBudget,
     /// It goes on once another cluster has tried the goal, and the held one catches up.
     Defers,
     LeavesOut,
@@ -115,7 +117,7 @@ decision_table! {
     /// The hub was restored, and lacks `hub resume`, the source or the cluster's report
     Recovery: Defers, Runs, [];
     /// The deletion guard needs an approval
-    Guard: Waits, Runs, [Prepull];
+    Guard: WaitsUnlessRollback, Runs, [Prepull];
     /// The cluster's generated values are not rendered yet
     Rendering: Waits, Runs, [];
     /// A value of the cluster is missing or invalid
@@ -132,6 +134,10 @@ decision_table! {
     SuspendedOnSite: Defers, Runs, [Rollback, AtOnce, ClusterRemoval];
     /// Assigned, but suspended before the spoke began to apply it
     SuspendedAfterAssignment: Defers, Stops, [];
+    /// Updated, but the cluster cannot try the release
+    NoEvidence: Defers, Stops, [];
+    /// Updated and working, and then offline before the end of its soak
+    Interrupted: WaitsBeyondBudget, Stops, [];
     /// The spoke runs with `--observe`
     Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
     /// An operator skipped the cluster
@@ -275,6 +281,10 @@ impl Holds {
     /// The clusters that their wave goes on without.
     pub(super) fn left_behind(&self) -> RoaringBitmap {
         self.union(|reason| reason.stops(self.goal_route) && self.leaves_behind(reason))
+    }
+
+    pub(super) fn awaited_beyond_budget(&self) -> RoaringBitmap {
+        self.union(|reason| reason.rule().wave == WaveEffect::WaitsBeyondBudget)
     }
 
     pub(super) fn without_deadline(&self) -> RoaringBitmap {

@@ -8,6 +8,7 @@ mod possible_transfer;
 mod queued_transfers;
 mod removal_cache;
 mod removals;
+mod sparing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub(crate) use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
 pub(crate) use removal_cache::have_new_owners;
 pub use removals::Removals;
+pub(super) use sparing::{spare_in_rollback, still_kept};
 
 use crate::limits;
 use crate::source::catalog::Guard;
@@ -220,7 +222,7 @@ pub enum InvalidMove {
     MissingBody { bundle: String, cluster: u32 },
     #[error("{bundle}: the permit for cluster {cluster} allows {permitted} deletions, but the move needs {needed}")]
     Permit { bundle: String, cluster: u32, permitted: u64, needed: u64 },
-    #[error("{bundle}: the orphan or confirm flag of the permit for cluster {cluster} does not match the objects")]
+    #[error("{bundle}: the flags or kept objects of the permit for cluster {cluster} do not match the objects")]
     PermitFlags { bundle: String, cluster: u32 },
     #[error("{bundle}: cluster {cluster} would move before bundle {to}, which takes objects over from it")]
     BeforeNewOwner { bundle: String, cluster: u32, to: String },
@@ -253,7 +255,8 @@ fn validate_bundle(
     };
     let mut errors = Vec::new();
     let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
-    let all_removals = cache.for_clusters(&moves.bundle, bundle, known);
+    let mut all_removals = cache.for_clusters(&moves.bundle, bundle, known);
+    spare_in_rollback(fleet, bundle, hub, &mut all_removals);
     let permits: BTreeMap<u32, &Permit> = moves.permits.iter().map(|(one, permit, _)| (*one, permit)).collect();
     let nothing = Permit::default();
     for cluster in &moves.clusters.0 {
@@ -282,7 +285,10 @@ fn validate_bundle(
         if permitted != needed {
             errors.push(InvalidMove::Permit { bundle: name(), cluster, permitted, needed });
         }
-        if permit.orphan != removals.orphans || permit.confirmed != (removals.confirms > 0) {
+        if removals.spared.iter().any(|object| !permit.keep.contains(object))
+            || permit.orphan != removals.orphans
+            || permit.confirmed != (removals.confirms > 0)
+        {
             errors.push(InvalidMove::PermitFlags { bundle: name(), cluster });
         }
         let moves_too = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));

@@ -48,6 +48,7 @@ impl Subject<'_> {
         if fleet.supports(Feature::AppliedVersions) {
             holds.add(Reason::SuspendedAfterAssignment, bundle.applied.not_started(&bundle.suspended.0) - off_goal);
         }
+        holds.add(Reason::NoEvidence, bundle.without_evidence());
         if off_goal.is_empty() {
             return holds;
         }
@@ -80,6 +81,7 @@ impl Subject<'_> {
     pub(super) fn decide(&self, facts: &impl Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
         let mut holds = self.own_holds();
         let off_goal = &self.members.off_goal;
+        holds.add(Reason::Interrupted, self.bundle.interrupted(offline) - off_goal);
         if off_goal.is_empty() {
             return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new(), claims: Vec::new() };
         }

@@ -1,5 +1,6 @@
 //! Evaluates a rollout: its next steps, and the clusters whose turn it is.
 
+mod evidence;
 mod gates;
 mod lint;
 #[cfg(test)]
@@ -38,10 +39,14 @@ pub struct RolloutInputs<'a> {
     pub handed_over: &'a RoaringBitmap,
     pub holds: &'a Holds,
     pub connectivity: &'a Connectivity,
-    /// Clusters that reported their goal as Applied and Healthy.
+    /// Clusters that reported their goal as applied and passing.
     pub healthy: &'a RoaringBitmap,
     /// Clusters that reported that their goal cannot be applied.
     pub apply_failed: &'a RoaringBitmap,
+    /// Clusters that reported that their goal does not work.
+    pub failing: &'a RoaringBitmap,
+    /// Whether a fix waits for this rollback.
+    pub has_waiting_fix: bool,
     pub window_closed: &'a RoaringBitmap,
     /// Fleet time.
     pub now_millis: u64,
@@ -118,8 +123,10 @@ impl<'a> Evaluator<'a> {
         let has_goal = &rollout.moved.0 - inputs.off_goal;
         let unhealthy = self.unhealthy();
         let counts_against_release = |cluster: &u32| unhealthy.contains(*cluster) || !self.has_soaked(*cluster);
-        let offline: RoaringBitmap =
-            (&has_goal & &inputs.connectivity.offline).iter().filter(counts_against_release).collect();
+        let offline: RoaringBitmap = (&has_goal & (&inputs.connectivity.offline | self.disconnected_in_soak()))
+            .iter()
+            .filter(counts_against_release)
+            .collect();
         let healthy = inputs.healthy - offline;
         let blocked = &inputs.holds.without_deadline();
         step_if_any(&(&has_goal - &healthy) - &unhealthy, Step::Unhealthy)
@@ -162,6 +169,8 @@ impl<'a> Evaluator<'a> {
         };
         let mut failed: RoaringBitmap =
             rollout.unhealthy.iter().filter(is_overdue).map(|(cluster, _)| *cluster).collect();
+        // The deadline of such a cluster stops once it counts as offline.
+        failed -= (self.disconnected_in_soak() & inputs.healthy) - &inputs.connectivity.offline;
         failed |= (self.unhealthy() & inputs.apply_failed) - &rollout.retried.0;
         failed.extend(self.crash_deadlines().filter(|(_, at)| *at <= inputs.now_millis).map(|(cluster, _)| cluster));
         if self.offline_policy() == Offline::Fail && !rollout.is_awaiting_approval() {
@@ -233,7 +242,9 @@ impl<'a> Evaluator<'a> {
         // With `take`, other clusters replace deferred ones, so defer all unavailable clusters in one step.
         let has_take = self.wave(at).take.is_some();
         let mut deferred = inputs.off_goal & (&inputs.connectivity.offline | inputs.unavailable());
-        if !has_take {
+        if has_take && !rollout.is_rollback {
+            deferred |= members & inputs.holds.of(Reason::NoEvidence);
+        } else if !has_take {
             deferred &= members;
         }
         deferred -= &rollout.deferred.0;
@@ -246,14 +257,14 @@ impl<'a> Evaluator<'a> {
         if !self.pending(members).is_empty() || self.in_flight(members) > 0 || self.awaits_approval(at, members) {
             return None;
         }
-        if !self.untried(at, members).is_empty() {
+        if !self.untried(at, members).is_empty() || self.lacks_evidence(at, members) {
             return None;
         }
         if self.soaks_until(members).is_some_and(|end| end > inputs.now_millis) || rollout.awaits_gates() {
             return None;
         }
         // Wait for briefly disconnected clusters: they either reconnect and report, or soon count as offline.
-        let has_goal = members & &rollout.moved.0;
+        let has_goal = (members & &rollout.moved.0) - &rollout.broken.0;
         if (&has_goal & &(&inputs.connectivity.disconnected - &inputs.connectivity.offline))
             .iter()
             .any(|cluster| !self.has_soaked(cluster))
@@ -265,7 +276,7 @@ impl<'a> Evaluator<'a> {
             true => inputs.groups.range::<WaveGroup, _>(..at).next_back(),
             false => inputs.groups.range::<WaveGroup, _>(after).next(),
         };
-        Some(next.map_or(Step::End, enter))
+        next.map(enter).or_else(|| self.may_end().then_some(Step::End))
     }
 
     /// Whether a group waits for approval. Offline and unenrolled members count too, because they catch up later.
@@ -322,7 +333,12 @@ impl<'a> Evaluator<'a> {
 
     /// The clusters that occupy a concurrency slot.
     fn all_in_flight(&self) -> RoaringBitmap {
-        self.unhealthy() - &self.rollout.failed.0 - &self.rollout.skipped.0 - self.deferred_after_assignment()
+        self.unhealthy()
+            - &self.rollout.failed.0
+            - &self.rollout.skipped.0
+            - self.deferred_after_assignment()
+            - self.tolerated_outages()
+            - self.broken_in_rollback()
     }
 
     fn in_flight(&self, members: &RoaringBitmap) -> u64 {
@@ -349,6 +365,8 @@ impl<'a> Evaluator<'a> {
 
     /// Those of `admitted` that the concurrency limits let start.
     fn with_free_slot(&self, admitted: &RoaringBitmap) -> RoaringBitmap {
+        let unpaced = admitted & &self.rollout.broken.0;
+        let admitted = &(admitted - &unpaced);
         let mut start = RoaringBitmap::new();
         for (group, members) in self.inputs.groups.iter().filter(|(_, members)| !members.is_disjoint(admitted)) {
             // A passed group counts only its own clusters against its limit. The current group counts all clusters in flight.
@@ -356,10 +374,11 @@ impl<'a> Evaluator<'a> {
                 true => self.all_in_flight().len() + start.len(),
                 false => self.in_flight(members),
             };
-            let free = self.slots(group, members).saturating_sub(taken);
+            let slots = self.slots(group, members);
+            let free = slots.saturating_sub(taken + self.excess_without_evidence(slots));
             start.extend((members & admitted).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
         }
-        start
+        start | unpaced
     }
 
     /// The next deadline or end of a soak.
@@ -372,6 +391,7 @@ impl<'a> Evaluator<'a> {
         let soaked = self.soaks_until(&rollout.members.0).filter(|_| rollout.state == State::Running);
         unhealthy
             .chain(soaked)
+            .chain(self.stuck_at())
             .chain(self.crash_deadlines().map(|(_, at)| at))
             .filter(|at| *at > inputs.now_millis)
             .min()
@@ -439,7 +459,9 @@ pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGro
     if evaluator.awaits_approval(group, members) {
         return (WaveState::Approval, slots);
     }
-    let are_healthy = evaluator.pending(members).is_empty() && evaluator.in_flight(members) == 0;
+    let are_healthy = evaluator.pending(members).is_empty()
+        && evaluator.in_flight(members) == 0
+        && !evaluator.lacks_evidence(group, members);
     let is_soaking = |end: &u64| are_healthy && (*end > inputs.now_millis || rollout.awaits_gates());
     let soaks = evaluator.soaks_until(members).filter(is_soaking);
     (soaks.map_or(WaveState::InProgress, WaveState::Soaking), slots)

@@ -17,7 +17,12 @@ use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
 
 /// Evaluates the bundle's rollout, if it has one, and returns the fleet time at which to do so again.
-pub(super) fn evaluate_plan(inputs: &PlannerInputs, clusters: &ClusterIndex, plan: &mut BundlePlan<'_>) -> Option<u64> {
+pub(super) fn evaluate_plan(
+    fleet: &Fleet,
+    inputs: &PlannerInputs,
+    clusters: &ClusterIndex,
+    plan: &mut BundlePlan<'_>,
+) -> Option<u64> {
     let bundle = plan.bundle;
     let members = &*plan.members;
     let rollout = bundle.rollout.as_deref()?;
@@ -32,8 +37,10 @@ pub(super) fn evaluate_plan(inputs: &PlannerInputs, clusters: &ClusterIndex, pla
         handed_over: &plan.handed_over(),
         holds: &plan.holds,
         connectivity: &inputs.connectivity,
-        healthy: &((bundle.settled() - &clusters.unsynced) | removed),
+        healthy: &((bundle.passing() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
+        failing: &bundle.failing(),
+        has_waiting_fix: fleet.has_waiting_fix(bundle),
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };

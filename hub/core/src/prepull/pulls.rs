@@ -114,7 +114,7 @@ impl Content {
     fn pulls(&self, notes: &mut Vec<String>) -> Vec<(Pull, bool)> {
         let mut pulls = Vec::new();
         for manifest in &self.objects {
-            let is_updated = !Hook::of(manifest).is_some_and(Hook::is_delete_only)
+            let is_updated = !Hook::of(manifest).is_some_and(Hook::is_dormant)
                 && !ObjectPolicy::read(manifest).is_ok_and(|policy| policy.create_only);
             let places = if manifest["kind"] == "Pod" { &["/spec"][..] } else { &POD_SPECS[..] };
             for place in places.iter().filter(|_| is_updated) {

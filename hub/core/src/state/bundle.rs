@@ -155,6 +155,9 @@ pub struct Bundle {
     /// Newest last. From level 10.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     pub reverted_changes: Vector<super::RevertedChange>,
+    /// From level 10.
+    #[serde(default, skip_serializing_if = "super::Verdicts::is_empty")]
+    pub verdicts: super::Verdicts,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -223,6 +226,12 @@ impl Bundle {
             && self.health(cluster) == Health::Healthy
     }
 
+    /// Whether the cluster has carried out the deletions and transfers of its assignment.
+    pub(super) fn has_pruned(&self, cluster: u32) -> bool {
+        (self.is_settled(cluster) || self.is_passing(cluster))
+            && !self.verdicts.with_postponed_deletions.contains(cluster)
+    }
+
     /// Clears the reported status, except for `installed`.
     pub(super) fn clear_status(&mut self, cluster: u32) {
         for bits in self.sync.iter_mut().chain(&mut self.health) {
@@ -232,6 +241,7 @@ impl Bundle {
         self.suspended.0.remove(cluster);
         self.crashing.0.remove(cluster);
         self.reverted.0.remove(cluster);
+        self.verdicts.record(cluster, 0);
     }
 
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
@@ -270,7 +280,7 @@ impl Bundle {
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
             unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _, reverted: _,
-            gone_back: _,
+            gone_back: _, verdicts: _,
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
@@ -321,7 +331,8 @@ impl Bundle {
         if let Some(bits) = self.health.get_mut(index_of(Health::ALL, &health)) {
             bits.0.insert(cluster);
         }
-        if self.is_settled(cluster) {
+        self.verdicts.record(cluster, flags);
+        if self.has_pruned(cluster) {
             self.transferring.0.remove(cluster);
             self.deleting.0.remove(cluster);
         }
@@ -337,12 +348,12 @@ impl Bundle {
 
     /// Passes a cluster's health on to the rollout.
     pub(super) fn update_rollout_health(&mut self, cluster: u32, now_millis: u64) {
-        let is_healthy = self.is_settled(cluster);
+        let is_passing = self.is_passing(cluster);
         if let Some(rollout) = &mut self.rollout
             && rollout.moved.contains(cluster)
         {
             let rollout = Arc::make_mut(rollout);
-            rollout.record_health(cluster, is_healthy, now_millis);
+            rollout.record_verdict(cluster, self.verdicts.of(cluster), is_passing, now_millis);
             // Until the bundle has worked once, a crash may only mean that a database is not up yet.
             let is_crashing = self.crashing.contains(cluster) && self.installed.contains(cluster);
             rollout.relapses.iter_mut().for_each(|relapses| relapses.record_crashing(cluster, is_crashing, now_millis));
@@ -445,13 +456,14 @@ impl Bundle {
         // If the cluster never completed its previous assignment or removal, the deletions permitted for it are still
         // pending.
         let is_new = !self.assigned.contains_key(&cluster) && !self.removing.contains(cluster);
-        let reached = is_new || self.is_settled(cluster);
+        let reached = is_new || self.has_pruned(cluster);
         let kept = if reached { Permit::default() } else { self.permit(cluster) };
         let mut all = permit.map_or_else(|| kept.clone(), |(permit, _)| kept.and(permit));
         // The orphan flag is sticky. If an orphaning removal is reverted before the cluster sees it, objects that are
         // no longer declared are still orphaned. If the bundle is then removed again, the spoke cannot tell those
         // objects from deletable ones, so all of them stay.
         all.orphan = kept.orphan || (goal.is_none() && permit.is_some_and(|(permit, _)| permit.orphan));
+        all.keep = permit.map(|(permit, _)| permit.keep.clone()).unwrap_or_default();
         if all == Permit::default() {
             self.permits.remove(&cluster);
         } else {
@@ -519,7 +531,11 @@ impl Bundle {
         let flag = |bits: &Bits, flag| if bits.contains(cluster) { flag } else { 0 };
         let flags =
             flag(&self.drifted, 1) | flag(&self.suspended, 2) | flag(&self.installed, 4) | flag(&self.crashing, 8);
-        Observed(self.sync(cluster), self.health(cluster), flags | flag(&self.reverted, 16))
+        Observed(
+            self.sync(cluster),
+            self.health(cluster),
+            flags | flag(&self.reverted, 16) | self.verdicts.flags(cluster),
+        )
     }
 }
 

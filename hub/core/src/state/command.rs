@@ -487,7 +487,8 @@ pub struct Observed(
     pub Sync,
     pub Health,
     /// Flags: 1 drifted, 2 suspended, 4 installed; from level 9, 8 an update keeps crashing, 16 reverted.
-    pub u8,
+    /// The higher ones are those of [`Verdicts`](super::Verdicts).
+    pub u16,
 );
 
 /// The moves of one bundle. A move assigns a cluster its goal, or the bundle's removal if it has none.

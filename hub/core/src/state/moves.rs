@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, Permit};
+use proto_model::{Digest, Identity, Permit};
 use roaring::RoaringBitmap;
 
 use super::bundle::GuardHold;
@@ -41,7 +41,7 @@ impl Fleet {
                 let assigned = bundle.assigned.get(&number).copied();
                 let previous = rollout.previous_pairs.get_or_insert(number, assigned);
                 // If an unfinished rollout installed the bundle, a Healthy installation is better than no way back.
-                if previous.is_none() && known.is_settled(number) && self.supports(Feature::Revisions) {
+                if previous.is_none() && known.is_passing(number) && self.supports(Feature::Revisions) {
                     *previous = assigned;
                 }
             }
@@ -100,8 +100,10 @@ impl Fleet {
                     bundle.assign_fallback(number, pair, generation);
                     self.forget_missing(bundle, number);
                 } else if bundle.missed.contains(number) {
-                    let permit = permits.get(&number).copied();
-                    bundle.assign(number, Some(pair), permit, false, generation, self.at_unix_millis);
+                    let (permit, counted) =
+                        permits.get(&number).map(|(permit, counted)| ((*permit).clone(), *counted)).unwrap_or_default();
+                    let permit = Permit { keep: bundle.permit(number).keep, ..permit };
+                    bundle.assign(number, Some(pair), Some((&permit, counted)), false, generation, self.at_unix_millis);
                 } else {
                     continue;
                 }
@@ -188,15 +190,32 @@ impl Fleet {
     }
 }
 
-/// The moves of a bundle that the deletion guard holds: each cluster with its goal, where `None` is a removal.
+/// What an approval would allow in one cluster.
+#[derive(Clone, Debug, PartialEq, serde::Serialize)]
+#[serde(untagged)]
+pub enum HeldDeletion {
+    /// The move to this goal, where `None` is a removal.
+    Move(Option<Pair>),
+    /// Deleting the objects that a rollback has left.
+    Kept(BTreeSet<Identity>),
+}
+
+/// The deletions of a bundle that await approval, by cluster.
 #[must_use]
-pub fn held(fleet: &Fleet, bundle: &Bundle) -> Vec<(u32, Option<Pair>)> {
-    bundle.held.keys().map(|cluster| (*cluster, fleet.goal(bundle, *cluster))).collect()
+pub fn held(fleet: &Fleet, bundle: &Bundle) -> Vec<(u32, HeldDeletion)> {
+    let moves = bundle.held.keys().map(|cluster| (*cluster, HeldDeletion::Move(fleet.goal(bundle, *cluster))));
+    let kept = bundle
+        .verdicts
+        .with_kept_objects
+        .0
+        .iter()
+        .filter_map(|cluster| Some((cluster, HeldDeletion::Kept(bundle.deletable_kept(cluster)?.clone()))));
+    moves.chain(kept).collect()
 }
 
 /// Identifies a list of held moves, so that an approval covers exactly what the operator reviewed.
 #[must_use]
-pub fn held_digest(held: &[(u32, Option<Pair>)]) -> Digest {
+pub fn held_digest(held: &[(u32, HeldDeletion)]) -> Digest {
     // Serializing plain data to memory cannot fail.
     Digest::of(&serde_json::to_vec(held).unwrap_or_default())
 }

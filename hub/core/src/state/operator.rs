@@ -7,7 +7,9 @@ use globset::Glob;
 use proto_model::plural::counted;
 use proto_model::{Digest, name};
 
-use super::{Audit, CommandOutput, Fleet, Refused, Request, TokenState, held, held_digest, results, stored_text};
+use super::{
+    Audit, CommandOutput, Fleet, HeldDeletion, Refused, Request, TokenState, held, held_digest, results, stored_text,
+};
 use crate::feature::Feature;
 use crate::limits;
 use crate::source::selector::check_label;
@@ -224,11 +226,11 @@ impl Fleet {
                 self.tidy_bundle(bundle);
                 Ok(done)
             }
-            OperatorAction::ApproveDeletions { bundle, shown } => self.approve_deletions(bundle, *shown),
+            OperatorAction::ApproveDeletions { bundle, shown } => self.approve_deletions(bundle, *shown, moved),
         }
     }
 
-    fn approve_deletions(&mut self, bundle: &str, shown: Digest) -> Result<String, Refused> {
+    fn approve_deletions(&mut self, bundle: &str, shown: Digest, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
         let known = self.bundles.get(bundle).ok_or_else(|| Refused::unknown("bundle", bundle))?;
         let held = held(self, known);
         if held.is_empty() || held_digest(&held) != shown {
@@ -238,9 +240,17 @@ impl Fleet {
             )));
         }
         let mut next = (**known).clone();
-        for (cluster, _) in &held {
-            next.approved.insert(*cluster, next.goal.get(cluster).copied());
+        let mut permitted = Vec::new();
+        for (cluster, deletion) in &held {
+            match deletion {
+                HeldDeletion::Move(_) => drop(next.approved.insert(*cluster, next.goal.get(cluster).copied())),
+                HeldDeletion::Kept(_) => {
+                    self.permit_kept_deletions(bundle, &mut next, *cluster)?;
+                    permitted.push(*cluster);
+                }
+            }
         }
+        moved.extend(permitted);
         self.bundles.insert(bundle.into(), Arc::new(next));
         Ok(results::deletions_approved(bundle, held.len()))
     }

@@ -98,10 +98,10 @@ impl Fleet {
         !self.was_recovered() || cluster.resynced_in == self.epoch
     }
 
-    /// Whether a cluster reported its assignment as Applied and Healthy. Reports from before a recovery do not count.
+    /// Whether a cluster reported that its assignment is applied and works. Reports from before a recovery do not count.
     #[must_use]
     pub fn is_healthy(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
-        self.is_resynced(cluster) && bundle.is_settled(cluster.number)
+        self.is_resynced(cluster) && bundle.is_passing(cluster.number)
     }
 
     /// Enrolled clusters that have not resynchronized yet.

@@ -2,7 +2,7 @@
 //!
 //! A container that runs for 30 seconds and exits makes its cluster Healthy again and again. Such a cluster keeps its
 //! first deadline until it has stayed Healthy for its soak. The constants decide what is stored, so they cannot change
-//! within a level.
+//! within a level. Relapses are counted only for clusters without a [verdict](super::Soaks).
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -46,11 +46,8 @@ impl Relapses {
     /// Returns the start of the deadline of a cluster that is no longer Healthy. `tolerated_start` is the start that
     /// would leave it enough time to recover.
     pub(super) fn record_relapse(&mut self, cluster: u32, tolerated_start: u64, now_millis: u64) -> u64 {
-        let Some(recovery) = self.recovered.get(&cluster).copied().filter(|one| now_millis < one.stable_at) else {
-            self.recovered.remove(&cluster);
-            self.crashing_since.remove(&cluster);
-            return now_millis;
-        };
+        self.forget_if_stable(cluster, now_millis);
+        let Some(recovery) = self.recovered.get(&cluster).copied() else { return now_millis };
         let relapses = recovery.relapses.saturating_add(1);
         self.recovered.insert(cluster, Recovery { relapses, ..recovery });
         if relapses > RELAPSES_TOLERATED {
@@ -58,6 +55,16 @@ impl Relapses {
         } else {
             recovery.deadline_start.max(tolerated_start)
         }
+    }
+
+    /// Returns whether the cluster has been Healthy for long enough that its earlier trouble no longer counts.
+    pub(super) fn forget_if_stable(&mut self, cluster: u32, now_millis: u64) -> bool {
+        let is_stable = self.recovered.get(&cluster).is_none_or(|recovery| now_millis >= recovery.stable_at);
+        if is_stable {
+            self.recovered.remove(&cluster);
+            self.crashing_since.remove(&cluster);
+        }
+        is_stable
     }
 
     pub(super) fn record_crashing(&mut self, cluster: u32, is_crashing: bool, now_millis: u64) {

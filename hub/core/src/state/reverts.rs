@@ -96,15 +96,21 @@ impl Fleet {
         bundle.reverted.0.iter().filter(is_selected).filter(is_wanted).collect()
     }
 
-    fn renew_attempt(&mut self, name: &str, number: u32, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
-        let Some((cluster, known)) = self.by_number(number) else { return Ok(()) };
-        let (mut bundle, generation) = (self.bundle_or_new(name), known.generation + 1);
+    /// What keeps an operator's command from changing a cluster's permit.
+    pub(super) fn obstacle_to_new_permit(&self, name: &str, bundle: &Bundle, number: u32) -> Option<&'static str> {
+        let (cluster, known) = self.by_number(number)?;
         let obstacles = [
             (bundle.is_frozen(number), "its freeze"),
             (self.suspension(cluster, name).is_some(), "its suspension"),
             (self.recovery.is_some() || !self.is_resynced(known), "the hub's recovery"),
         ];
-        if let Some((_, obstacle)) = obstacles.into_iter().find(|(applies, _)| *applies) {
+        obstacles.into_iter().find(|(applies, _)| *applies).map(|(_, obstacle)| obstacle)
+    }
+
+    fn renew_attempt(&mut self, name: &str, number: u32, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        let Some((cluster, known)) = self.by_number(number) else { return Ok(()) };
+        let (mut bundle, generation) = (self.bundle_or_new(name), known.generation + 1);
+        if let Some(obstacle) = self.obstacle_to_new_permit(name, &bundle, number) {
             return Err(Refused::Invalid(format!(
                 "cluster {cluster} has reverted {name}, and cannot apply it again during {obstacle}; retry afterwards, or \
                  name other clusters with --cluster"

@@ -1,6 +1,6 @@
 //! Starts rollbacks, and tracks the clusters that one has not restored yet.
 //!
-//! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as Applied and Healthy.
+//! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as applied and passing.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, QueuedGoal, Refused, results, stored_text};
 use crate::feature::Feature;
+use crate::state::command::Bits;
 use crate::state::rollout::{Attribution, Rollout, State};
 
 impl Fleet {
@@ -146,7 +147,12 @@ impl Fleet {
             None if bundle.revisions.is_empty() => bundle.commit_of(&back.release),
             None => String::new(),
         };
-        bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, commit, revision, ..back }));
+        let mut broken = Bits::default();
+        if self.supports(Feature::Verdicts) {
+            let reported = bundle.apply_failed() | bundle.failing();
+            broken.0 = (reported | &last.failed.0) - bundle.passing();
+        }
+        bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, ..back }));
         if self.supports(Feature::Revisions) {
             self.record_unrestored(bundle, stranded);
         }
@@ -155,7 +161,7 @@ impl Fleet {
     /// Notes the clusters that differ from a rollback's goal, and those that have nothing to return to.
     pub(super) fn record_unrestored(&self, bundle: &mut Bundle, stranded: &RoaringBitmap) {
         // A cluster that an earlier rollback has updated may not be healthy yet.
-        let is_pending = |cluster: &&u32| !bundle.is_settled(**cluster) && !bundle.awaits_restore(**cluster);
+        let is_pending = |cluster: &&u32| !bundle.is_passing(**cluster) && !bundle.awaits_restore(**cluster);
         let pending = bundle.unrestored.keys().filter(is_pending).filter(|cluster| bundle.has_goal(**cluster));
         let pending = pending.filter_map(|cluster| Some((*cluster, *bundle.unrestored.get(cluster)?)));
         let is_served = |cluster: &u32| {
@@ -217,7 +223,7 @@ impl Bundle {
 
     /// Call it after a cluster's report.
     pub(super) fn update_unrestored(&mut self, cluster: u32) {
-        if self.is_settled(cluster) && !self.awaits_restore(cluster) {
+        if self.is_passing(cluster) && !self.awaits_restore(cluster) {
             self.unrestored.remove(&cluster);
         }
     }

@@ -21,7 +21,8 @@ pub use crate::state::stored_text::wave_title as title;
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Bits, Observed};
 use crate::state::relapses::RELAPSE_MILLIS;
-use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses};
+use crate::state::soaks::UNNOTICED_OUTAGE_MILLIS;
+use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses, Soaks};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -114,6 +115,12 @@ pub struct Rollout {
     /// `None` below level 10, where an approval gates only its own wave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval_scope: Option<ApprovalScope>,
+    /// From level 10.
+    #[serde(default, skip_serializing_if = "Soaks::is_empty")]
+    pub soaks: Soaks,
+    /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub broken: Bits,
 }
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
@@ -204,6 +211,7 @@ impl Rollout {
 
     pub(super) fn start_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.unhealthy.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
+        self.soaks.restart_deadlines(clusters);
         self.relapses.iter_mut().for_each(|relapses| relapses.restart(clusters, now_millis));
     }
 
@@ -216,10 +224,11 @@ impl Rollout {
             self.blocked.0.remove(cluster);
             self.retried.0.remove(cluster);
             let mut soak_millis = 0;
+            let since = now_millis.saturating_sub(self.soaks.resume(cluster));
             if self.members.contains(cluster) {
-                self.soak_start = now_millis;
-                self.healthy_since.insert(cluster, now_millis);
-                soak_millis = self.soak_end() - now_millis;
+                self.soak_start = if since == now_millis { since } else { since.max(self.soak_start) };
+                self.healthy_since.insert(cluster, since);
+                soak_millis = self.soak_end().saturating_sub(now_millis);
             }
             if let Some(relapses) = &mut self.relapses {
                 relapses.record_healthy(cluster, deadline_start, soak_millis, now_millis);
@@ -241,8 +250,19 @@ impl Rollout {
         self.healthy_since.remove(&cluster);
     }
 
+    /// An outage may use a whole deadline.
+    fn record_outage(&mut self, cluster: u32, now_millis: u64) {
+        if self.soaks.judged.contains(cluster) {
+            self.interrupt(cluster, UNNOTICED_OUTAGE_MILLIS, now_millis);
+        } else {
+            self.record_unhealthy(cluster, u64::MAX, now_millis);
+        }
+    }
+
     /// Restarts all soaks and deadlines, after a period in which the clusters were not observed.
     pub fn restart_timers(&mut self, now_millis: u64) {
+        self.soaks.restart_soaks();
+        self.soaks.restart_deadlines(&self.moved.0);
         self.soak_start = now_millis;
         self.healthy_since = self.healthy_since.keys().map(|cluster| (*cluster, now_millis)).collect();
         self.unhealthy = self.unhealthy.keys().map(|cluster| (*cluster, now_millis)).collect();
@@ -263,6 +283,7 @@ impl Rollout {
                 self.soak_start = now_millis;
                 self.healthy_since.clear();
                 self.gate = None;
+                self.soaks.restart_soaks();
             }
             Step::Members(members) => {
                 // A cluster that changes groups soaks as long as the others in its new group.
@@ -275,10 +296,8 @@ impl Rollout {
                 self.healthy_since.extend(healthy);
                 self.members = members.clone();
             }
-            // Reports take effect directly, so these clusters went offline. An outage may use a whole deadline.
-            Step::Unhealthy(clusters) => {
-                clusters.0.iter().for_each(|cluster| self.record_unhealthy(cluster, u64::MAX, now_millis));
-            }
+            // Reports take effect directly, so these clusters went offline.
+            Step::Unhealthy(clusters) => clusters.0.iter().for_each(|cluster| self.record_outage(cluster, now_millis)),
             Step::Healthy(clusters) => {
                 clusters.0.iter().for_each(|cluster| self.record_health(cluster, true, now_millis))
             }
@@ -305,6 +324,7 @@ impl Rollout {
                 self.members = Bits::default();
                 self.gate = None;
                 self.healthy_since.clear();
+                self.soaks.restart_deadlines(&self.moved.0);
                 self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
             }
         }

@@ -308,6 +308,12 @@ impl Fleet {
         }
     }
 
+    /// Whether a commit other than the failed one waits for a rollback to end.
+    pub(crate) fn has_waiting_fix(&self, bundle: &Bundle) -> bool {
+        let is_queued = || bundle.queued.as_ref().is_some_and(|next| !self.is_rejected(bundle, &next.goal));
+        bundle.is_rolling_back() && bundle.pinned.is_none() && (is_queued() || self.next_candidate(bundle).is_some())
+    }
+
     /// Whether offline clusters still run rolled-back content while Git offers no fix. The rollback stays active so
     /// that they are rolled back when they reconnect.
     fn rollback_awaits_offline_clusters(&self, bundle: &Bundle, rollout: &Rollout) -> bool {
@@ -442,7 +448,7 @@ impl Bundle {
         let has_goal = has_goal.collect::<RoaringBitmap>() - &rollout.moved.0;
         let last = self.rollout.as_ref().filter(|last| !last.is_rollback);
         let since = |cluster: u32| last.and_then(|last| last.unhealthy.get(&cluster).copied()).unwrap_or(now_millis);
-        let (healthy, unhealthy): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| self.is_settled(*cluster));
+        let (healthy, unhealthy): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| self.is_passing(*cluster));
         rollout.unhealthy.extend(unhealthy.into_iter().map(|cluster| (cluster, since(cluster))));
         rollout.healthy_since.extend(healthy.into_iter().map(|cluster| (cluster, now_millis)));
         if !has_goal.is_disjoint(&rollout.members.0) {
@@ -459,13 +465,14 @@ impl Bundle {
                 rollout.previous_pairs.get_or_insert(cluster, None);
             }
         }
+        rollout.soaks.judged.0.extend(has_goal.iter().filter(|cluster| self.verdicts.of(*cluster).is_some()));
         rollout.moved.0 |= has_goal;
     }
 
     /// Whether the rollout cannot progress until an operator acts, a freeze ends, an image is fixed or a cluster returns.
     pub(super) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
-        if self.may_be_rolled_back() || self.awaits_only_absent_clusters() {
+        if self.may_be_rolled_back() || self.awaits_only_absent_clusters() || self.awaits_evidence() {
             return true;
         }
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
@@ -500,7 +507,7 @@ impl Bundle {
         self.confirmed_with_sync(Sync::Failed)
     }
 
-    fn confirmed_with_sync(&self, sync: Sync) -> RoaringBitmap {
+    pub(super) fn confirmed_with_sync(&self, sync: Sync) -> RoaringBitmap {
         let mut clusters = self.with_sync(sync).into_owned();
         if !clusters.is_empty() {
             clusters -= self.unconfirmed.keys().copied().collect::<RoaringBitmap>();

@@ -195,6 +195,7 @@ impl Hub {
             objects: 1,
             problems: Vec::new(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: 0,
         }
     }

@@ -201,7 +201,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             .map(|cause| format!("{name}: {cause}"));
         let soak = rollout
             .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
-            .and_then(|rollout| describe_soak(rollout, self.now_millis));
+            .and_then(|rollout| describe_soak(bundle, rollout, self.now_millis));
         BundleOutcome {
             name,
             bundle,
@@ -312,7 +312,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         }
         let rollout = active_rollout(bundle);
         let soaking = rollout.filter(|rollout| is_wave_assigned(bundle, rollout));
-        if let Some(soak) = soaking.and_then(|rollout| describe_soak(rollout, self.now_millis)) {
+        if let Some(soak) = soaking.and_then(|rollout| describe_soak(bundle, rollout, self.now_millis)) {
             return soak;
         }
         // Explain one cluster: preferably one that is updating, then one of the current wave.

@@ -12,6 +12,7 @@ mod pending_tests;
 mod promotion_tests;
 mod revert_tests;
 mod rollback_tests;
+mod verdict_tests;
 mod withheld_tests;
 
 use proto_model::{GroupKind, Identity, ObjectProblem};
@@ -69,8 +70,9 @@ struct Content {
 impl Facts for Replica {
     fn identities(&self, of: &Pair) -> Option<Arc<Identities>> {
         let has_extra = ["extra", "extra-template"].iter().any(|content| pair(content).variant == of.variant);
-        let kind = GroupKind::of("v1", "ConfigMap");
-        let identity = |name: &str| Identity { kind: kind.clone(), namespace: "shop".into(), name: name.into() };
+        let kind =
+            |name: &str| GroupKind::of("v1", if name == "claim" { "PersistentVolumeClaim" } else { "ConfigMap" });
+        let identity = |name: &str| Identity { kind: kind(name), namespace: "shop".into(), name: name.into() };
         if let Some(content) = self.contents.get(&of.variant) {
             return Some(Arc::new(content.objects?.iter().copied().map(identity).collect()));
         }
@@ -320,6 +322,7 @@ impl Hub {
             objects: u64::from(pair.is_some()),
             problems: (health != Health::Healthy).then_some(problem).into_iter().collect(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: 0,
         };
         edit(&mut report);

@@ -97,6 +97,8 @@ pub enum HoldKind {
     Images,
     /// The cluster's generated values are not rendered yet, for this bundle or one that may take over its objects.
     Rendering,
+    /// The cluster has the release, and cannot try it.
+    NoEvidence,
 }
 
 impl HoldKind {
@@ -134,6 +136,7 @@ impl HoldKind {
             Self::Promotion => "promotion",
             Self::Images => "images",
             Self::Rendering => "rendering",
+            Self::NoEvidence => "noEvidence",
         }
     }
 }
@@ -259,6 +262,8 @@ fn describe(
         | Reason::Suspended
         | Reason::SuspendedOnSite
         | Reason::SuspendedAfterAssignment
+        | Reason::NoEvidence
+        | Reason::Interrupted
         | Reason::Observing
         | Reason::DependencyInCluster => of_state(target, view),
         Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
@@ -475,6 +480,17 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
         // Off the goal, the rollout has the cause.
         let is_current = view.is_at_goal || view.sync == Sync::Removing;
         return is_current.then(|| hold(HoldKind::Observing, None, proto_model::comparison::OBSERVING));
+    }
+    let number = target.record.number;
+    if target.bundle.verdicts.no_evidence.contains(number)
+        && target.bundle.has_goal(number)
+        && target.bundle.rollout.is_some()
+    {
+        return Some(hold(
+            HoldKind::NoEvidence,
+            view.since_unix_millis,
+            super::verdicts::no_evidence(view.report.as_deref()),
+        ));
     }
     of_report(view)
 }

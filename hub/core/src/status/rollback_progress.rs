@@ -121,11 +121,12 @@ impl Obstacle {
             Reason::Skipped => Self::Skipped,
             Reason::Stopped | Reason::Paused => Self::Stopped,
             Reason::Frozen => Self::Frozen,
-            Reason::Offline => Self::Offline,
+            Reason::Offline | Reason::Interrupted => Self::Offline,
             Reason::Recovery
             | Reason::ClusterValue
             | Reason::Undeclared
             | Reason::GoneBack
+            | Reason::NoEvidence
             | Reason::Dependency
             | Reason::SiteDependency
             | Reason::DependencyLeftBehind
@@ -282,7 +283,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let check = RollbackCheck { fleet: &fleet, bundle: &bundle, ..*self };
         let held = check.obstacles(&transitions.iter().map(|change| change.cluster).collect());
         let obstacle = |&Transition { cluster, after, .. }: &Transition| {
-            let is_done = if after.is_some() { bundle.is_settled(cluster) } else { !bundle.removing.contains(cluster) };
+            let is_done = if after.is_some() { bundle.is_passing(cluster) } else { !bundle.removing.contains(cluster) };
             if fleet.assigned(&bundle, cluster) == after && is_done {
                 return None;
             }

@@ -142,6 +142,8 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             connectivity: &inputs.connectivity,
             healthy: &healthy,
             apply_failed: &bundle.apply_failed(),
+            failing: &bundle.failing(),
+            has_waiting_fix: false,
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
         };
@@ -241,7 +243,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         if let Some(progress) = self.unfinished_pull(cluster) {
             return super::prepull::describe(progress);
         }
-        if self.bundle.is_settled(cluster) {
+        if self.bundle.is_passing(cluster) {
             let stored = self.rollout.failed_messages.get(&cluster);
             let by_gate = stored.filter(|message| stored_text::is_failure_by_metric_gate(message));
             return by_gate.cloned().unwrap_or_else(|| "healthy again".into());

@@ -74,7 +74,7 @@ pub(crate) fn current_outcome(
     let remaining = &all - &ready;
     let mut updating = (&remaining - &availability.disconnected) - &bundle.suspended.0;
     if let Some(rollout) = &bundle.rollout {
-        updating -= &rollout.skipped.0 | &rollout.deferred.0;
+        updating -= &rollout.skipped.0 | &rollout.deferred.0 | bundle.without_evidence();
     }
     match (ready.len(), remaining.len()) {
         _ if !updating.is_empty() => None,
@@ -82,7 +82,12 @@ pub(crate) fn current_outcome(
         (0, _) => None,
         (ready, 0) => Some(Outcome::Succeeded(format!("{} healthy", count_clusters(ready)))),
         (ready, rest) => {
-            Some(Outcome::Succeeded(format!("{} healthy; {rest} offline, suspended or skipped", count_clusters(ready))))
+            let causes = if bundle.without_evidence().is_empty() {
+                "offline, suspended or skipped"
+            } else {
+                "without evidence, offline, suspended or skipped"
+            };
+            Some(Outcome::Succeeded(format!("{} healthy; {rest} {causes}", count_clusters(ready))))
         }
     }
 }

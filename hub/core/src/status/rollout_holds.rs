@@ -248,7 +248,7 @@ impl<'a> RolloutHolds<'a> {
         }
         if rollout.is_rollback {
             let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
-                           has finished";
+                           has finished or is stuck";
             return Some(self.with_rollback_cause(target, hold(HoldKind::Failed, None, message)));
         }
         let next_step = format!("run `drover rollout supersede {name}` to start it now");

@@ -1,7 +1,8 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
+use proto_model::ansible::Backend;
 use proto_model::plural::counted;
-use proto_model::{Health, Sync, time};
+use proto_model::{Health, Sync, time, verdict};
 use roaring::RoaringBitmap;
 
 use super::rollout_stop::{active_rollout, with_more};
@@ -19,29 +20,37 @@ pub(super) struct Availability {
     unsynced: RoaringBitmap,
     /// No longer declared in Git. They keep their releases until an operator removes them.
     undeclared: RoaringBitmap,
+    /// Their spoke is too old for verdicts.
+    pub(super) unjudged: RoaringBitmap,
 }
 
 impl Availability {
     pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
         let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
+        let mut unjudged = RoaringBitmap::new();
         for cluster in fleet.clusters.values() {
             if cluster.key.is_none() || cluster.observing {
                 disconnected.insert(cluster.number);
             } else if !fleet.is_resynced(cluster) {
                 unsynced.insert(cluster.number);
             }
+            if cluster.supported_rules() < verdict::APPLY_RULES
+                && cluster.reported_backend() == Some(Backend::Kubernetes)
+            {
+                unjudged.insert(cluster.number);
+            }
             if cluster.is_undeclared() {
                 undeclared.insert(cluster.number);
             }
         }
-        Self { disconnected, unsynced, undeclared }
+        Self { disconnected, unsynced, undeclared, unjudged }
     }
 }
 
 pub(super) struct Progress {
     /// Clusters that should have the bundle, have it, or are removing it.
     pub(super) all: RoaringBitmap,
-    /// Connected clusters that are Applied and Healthy on their assignment, whatever it is.
+    /// Connected clusters that are passing with their assignment, whatever it is.
     pub(super) settled: RoaringBitmap,
     /// Settled clusters that are assigned what Git asks for.
     pub(super) ready: RoaringBitmap,
@@ -51,15 +60,15 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
-        let Availability { disconnected, unsynced, undeclared } = availability;
+        let Availability { disconnected, unsynced, undeclared, .. } = availability;
         let (mut all, at_goal) = compare(bundle, bundle.wanted().0.iter());
         all |= &bundle.removing.0;
         if bundle.declared {
             all -= undeclared;
         }
-        let reported = bundle.settled() & &all;
+        let reported = bundle.passing() & &all;
         let mut failed = &*bundle.with_sync(Sync::Failed) & (&at_goal | &bundle.removing.0);
-        failed |= &*bundle.with_health(Health::Degraded) & &at_goal;
+        failed |= (&*bundle.with_health(Health::Degraded) & &at_goal) - &reported;
         failed -= disconnected;
         if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
             // The rollout gives the clusters that it updated until their deadline.
@@ -122,11 +131,13 @@ pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &s
 }
 
 /// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
-pub(super) fn describe_soak(rollout: &Rollout, now_millis: u64) -> Option<String> {
+pub(super) fn describe_soak(bundle: &Bundle, rollout: &Rollout, now_millis: u64) -> Option<String> {
+    let without_evidence = bundle.without_evidence().difference_len(&rollout.skipped.0);
     let group = rollout.current.as_ref()?;
     let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
     let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
-    let is_soaking = has_updated && !rollout.skips_gates() && rollout.in_flight() == 0;
+    let is_soaking =
+        has_updated && !rollout.skips_gates() && rollout.in_flight() <= without_evidence && !bundle.awaits_evidence();
     let wave = wave_label(&rollout.policy, group);
     if let Some(hold) = describe_gate_hold(rollout) {
         Some(hold)
@@ -171,6 +182,9 @@ pub(super) fn describe_awaited(
     bundle: &Bundle,
     offline: &RoaringBitmap,
 ) -> Option<String> {
+    if let Some(undecided) = super::verdicts::describe_undecided(fleet, replica, name, bundle, offline) {
+        return Some(undecided);
+    }
     let awaited = awaited_clusters(bundle, offline);
     let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
     let skip = format!("run `drover rollout skip {name} --cluster {cluster}`");

@@ -30,7 +30,7 @@ pub enum RolloutState {
     Blocked,
     Paused,
     AwaitingApproval,
-    /// All waves have ended, but some clusters are offline or were skipped.
+    /// All waves have ended, but some clusters are offline, were skipped or cannot try the release.
     Incomplete,
     Running,
     Succeeded,
@@ -65,9 +65,11 @@ pub struct RolloutSummary {
     pub state: RolloutState,
     /// The cause of the state; empty for `Succeeded`.
     pub message: String,
+    /// What the verdicts do not cover, and what a rollback has left.
+    pub notes: Vec<String>,
     /// The wave that is running or has stopped the rollout; otherwise empty.
     pub wave: String,
-    /// The first of the offline or suspended clusters that alone keep the wave from ending.
+    /// The first of the offline, suspended or undecided clusters that alone keep the wave from ending.
     pub awaited_clusters: Vec<String>,
     pub clusters: u64,
     pub healthy_clusters: u64,
@@ -146,7 +148,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
             Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
             None => release.map(|release| release.at_unix_millis),
         };
-        let awaited = awaited_clusters(self.bundle, &self.inputs.connectivity.offline);
+        let offline = &self.inputs.connectivity.offline;
+        let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
         let awaited = awaited.iter().filter_map(|number| self.fleet.names.get(&number).cloned());
         RolloutSummary {
             bundle: self.name.to_owned(),
@@ -154,6 +157,13 @@ impl<S: StatusSource> Summarizer<'_, S> {
             commit: commit.unwrap_or_default().to_owned(),
             state,
             message,
+            notes: super::verdicts::notes(
+                self.fleet,
+                self.replica,
+                self.name,
+                self.bundle,
+                &self.availability.unjudged,
+            ),
             wave: wave.unwrap_or_default(),
             awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).collect(),
             clusters: self.progress.all.len(),
@@ -220,7 +230,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let remaining = &self.progress.all - &self.progress.ready;
         let offline = &remaining & &self.availability.disconnected;
         let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
-        let updating = (&remaining - &offline) - &skipped;
+        let without_evidence = (bundle.without_evidence() & &remaining) - &offline - &skipped;
+        let updating = &remaining - &offline - &skipped - &without_evidence;
         // The health of a cluster that has settled on an earlier release does not say why it is behind.
         let behind =
             updating.min().filter(|number| self.progress.settled.contains(*number) || !bundle.has_goal(*number));
@@ -230,7 +241,10 @@ impl<S: StatusSource> Summarizer<'_, S> {
         }
         let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
         let causes = causes.iter().filter(|(count, _)| *count > 0);
-        let causes: Vec<String> = causes.map(|(count, cause)| format!("{} {cause}", count_clusters(*count))).collect();
+        let causes: Vec<String> = causes
+            .map(|(count, cause)| format!("{} {cause}", count_clusters(*count)))
+            .chain(super::verdicts::describe_without_evidence(fleet, replica, name, &without_evidence))
+            .collect();
         match causes.is_empty() {
             true if self.progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
             true => (RolloutState::Succeeded, String::new()),
@@ -313,7 +327,7 @@ fn wave_activity(
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
     }
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
-    let soak = describe_soak(rollout, inputs.now_millis.max(fleet.clock_millis));
+    let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis));
     let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
     let activity =
         describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());

@@ -111,7 +111,10 @@ pub fn rollout_summary(
 ) -> Option<RolloutSummary> {
     let covered = match coverage {
         Coverage::None => return None,
-        Coverage::Full => return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), ..summary }),
+        Coverage::Full => {
+            let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
+            return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), notes, ..summary });
+        }
         Coverage::Part(covered) => covered,
     };
     let (bundle, availability) = (fleet.bundles.get(&summary.bundle)?, Availability::new(fleet, disconnected.clone()));
@@ -150,6 +153,7 @@ pub fn rollout_summary(
         message,
         wave: if is_own_wave { summary.wave } else { String::new() },
         awaited_clusters: Vec::new(),
+        notes: Vec::new(),
         clusters: all.len(),
         healthy_clusters: healthy.len(),
         failed_clusters: failed.len(),

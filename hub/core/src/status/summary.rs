@@ -103,7 +103,9 @@ fn summary(
         healthy: healthy.len(),
         // A defect holds settled clusters too, because the content at the head is unknown.
         held: held + defect.map_or(0, |_| settled.len()),
-        held_digest: (!bundle.held.is_empty()).then(|| guard::held_digest(&guard::held(fleet, bundle))),
+        held_digest: Some(guard::held(fleet, bundle))
+            .filter(|held| !held.is_empty())
+            .map(|held| guard::held_digest(&held)),
         failed: sync(Sync::Failed).len(),
     }
 }

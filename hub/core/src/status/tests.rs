@@ -120,7 +120,7 @@ impl Fixture {
         let generation = self.fleet.clusters["a"].generation;
         // A spoke reports both the flag and the details of a local suspension.
         let suspended = problem.is_some_and(|text| text.starts_with("is suspended"));
-        let flags = u8::from(suspended) << 1;
+        let flags = u16::from(suspended) << 1;
         self.apply(Command::Observe(Observations {
             bundles: vec!["main/web".into()],
             items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
@@ -139,6 +139,7 @@ impl Fixture {
             objects: 1,
             problems: problems.into_iter().collect(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: 9_000,
         };
         self.reports.insert(("a".into(), "main/web".into()), Arc::new(report));

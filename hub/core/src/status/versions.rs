@@ -86,6 +86,9 @@ pub struct VersionCount<'a> {
     pub offline: u64,
     /// Clusters whose objects may have changed since.
     pub unconfirmed: u64,
+    /// Clusters in which no Pod runs one of the images.
+    pub not_running: u64,
+    pub not_running_example: Option<&'a str>,
 }
 
 #[derive(Default)]
@@ -199,7 +202,24 @@ impl Matrix<'_> {
         listed.sort_by_key(|(is_partial, version, same)| (*is_partial, Reverse(same.len()), same.min(), *version));
         let versions = listed.into_iter().take(limits::CELL_VERSIONS_MAX).map(|(is_partial, version, same)| {
             let names = same.iter().filter_map(|cluster| self.axes.fleet.names.get(&cluster));
+            let idle = self
+                .axes
+                .fleet
+                .bundles
+                .get(bundle)
+                .map(|bundle| {
+                    // A report is about the assignment, which is the partial version until it is applied.
+                    let applied = self.axes.fleet.applied_clusters(bundle);
+                    let idle = &same & &bundle.verdicts.with_idle_images.0;
+                    if is_partial { idle - &*applied } else { idle & &*applied }
+                })
+                .unwrap_or_default();
             VersionCount {
+                not_running: idle.len(),
+                not_running_example: idle
+                    .min()
+                    .and_then(|cluster| self.axes.fleet.names.get(&cluster))
+                    .map(String::as_str),
                 version,
                 is_partial,
                 clusters: same.len(),

@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod field_requests;
+mod notices;
 pub mod rebalance;
 pub mod resync;
 pub mod session;

@@ -15,6 +15,7 @@ use proto_model::query::QueryResult;
 use proto_model::resume::ReceivedVariants;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
+use super::notices::Notices;
 use super::target::Holding;
 use crate::planner::facts::InMemoryFacts;
 use crate::state::{Cluster, Fleet, Suspensions};
@@ -49,11 +50,18 @@ pub enum Item {
     /// The header of a delta. The server adds the MAC over its fence.
     Delta(Delta),
     /// A variant, encoded as a diff against `base` if the spoke has one.
-    Variant { digest: Digest, base: Option<Digest> },
+    Variant {
+        digest: Digest,
+        base: Option<Digest>,
+    },
     /// An object body, encoded as a diff against `base` if the spoke has one.
-    Body { digest: Digest, base: Option<Digest> },
+    Body {
+        digest: Digest,
+        base: Option<Digest>,
+    },
     /// The cluster's suspensions. The server adds the remaining durations ([`remaining_suspensions`]).
     Suspensions(Suspensions),
+    Notice(proto_model::verdict::RolloutNotice),
     /// Ends the session.
     Refused(Refusal),
 }
@@ -152,6 +160,8 @@ pub struct Session {
     /// Suspensions to send before anything but the Welcome.
     unsent_suspensions: Option<Suspensions>,
     must_repeat_welcome: bool,
+    /// `None` for a spoke that knows no notices.
+    notices: Option<Notices>,
 }
 
 impl Session {
@@ -194,6 +204,9 @@ impl Session {
             sent_suspensions: (!hello.suspended).then(Suspensions::new),
             unsent_suspensions: None,
             must_repeat_welcome: false,
+            notices: (hello.apply_rules >= proto_model::verdict::APPLY_RULES
+                && hello.backend == proto_model::ansible::Backend::Kubernetes)
+                .then(Notices::default),
         };
         session.advance();
         Ok(session)
@@ -238,6 +251,15 @@ impl Session {
         if self.supports_suspensions && self.sent_suspensions.as_ref() != Some(all) {
             self.sent_suspensions = Some(all.clone());
             self.unsent_suspensions = Some(all.clone());
+        }
+    }
+
+    /// Queues the notices for the cluster's rollouts. Call it before [`Self::retarget`].
+    pub fn follow_rollouts(&mut self, fleet: &Fleet, known: &Cluster) {
+        // The spoke keeps one notice for each bundle, and has yet to use those for the delta in flight.
+        let is_behind = self.in_flight.as_ref().is_some_and(|delta| delta.fence.generation != known.generation);
+        if let Some(notices) = self.notices.as_mut().filter(|_| !is_behind) {
+            notices.update(fleet, known.number);
         }
     }
 
@@ -301,6 +323,11 @@ impl Session {
                 && let Some(all) = self.unsent_suspensions.take()
             {
                 return Some(Item::Suspensions(all));
+            }
+            if !matches!(self.items.front(), Some(Item::Welcome { .. }))
+                && let Some(notice) = self.notices.as_mut().and_then(Notices::take_unsent)
+            {
+                return Some(Item::Notice(notice));
             }
             if let Some(item) = self.items.pop_front() {
                 return Some(item);

@@ -48,8 +48,8 @@ enum HookMapping {
     Plain,
     /// The phase, the weight and the [`HOOK_DELETE`] policy, which is empty to keep the hook.
     Hook(Phase, i32, String),
-    /// Runs only when the bundle is removed.
-    OnDelete,
+    /// Runs only when the bundle is removed or rolled back.
+    Dormant,
     /// Not applied, with the reason.
     LeftOut(String),
     /// The name of an invalid annotation, and the problem.
@@ -58,11 +58,11 @@ enum HookMapping {
 
 /// Translates the hooks of a rendering into Drover's annotations.
 pub(crate) fn map(manifests: Vec<Manifest>, defects: &mut Vec<Defect>) -> Mapped {
-    let (mut kept, mut on_delete, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut kept, mut dormant, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for object in manifests {
         let mapping = classify(&object.node);
         match mapping {
-            HookMapping::OnDelete => on_delete.push(object),
+            HookMapping::Dormant => dormant.push(object),
             HookMapping::Plain => kept.push((object, None)),
             HookMapping::Hook(phase, order, policy) => {
                 note_unknown_policy(&object, &mut notes);
@@ -93,12 +93,17 @@ pub(crate) fn map(manifests: Vec<Manifest>, defects: &mut Vec<Defect>) -> Mapped
         object
     });
     let mut manifests: Vec<Manifest> = manifests.collect();
-    for hook in on_delete {
+    for mut hook in dormant {
+        let is_for_rollback = Hook::of(&hook.node.to_json()).is_some_and(|hook| !hook.runs_on_delete());
+        if let Some(policy) = delete_policy(&hook.node).ok().filter(|policy| is_for_rollback && !policy.is_empty()) {
+            set(&mut hook.node, &["metadata", "annotations"], HOOK_DELETE, &policy);
+        }
         let is_shared = identity(&hook.node.to_json()).is_ok_and(|identity| identity.kind.is_shared());
         if is_shared || manifests.iter().any(|other| other.display_name() == hook.display_name()) {
             let reason =
                 if is_shared { "namespaces and CRDs cannot be hooks" } else { "another object has the same name" };
-            let message = format!("delete hook {} is left out: {reason}", hook.display_name());
+            let event = if is_for_rollback { "rollback" } else { "delete" };
+            let message = format!("{event} hook {} is left out: {reason}", hook.display_name());
             notes.push(hook.defect(["metadata", "name"], message).as_note());
         } else {
             manifests.push(hook);
@@ -217,7 +222,7 @@ fn argo_hook(node: &Node, hook: &str) -> HookMapping {
     } else if has("PostSync") {
         Phase::Post
     } else if Hook::Argo(hook).runs_on_delete() {
-        return HookMapping::OnDelete;
+        return HookMapping::Dormant;
     } else {
         return HookMapping::LeftOut(format!("{ARGO_HOOK}: {hook} is not supported by Drover"));
     };
@@ -250,8 +255,8 @@ fn helm_hook(node: &Node, hook: &str) -> HookMapping {
     }
     let phase = if let Some(phase) = Hook::Helm(hook).derived_phase() {
         if phase == "pre" { Phase::Pre } else { Phase::Post }
-    } else if Hook::Helm(hook).runs_on_delete() {
-        return HookMapping::OnDelete;
+    } else if Hook::Helm(hook).is_dormant() {
+        return HookMapping::Dormant;
     } else if values.iter().any(|entry| entry.starts_with("test")) {
         return HookMapping::LeftOut(format!("it is a test of the chart ({HELM_HOOK}: {hook})"));
     } else {

@@ -77,7 +77,7 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         HOOK => None,
         CERTIFICATE_REVISION | upgrade_path::ANNOTATION => None,
         GENERATED if value == TEMPLATE && manifest.line == 0 => None,
-        annotations::WAIT_FOR_ENDPOINTS => (!matches!(value, "true" | "false"))
+        annotations::WAIT_FOR_ENDPOINTS | annotations::ALLOW_EMPTY => (!matches!(value, "true" | "false"))
             .then(|| format!("{object}: annotation {name} must be \"true\" or \"false\"")),
         STAMP_ANNOTATION => Some(format!("{object}: annotation {name} is set by Drover; remove it")),
         RECONCILE => Some(suspend_annotation_error(&object, name)),

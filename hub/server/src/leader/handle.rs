@@ -218,6 +218,7 @@ mod tests {
             objects: 0,
             problems: Vec::new(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: 0,
         }
     }

@@ -152,6 +152,17 @@ impl SpokeServer {
                     change;
                 self.registry.wake(name);
             }
+            for change in before.fleet().bundles.diff(&now.fleet().bundles) {
+                if let DiffItem::Update { old: (_, old), new: (_, new) } = change
+                    && old.is_soaking() != new.is_soaking()
+                {
+                    let soaking = if new.is_soaking() { new } else { old };
+                    let updated = soaking.rollout.iter().flat_map(|rollout| &rollout.moved.0);
+                    updated
+                        .filter_map(|number| now.fleet().names.get(&number))
+                        .for_each(|name| self.registry.wake(name));
+                }
+            }
             // Suspensions are sent again when a recovered hub is resumed.
             let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
             let has_new_fields = before.fleet().live_fields.diff(&now.fleet().live_fields).next().is_some();

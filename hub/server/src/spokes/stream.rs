@@ -255,6 +255,7 @@ impl<'a> SpokeStream<'a> {
         let fence = target.as_ref().map(|target| target.fence.clone()).unwrap_or_default();
         let mut session = Session::open(hello, target, server.status.report_digest(cluster)).map_err(End::Refused)?;
         state.fleet().suspensions_to_send(cluster).iter().for_each(|all| session.suspend(all));
+        session.follow_rollouts(state.fleet(), known);
         if session.is_current() {
             // No delta will be sent, so no ack will come.
             let held = fence.generation;
@@ -374,6 +375,7 @@ impl<'a> SpokeStream<'a> {
             Item::Suspensions(all) => {
                 sending(&encoded(&ToSpoke::Suspensions(remaining_suspensions(&all, unix_millis())))?, false)
             }
+            Item::Notice(notice) => sending(&encoded(&ToSpoke::RolloutNotice(notice))?, false),
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -529,6 +531,7 @@ impl<'a> SpokeStream<'a> {
             self.session.repeat_welcome();
         }
         state.fleet().suspensions_to_send(self.cluster).iter().for_each(|all| self.session.suspend(all));
+        self.session.follow_rollouts(state.fleet(), known);
         if self.fields.update(state.fleet(), known.number, self.apply_rules) {
             self.server.status.retain_fields(self.cluster, |bundle| self.fields.is_requested(bundle));
         }

@@ -88,6 +88,7 @@ mod tests {
             objects: 1,
             problems: Vec::new(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis,
         }
     }

@@ -372,6 +372,7 @@ impl Spoke {
                 objects,
                 problems: Vec::new(),
                 problems_more: 0,
+                release: Default::default(),
                 since_unix_millis: 1,
             };
             stream.send(&ToHub::Report(report.clone())).await;

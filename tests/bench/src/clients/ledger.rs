@@ -115,6 +115,7 @@ impl Ledger {
                 objects: content.objects(variant).len() as u64,
                 problems: Vec::new(),
                 problems_more: 0,
+                release: Default::default(),
                 since_unix_millis: 0,
             };
             let held = HeldEntry { digest: entry.digest(), variant };

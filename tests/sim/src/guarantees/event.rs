@@ -37,6 +37,9 @@ pub enum SiteChange {
     Reconnected,
     SuspendedOnSite,
     ResumedOnSite,
+    /// The Deployment of `web`, by hand.
+    PausedWorkload,
+    ResumedWorkload,
 }
 
 /// An application's Deployment, as stored in a cluster.

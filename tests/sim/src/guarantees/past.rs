@@ -105,6 +105,7 @@ pub(super) enum Condition {
     Offline(Cluster),
     Suspended(Cluster),
     SuspendedOnSite(Cluster),
+    WorkloadPaused(Cluster),
     Undeclared(Cluster),
     /// Lasts only a moment, like `Relabelled`.
     Joined(Cluster),
@@ -165,6 +166,22 @@ impl Past {
 
     pub(super) fn current(&self, cluster: Cluster, app: App) -> Option<&Run> {
         self.runs_in(cluster, app).next_back().filter(|run| run.until == OPEN)
+    }
+
+    /// When Pods got a run's revision. That is later than its start if the Deployment was paused.
+    pub(super) fn tried_from(&self, run: &Run) -> u64 {
+        let mut pauses = self
+            .periods
+            .iter()
+            .filter(|period| period.condition == Condition::WorkloadPaused(run.cluster) && run.bundle.app == App::Web);
+        let pause = pauses.find(|pause| (pause.from..pause.until).contains(&run.from));
+        let tags = |run: &Run| [run.revision.manifest, run.revision.variable];
+        let has_other_pods = |pause: &&Period| {
+            self.runs_in(run.cluster, App::Web)
+                .rfind(|earlier| earlier.from < pause.from)
+                .is_none_or(|earlier| tags(earlier) != tags(run))
+        };
+        pause.filter(has_other_pods).map_or(run.from, |pause| pause.until)
     }
 
     pub(super) fn runs_head(&self, cluster: Cluster, app: App) -> bool {

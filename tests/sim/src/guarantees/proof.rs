@@ -1,18 +1,32 @@
 //! Guarantee 2: proof is recorded evidence.
 //!
 //! A tag that the previous stage or an earlier wave is due to run must have stayed healthy there for the soak time. An
-//! empty or skipped stage proves nothing, and a restore interrupts a soak. A tag that no earlier cluster is due to run
+//! empty or skipped stage proves nothing, nor does a paused Deployment, and a restore interrupts a soak.
+//! A tag that no earlier cluster is due to run
 //! needs no proof.
 
 use super::command::Verb;
+use super::event::Views;
 use super::gates::{earlier_clusters, for_some_commit, required_stage};
-use super::git::{Cluster, Revision, Tag};
+use super::git::{App, Cluster, Revision, Tag};
 use super::past::{Condition, Delivery, Past, Push, Run};
 use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Rule, Verdict};
 
-pub(super) const RULES: &[Rule] =
-    &[Rule::Delivery("stage-proof", stage_proof), Rule::Delivery("wave-proof", wave_proof)];
+pub(super) const RULES: &[Rule] = &[
+    Rule::Delivery("stage-proof", stage_proof),
+    Rule::Delivery("wave-proof", wave_proof),
+    Rule::Views("untried", success_needs_pods),
+];
+
+fn success_needs_pods(past: &Past, views: &Views) -> Verdict {
+    let is_success = views.waits.iter().any(|wait| wait.commit == past.head.number && wait.has_succeeded);
+    let mut runs = past.head.tree.clusters.keys().filter_map(|cluster| past.current(cluster, App::Web));
+    match runs.find(|run| is_success && past.tried_from(run) > past.now) {
+        Some(run) => Err(format!("`wait` succeeded, although no Pod in {} runs {}", run.cluster, run.revision)),
+        None => Ok(()),
+    }
+}
 
 fn stage_proof(past: &Past, delivery: &Delivery) -> Verdict {
     for tag in new_tags(past, delivery) {
@@ -75,7 +89,7 @@ fn proves(past: &Past, run: &Run, tag: Tag) -> bool {
 }
 
 fn has_soaked(past: &Past, run: &Run) -> bool {
-    let mut start = run.from;
+    let mut start = past.tried_from(run);
     for pause in past.periods.iter().filter(|period| period.condition == Condition::HubPaused) {
         if pause.from < start.saturating_add(SOAK_MILLIS) {
             start = start.max(pause.until);

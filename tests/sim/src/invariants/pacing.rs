@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use hub_core::planner::rollout::at_least_one;
 use hub_core::planner::wave_groups;
 use hub_core::source::catalog::Amount;
+use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
@@ -18,8 +19,17 @@ const ENTRY_MILLIS: u64 = 1_600;
 
 #[derive(Debug, Default)]
 pub struct Pacing {
-    /// The simulated time since which each cluster has been settled, by bundle and cluster.
-    settled_since: BTreeMap<(String, u32), u64>,
+    /// By bundle and cluster.
+    soaks: BTreeMap<(String, u32), Soak>,
+}
+
+/// How long a cluster has been passing with one assignment, in simulated time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Soak {
+    pair: Option<u32>,
+    /// Before the last interruption.
+    earlier_millis: u64,
+    since: Option<u64>,
 }
 
 /// Whether the rollout skips soak times, windows and failure budgets.
@@ -34,9 +44,13 @@ fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
     has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions.contains_key(name))
 }
 
-/// Clusters whose spoke reports that it was suspended before it began to apply its assignment. They are not updating.
-fn suspended_before_start(fleet: &Fleet, name: &str) -> RoaringBitmap {
-    fleet.bundles.get(name).map(|bundle| bundle.applied.not_started(&bundle.suspended.0)).unwrap_or_default()
+/// Clusters that are not updating: the spoke was suspended before it began, or cannot try the release.
+fn standing_still(fleet: &Fleet, name: &str) -> RoaringBitmap {
+    fleet
+        .bundles
+        .get(name)
+        .map(|bundle| bundle.applied.not_started(&bundle.suspended.0) | &bundle.verdicts.no_evidence.0)
+        .unwrap_or_default()
 }
 
 /// Applies the steps in `moves` to a rollout.
@@ -52,28 +66,50 @@ pub(super) fn assigned_clusters(moves: &BundleMoves, fleet: &Fleet) -> RoaringBi
 
 impl Pacing {
     fn record_settled(&mut self, fleet: &Fleet, now_millis: u64) {
-        let mut settled_since = BTreeMap::new();
+        let mut soaks = BTreeMap::new();
         for (name, bundle) in &fleet.bundles {
-            let moved = bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0);
-            for cluster in moved.filter(|cluster| bundle.is_settled(*cluster)) {
-                let key = (name.clone(), cluster);
-                let since = self.settled_since.get(&key).copied().unwrap_or(now_millis);
-                settled_since.insert(key, since);
+            for cluster in bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0) {
+                let (key, pair) = ((name.clone(), cluster), bundle.assigned.get(&cluster).copied());
+                let mut soak = self
+                    .soaks
+                    .get(&key)
+                    .copied()
+                    .filter(|soak| soak.pair == pair)
+                    .unwrap_or(Soak { pair, ..Soak::default() });
+                if bundle.is_passing(cluster) {
+                    soak.since.get_or_insert(now_millis);
+                } else if bundle.failing().contains(cluster) {
+                    continue;
+                } else if let Some(since) = soak.since.take() {
+                    soak.earlier_millis += now_millis - since;
+                }
+                soaks.insert(key, soak);
             }
         }
-        self.settled_since = settled_since;
+        self.soaks = soaks;
     }
 
     /// Checks that every updated cluster of the current wave group has been settled for the soak time.
     fn check_soak(&self, name: &str, rollout: &Rollout, fleet: &Fleet, now_millis: u64) -> Result<(), String> {
         let Some(at) = rollout.current.as_ref().filter(|_| !skips_gates(rollout)) else { return Ok(()) };
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
-        let excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
-        for cluster in (&rollout.members.0 & &rollout.moved.0) - excused - suspended_before_start(fleet, name) {
+        let mut excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
+        let outages = fleet
+            .bundles
+            .get(name)
+            .map(|bundle| bundle.interrupted(&(&rollout.blocked.0 & &rollout.members.0)))
+            .unwrap_or_default();
+        if outages.len() <= rollout.policy.failure_budget.of(rollout.members.0.len())
+            || rollout.policy.on_failure == OnFailure::Continue
+        {
+            excused |= outages;
+        }
+        for cluster in (&rollout.members.0 & &rollout.moved.0) - excused - standing_still(fleet, name) {
             if lost_assignment(fleet, name, cluster) {
                 continue;
             }
-            let since = self.settled_since.get(&(name.to_owned(), cluster));
+            let since =
+                self.soaks.get(&(name.to_owned(), cluster)).and_then(|soak| Some(soak.since? - soak.earlier_millis));
             if since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
                 return Err(format!(
                     "the rollout of {name} left {at:?} before its soak of {soak} ms ended; cluster {cluster} \
@@ -147,7 +183,10 @@ fn check_concurrency(
     let places = wave_groups(fleet, bundle, &rollout.policy);
     let late: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
     // Skipped clusters count toward neither concurrency nor the failure budget.
-    let late = late - &rollout.skipped.0 - suspended_before_start(fleet, name);
+    let mut late = late - &rollout.skipped.0 - standing_still(fleet, name) - bundle.interrupted(&rollout.blocked.0);
+    if rollout.is_rollback {
+        late -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
+    }
     for (place, members) in &places {
         // Clusters that match no wave are updated last, 25% at a time.
         let wave = rollout.policy.waves.get(place.wave as usize);

@@ -25,6 +25,7 @@ pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
         offline: offline.unwrap_or_default(),
         guard: GuardSpec::default(),
         prometheus: None,
+        rollback_hooks: None,
         crash_grace: None,
         revert_if_cut_off: None,
     }))

@@ -20,6 +20,9 @@ pub enum Action {
     Resume(Cluster),
     SuspendOnSite(Cluster),
     ResumeOnSite(Cluster),
+    /// Runs `kubectl rollout pause` for the Deployment of `web`.
+    PauseWorkload(Cluster),
+    ResumeWorkload(Cluster),
     /// A commit in the verb counts back from the head, so that it keeps its meaning when earlier actions are removed.
     Steer(App, Env, Verb),
     Freeze(Scope),

@@ -46,6 +46,23 @@ impl Month {
         }
         Self { setup, actions: generator.actions }
     }
+
+    /// The month of the same seed, in part of which one cluster has a paused Deployment and another has no power.
+    #[must_use]
+    pub fn with_troubled_sites(seed: u64) -> Self {
+        let mut month = Self::generate(seed);
+        let mut rng = Rng::new(!seed);
+        let [paused, dark] = [(); 2].map(|()| CLUSTERS[rng.index(FIRST_CLUSTERS)]);
+        for (first, last) in [
+            (Action::PauseWorkload(paused), Action::ResumeWorkload(paused)),
+            (Action::Disconnect(dark), Action::Reconnect(dark)),
+        ] {
+            let start = rng.index(month.actions.len() / 2 + 1);
+            month.actions.insert(start + rng.index(month.actions.len() - start + 1), last);
+            month.actions.insert(start, first);
+        }
+        month
+    }
 }
 
 fn setup(rng: &mut Rng) -> Setup {

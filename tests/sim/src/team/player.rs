@@ -84,6 +84,8 @@ impl Player {
             Action::Resume(cluster) => self.run(Command::Resume(cluster))?,
             Action::SuspendOnSite(cluster) => self.world.suspend_on_site(cluster)?,
             Action::ResumeOnSite(cluster) => self.world.resume_on_site(cluster)?,
+            Action::PauseWorkload(cluster) => self.world.set_paused(cluster, true)?,
+            Action::ResumeWorkload(cluster) => self.world.set_paused(cluster, false)?,
             Action::Steer(app, env, verb) => {
                 let bundle = self.head.tree.name(self.setup.bundle(app, env));
                 self.run(Command::Steer { verb: self.with_commit_number(verb), bundle })?;
@@ -203,6 +205,7 @@ impl Player {
         for cluster in self.joined.clone() {
             self.play(Action::Reconnect(cluster));
             self.play(Action::ResumeOnSite(cluster));
+            self.play(Action::ResumeWorkload(cluster));
             self.play(Action::Commit(Edit::AddCluster(cluster, Labels::STORE)));
         }
         if Env::ALL.iter().any(|env| self.head.tree.clusters.values().all(|labels| labels.env != *env)) {

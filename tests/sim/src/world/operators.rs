@@ -224,13 +224,16 @@ impl World {
     /// Approves deletions that the guard holds: sometimes during fault injection, and always afterwards.
     fn approve(&mut self, fleet: &Fleet) {
         for (name, bundle) in &fleet.bundles {
-            if bundle.held.is_empty() || (self.is_injecting_faults && !self.rng.chance(300)) {
+            let moves = guard::held(fleet, bundle);
+            if moves.is_empty() || (self.is_injecting_faults && !self.rng.chance(300)) {
                 continue;
             }
-            let shown = bundle.held.keys().map(|cluster| (*cluster, fleet.goal(bundle, *cluster)));
-            let moves: Vec<_> = shown.collect();
-            for (cluster, goal) in &moves {
-                self.check_invariants(&Occurrence::Approved { bundle: name, cluster: *cluster, goal: *goal });
+            for (cluster, _) in &moves {
+                self.check_invariants(&Occurrence::Approved {
+                    bundle: name,
+                    cluster: *cluster,
+                    goal: fleet.goal(bundle, *cluster),
+                });
             }
             self.submit_operator_request(
                 Event::Approved,

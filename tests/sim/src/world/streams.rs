@@ -241,6 +241,11 @@ impl World {
         match Session::open(hello, target, Some(reports_digest(reports.values()))) {
             Ok(mut session) => {
                 node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
+                node.fleet
+                    .clusters
+                    .get(&cluster)
+                    .into_iter()
+                    .for_each(|known| session.follow_rollouts(&node.fleet, known));
                 served.state = Stage::Open(Box::new(session));
             }
             Err(refusal) => {
@@ -307,6 +312,7 @@ impl World {
             return;
         }
         node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
+        node.fleet.clusters.get(&cluster).into_iter().for_each(|known| session.follow_rollouts(&node.fleet, known));
         let target = session.next_target(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
         if let Some(target) = target.filter(|_| node.fleet.is_resynced(known)) {
             session.retarget(target);
@@ -339,6 +345,7 @@ impl World {
                     }
                     ToSpoke::Delta(delta)
                 }
+                Item::Notice(notice) => ToSpoke::RolloutNotice(notice),
                 Item::Suspensions(all) => ToSpoke::Suspensions(remaining_suspensions(&all, now)),
                 Item::Refused(refusal) => ToSpoke::Refused(refusal),
                 part => match self.bodies.part(&part) {

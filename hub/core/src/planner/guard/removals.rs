@@ -14,6 +14,10 @@ pub struct Removals {
     pub objects: Vec<Identity>,
     /// Objects that are orphaned, because of their own or the bundle's prune policy.
     pub kept: Vec<Identity>,
+    /// Objects that a rollback leaves in the bundle, instead of waiting for an approval to delete them.
+    pub spared: Vec<Identity>,
+    /// The objects to delete whose prune policy requires confirmation.
+    pub to_confirm: BTreeSet<Identity>,
     /// Objects that are transferred, by the full name of the new owner.
     pub transferred: BTreeMap<String, Vec<Identity>>,
     /// New owners that are not assigned those objects yet. This move must not precede theirs.
@@ -79,6 +83,7 @@ impl Removals {
                 continue;
             }
             removals.confirms += u64::from(*prune == Prune::Confirm);
+            removals.to_confirm.extend((*prune == Prune::Confirm).then(|| id.clone()));
             let has_successor = stem(id).is_some_and(|stem| stems.contains(&(&id.kind, &*id.namespace, stem)));
             removals.counted += u64::from(!has_successor);
             removals.objects.push(id.clone());
@@ -101,6 +106,7 @@ impl Removals {
             confirmed: self.confirms > 0,
             orphan: self.orphans,
             revert: None,
+            keep: self.spared.iter().cloned().collect(),
         }
     }
 
@@ -108,9 +114,22 @@ impl Removals {
     /// confirmation.
     #[must_use]
     pub fn is_protected(&self, guard: &Guard) -> bool {
+        self.objects.iter().any(|id| self.protects(id, guard))
+    }
+
+    pub(super) fn protects(&self, id: &Identity, guard: &Guard) -> bool {
         // Not in the default `Guard`, because that value is part of the replicated state.
-        let is_protected = |id: &Identity| id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind);
-        self.confirms > 0 || self.objects.iter().any(is_protected)
+        id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind) || self.to_confirm.contains(id)
+    }
+
+    /// The same move without some deletions, which must include all protected ones.
+    pub(super) fn sparing(&self, is_spared: impl Fn(&Identity) -> bool) -> Self {
+        let (spared, objects): (Vec<_>, Vec<_>) = self.objects.iter().cloned().partition(is_spared);
+        let counted = self
+            .counted
+            .saturating_sub(spared.iter().filter(|id| stem(id).is_none()).count() as u64)
+            .min(objects.len() as u64);
+        Self { objects, spared, counted, confirms: 0, ..self.clone() }
     }
 
     #[must_use]

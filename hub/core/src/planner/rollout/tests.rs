@@ -75,6 +75,8 @@ impl Fixture {
         holds.add(Reason::Skipped, self.rollout.skipped.0.clone());
         holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
+            has_waiting_fix: false,
+            failing: &RoaringBitmap::new(),
             handed_over: &RoaringBitmap::new(),
             groups: &assign_groups(&self.rollout.policy, &clusters),
             off_goal: &self.off_goal,

@@ -45,6 +45,9 @@ pub struct RolloutPolicySpec {
     /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_if_cut_off: Option<DurationSpec>,
+    /// The Helm hooks that a rollback runs. Defaults to `rollback`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_hooks: Option<RollbackHooks>,
 }
 
 impl Default for RolloutPolicySpec {
@@ -67,6 +70,7 @@ impl RolloutPolicySpec {
             prometheus: None,
             crash_grace: None,
             revert_if_cut_off: None,
+            rollback_hooks: None,
         }
     }
 
@@ -164,6 +168,16 @@ pub enum Approval {
     None,
     /// The wave waits for approval.
     Required,
+}
+
+/// The Helm hooks that a rollback runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum RollbackHooks {
+    /// `pre-rollback` and `post-rollback`, as in `helm rollback`.
+    Rollback,
+    /// `pre-upgrade` and `post-upgrade` of the earlier release.
+    Upgrade,
 }
 
 /// Action to take when the failure budget is exceeded.

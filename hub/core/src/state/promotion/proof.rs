@@ -66,7 +66,7 @@ impl Fleet {
         }
         if let Some(rollout) = rollout {
             failing &= bundle.apply_failed() | &*bundle.with_health(Health::Degraded) | &rollout.failed.0;
-            failing -= &rollout.skipped.0;
+            failing -= &rollout.skipped.0 | bundle.without_evidence();
         }
         let budget = bundle.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(bundle.goal.len() as u64));
         !healthy.is_empty() && self.has_evidence(bundle, rollout, &healthy) && failing.len() <= budget

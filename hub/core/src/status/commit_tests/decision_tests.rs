@@ -1,6 +1,7 @@
 //! One scenario for each row of the decision table. Each must end as expected with its row, and differently without it.
 
 use proto_model::variant::{Dependency, Until};
+use proto_model::verdict::Verdict;
 
 use super::*;
 use crate::planner::decision::Reason;
@@ -37,6 +38,16 @@ fn case(reason: Reason) -> Case {
         Reason::SuspendedAfterAssignment => {
             case(|hub| suspend_on_site(release(hub), Sync::Pending), ["two"; 3], HoldKind::Suspended)
         }
+        Reason::NoEvidence => case(
+            |hub| verdict_tests::soak(hub).judge("a", Verdict::NoEvidence).advance(16),
+            ["two", "one", "one"],
+            HoldKind::NoEvidence,
+        ),
+        Reason::Interrupted => case(
+            |hub| verdict_tests::soak(hub).judge("a", Verdict::Passing).offline(&["a"]).advance(16).offline(&[]),
+            ["two", "one", "one"],
+            HoldKind::Wave,
+        ),
         Reason::Observing => case(observe_a, ["two", "one", "one"], HoldKind::Observing),
         Reason::Skipped => {
             case(|hub| before_approval(hub, RolloutAction::Skip { cluster: "a".into() }), GOES_ON, HoldKind::Skipped)

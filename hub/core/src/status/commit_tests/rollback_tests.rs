@@ -32,7 +32,7 @@ impl Hub {
     }
 
     #[track_caller]
-    fn assert_state(&self, state: RolloutState, message: &str) {
+    pub(super) fn assert_state(&self, state: RolloutState, message: &str) {
         let summary = rollout_summaries(&self.fleet, &self.replica).remove(0);
         assert!(summary.state == state && summary.message.contains(message), "{summary:?}");
     }

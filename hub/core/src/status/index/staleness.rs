@@ -291,6 +291,7 @@ fn release_key(release: &Release) -> (&str, u64, usize) {
 /// Clusters whose reported status or guard hold changed.
 fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     let flags = [
+        (&old.verdicts.no_evidence, &new.verdicts.no_evidence),
         (&old.removing, &new.removing),
         (&old.drifted, &new.drifted),
         (&old.suspended, &new.suspended),

@@ -132,7 +132,7 @@ fn scan(manifest: &Json, settings: &Settings) -> Found {
         walk.found.charts.extend(chart.filter(|chart| is_reference(chart)).map(Arc::<str>::from));
     }
     let is_skipped = SKIPPED_KINDS.iter().any(|(group, kind)| identity.kind.is(group, kind));
-    if !is_skipped && !Hook::of(manifest).is_some_and(Hook::is_delete_only) {
+    if !is_skipped && !Hook::of(manifest).is_some_and(Hook::is_dormant) {
         walk.value("", manifest);
     }
     walk.found

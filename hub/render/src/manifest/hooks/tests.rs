@@ -42,12 +42,17 @@ fn orders_hooks_before_and_after() {
 }
 
 #[test]
+fn keeps_rollback_hooks() {
+    let (objects, notes, defects) = mapped(&object("Job", "helm.sh/hook: pre-rollback"));
+    assert_eq!((objects.len(), notes.len(), defects.len()), (1, 0, 0));
+}
+
+#[test]
 fn skips_unsupported_hooks_with_a_note() {
     for (annotations, expected) in [
         ("helm.sh/hook: test", "test of the chart"),
         ("helm.sh/hook: test-success", "test of the chart"),
         ("helm.sh/hook: pre-instal", "unknown value"),
-        ("helm.sh/hook: pre-rollback", "not supported"),
         ("argocd.argoproj.io/hook: Skip", "not supported"),
         ("argocd.argoproj.io/hook: SyncFail", "not supported"),
     ] {

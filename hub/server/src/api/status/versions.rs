@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hub_core::status::StatusSource;
 use hub_core::status::changes::{Transition, compare};
 use hub_core::status::versions::{Bodies, Cell, Grouping, ImagePattern, VersionCount, VersionIndex};
 use parking_lot::Mutex;
@@ -15,13 +16,14 @@ use super::paging::Page;
 use super::{Reply, changes, fleet, names};
 use crate::api::auth::Caller;
 use crate::api::read::read;
-use crate::status::Indexer;
+use crate::status::{Indexer, StatusStore};
 use crate::storage::BodyCache;
 
 #[derive(Clone)]
 pub(crate) struct VersionQueries {
     indexer: Arc<Indexer>,
     bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
     versions: Arc<Mutex<VersionIndex>>,
 }
 
@@ -36,8 +38,8 @@ impl Bodies for VersionQueries {
 }
 
 impl VersionQueries {
-    pub(crate) fn new(indexer: Arc<Indexer>, bodies: Arc<BodyCache>) -> Self {
-        Self { indexer, bodies, versions: Arc::default() }
+    pub(crate) fn new(indexer: Arc<Indexer>, bodies: Arc<BodyCache>, status: Arc<StatusStore>) -> Self {
+        Self { status, indexer, bodies, versions: Arc::default() }
     }
 
     pub(super) async fn list(
@@ -63,7 +65,7 @@ impl VersionQueries {
             let mut versions = this.versions.lock();
             let matrix = versions.matrix(&axes, &this);
             let after = page.after.as_ref().map(|(bundle, group)| (bundle.as_str(), group.as_str()));
-            let cells = matrix.cells(pattern.as_ref(), after).map(|found| cell(found, pattern.as_ref()));
+            let cells = matrix.cells(pattern.as_ref(), after).map(|found| cell(found, pattern.as_ref(), &*this.status));
             let (cells, next_page_token) =
                 page.fill(cells.map(|cell| ((cell.bundle.clone(), cell.group.clone()), cell)));
             let incomplete_deployments = count(matrix.incomplete_deployments());
@@ -107,10 +109,14 @@ impl VersionQueries {
     }
 }
 
-fn cell(cell: Cell<'_>, pattern: Option<&ImagePattern>) -> wire::VersionCell {
+fn cell(cell: Cell<'_>, pattern: Option<&ImagePattern>, status: &impl StatusSource) -> wire::VersionCell {
     let version = |found: VersionCount<'_>| {
         let images = found.version.images.iter().filter(|image| pattern.is_none_or(|pattern| pattern.matches(image)));
+        let report = found.not_running_example.and_then(|cluster| status.report(cluster, cell.bundle));
+        let is_idle = |image: &String| report.as_ref().is_some_and(|report| report.release.idle_images.contains(image));
         wire::Version {
+            not_running: count(found.not_running),
+            not_running_images: images.clone().map(ToString::to_string).filter(is_idle).collect(),
             images: images.map(|image| String::from(&**image)).collect(),
             charts: found.version.charts.iter().map(ToString::to_string).collect(),
             commit: String::from(&*found.version.commit),

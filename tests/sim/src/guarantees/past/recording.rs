@@ -110,12 +110,15 @@ impl Past {
             SiteChange::Joined => {
                 self.clusters.insert(cluster);
                 self.begin(Condition::Joined(cluster), self.now);
+                self.end(Condition::WorkloadPaused(cluster));
                 self.end(Condition::SuspendedOnSite(cluster));
                 self.setup.apps().iter().for_each(|app| self.end_run(cluster, *app));
                 if !self.head.tree.clusters.contains_key(cluster) {
                     self.begin(Condition::Undeclared(cluster), OPEN);
                 }
             }
+            SiteChange::PausedWorkload => self.begin(Condition::WorkloadPaused(cluster), OPEN),
+            SiteChange::ResumedWorkload => self.end(Condition::WorkloadPaused(cluster)),
             SiteChange::Disconnected => self.begin(Condition::Offline(cluster), OPEN),
             SiteChange::Reconnected => self.end(Condition::Offline(cluster)),
             SiteChange::SuspendedOnSite => self.begin(Condition::SuspendedOnSite(cluster), OPEN),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hub_core::state::command::{Command as LogCommand, Token};
-use proto_model::Digest;
+use proto_model::{Digest, GroupKind, Identity};
 use spoke_core::ledger::suspension::SuspensionRequest;
 use spoke_core::port::Op;
 
@@ -11,7 +11,7 @@ use super::START_MILLIS;
 use super::commands::DAY_MILLIS;
 use crate::guarantees::command::Command;
 use crate::guarantees::event::{Event, SiteChange};
-use crate::guarantees::git::{Cluster, Labels};
+use crate::guarantees::git::{App, Cluster, Labels};
 use crate::invariants::written;
 use crate::team::files;
 use crate::world::{SimEvent, World, operators};
@@ -81,6 +81,27 @@ impl World {
         self.script.suspended_on_site.take(cluster)?;
         self.record(Event::Site(cluster, SiteChange::ResumedOnSite));
         self.ask_spoke(cluster, SuspensionRequest::Resume { bundle: None })
+    }
+
+    pub(crate) fn set_paused(&mut self, cluster: Cluster, is_paused: bool) -> Option<()> {
+        let identity = Identity {
+            kind: GroupKind::of("apps/v1", "Deployment"),
+            namespace: "default".into(),
+            name: App::Web.name().into(),
+        };
+        let now = self.unix_millis();
+        let state = &mut self.sites.get_mut(cluster)?.state;
+        state.object(&identity).filter(|deployment| (deployment["spec"]["paused"] == true) != is_paused)?;
+        state
+            .edit(&identity, "kubectl-rollout", |deployment| deployment["spec"]["paused"] = is_paused.into(), now)
+            .ok()?;
+        self.script.changed_at = self.now;
+        self.record(Event::Site(
+            cluster,
+            if is_paused { SiteChange::PausedWorkload } else { SiteChange::ResumedWorkload },
+        ));
+        self.after_change(cluster);
+        Some(())
     }
 
     fn ask_spoke(&mut self, cluster: Cluster, request: SuspensionRequest) -> Option<()> {

@@ -197,6 +197,7 @@ impl World {
             objects: pair.map_or(0, |_| 1),
             problems: (health != Health::Healthy).then_some(problem).into_iter().collect(),
             problems_more: 0,
+            release: Default::default(),
             since_unix_millis: self.now_millis,
         };
         self.queue.report(cluster.into(), known.session_id(), report.clone());

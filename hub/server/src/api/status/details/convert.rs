@@ -54,6 +54,12 @@ fn deployment(view: BundleView) -> wire::DeploymentDetails {
         health: health(view.health).into(),
         up_to_date: view.is_at_goal,
         may_be_rolled_back: view.may_be_rolled_back,
+        verdict: report
+            .and_then(|report| report.release.verdict)
+            .map(|verdict| verdict.to_string())
+            .unwrap_or_default(),
+        notes: report.iter().flat_map(|report| &report.release.notes).map(ToString::to_string).collect(),
+        kept_objects: view.kept_objects,
         drifted: view.drifted,
         suspended: view.suspended,
         hold: view.hold.as_ref().map(hold),

@@ -158,6 +158,7 @@ fn rollouts_with_state(
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
+        rollout.notes = summary.notes;
         (rollout.message, rollout.start_time) = (summary.message, timestamp(summary.start_unix_millis));
     }
     Ok(rollouts)

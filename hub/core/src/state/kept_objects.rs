@@ -1,0 +1,44 @@
+//! The approval to delete what a rollback has left in a cluster. The cluster's permit is the only list of those objects.
+
+use std::collections::BTreeSet;
+
+use proto_model::{Identity, Permit};
+
+use super::{Bundle, Fleet, Refused};
+
+impl Bundle {
+    /// `None` while the guard holds a move, so that approving that one deletes nothing else.
+    #[must_use]
+    pub fn deletable_kept(&self, cluster: u32) -> Option<&BTreeSet<Identity>> {
+        let is_offered = self.held.is_empty() && self.verdicts.with_kept_objects.contains(cluster);
+        is_offered
+            .then(|| self.permits.get(&cluster))
+            .flatten()
+            .map(|permit| &permit.keep)
+            .filter(|kept| !kept.is_empty())
+    }
+}
+
+impl Fleet {
+    /// Gives the cluster the same content again, with a permit for its kept objects.
+    pub(super) fn permit_kept_deletions(&self, name: &str, bundle: &mut Bundle, number: u32) -> Result<(), Refused> {
+        let Some((cluster, known)) = self.by_number(number) else { return Ok(()) };
+        if let Some(obstacle) = self.obstacle_to_new_permit(name, bundle, number) {
+            return Err(Refused::Invalid(format!(
+                "cluster {cluster} cannot delete the objects of {name} during {obstacle}; approve the deletions afterwards"
+            )));
+        }
+        let mut permit = bundle.permit(number);
+        let kept = std::mem::take(&mut permit.keep);
+        if bundle.has_pruned(number) {
+            permit = Permit { revert: permit.revert, ..Permit::default() };
+        }
+        permit.deletions += kept.len() as u64;
+        permit.protected.extend(kept.into_iter().map(|object| object.kind));
+        permit.confirmed = true;
+        bundle.permits.insert(number, permit);
+        bundle.unconfirmed.insert(number, known.generation + 1);
+        bundle.clear_status(number);
+        Ok(())
+    }
+}
