@@ -130,3 +130,52 @@ async fn prepull_pods_are_bounded_and_swept() {
     sweep(&cluster, &["main/other".into()].into()).await.unwrap();
     assert_eq!(Vec::from_iter(pods(&cluster).iter().map(|pod| &pod["metadata"]["name"])), ["copy"]);
 }
+
+fn waiting_status(reason: &str, message: &str) -> Json {
+    let state = json!({"waiting": {"reason": reason, "message": message}});
+    json!({"phase": "Pending", "containerStatuses": [{"name": "drover-prepull", "imageID": "", "state": state}]})
+}
+
+#[tokio::test]
+async fn prepull_finishes_on_cri_o_and_without_the_nodes_that_refuse() {
+    let cri_o = waiting_status("CreateContainerError", "executable file `/proc/drover-prepull` not found in $PATH");
+    let full = json!({"phase": "Failed", "reason": "OutOfpods"});
+    let arm = waiting_status("ErrImagePull", "no match for platform in manifest: not found");
+    let no_space = waiting_status("ErrImagePull", "no space left on device");
+    for (statuses, pulled, cause) in [
+        ([&cri_o, &cri_o], 2, None),
+        ([&cri_o, &full], 1, None),
+        ([&full, &full], 0, None),
+        ([&arm, &cri_o], 1, None),
+        ([&no_space, &cri_o], 1, None),
+        ([&arm, &arm], 0, Some(Cause::NotFound)),
+    ] {
+        let (cluster, pull) = (cluster(), pull(json!({})));
+        ask(&cluster, [&pull], 0).await;
+        cluster.with_state(|state, now| state.advance(now + 60_000));
+        for (pod, status) in pods(&cluster).iter().zip(statuses) {
+            let identity = object::identity(pod).unwrap();
+            cluster.with_state(|state, now| {
+                state.edit(&identity, "kubelet", |live| live["status"] = status.clone(), now).unwrap()
+            });
+        }
+        let progress = ask(&cluster, [&pull], 0).await;
+        assert_eq!((progress.pulled, progress.is_complete()), (pulled, cause.is_none()), "{progress:?}");
+        assert_eq!(progress.note.contains("is left out on node"), pulled < 2 && cause.is_none());
+        assert_eq!(progress.problem.map(|problem| problem.cause), cause);
+    }
+}
+
+#[tokio::test]
+async fn prepull_pods_have_probes_and_the_labels_that_their_namespace_asks_for() {
+    let cluster = cluster();
+    let annotations = json!({"prepull.drover.dev/labels": "team=shop, app.kubernetes.io/name=other"});
+    let namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "annotations": annotations}});
+    cluster.with_state(|state, now| state.create(&namespace, "test", now).unwrap());
+    ask(&cluster, [&Pull { namespace: "shop".into(), ..pull(json!({})) }], 0).await;
+    let pod = &pods(&cluster)[0];
+    assert_eq!(object::label(pod, "team"), Some("shop"));
+    assert_eq!(object::label(pod, "app.kubernetes.io/name"), Some("drover-prepull"));
+    assert!(pod["spec"]["containers"][0]["readinessProbe"].is_object());
+}

@@ -14,7 +14,7 @@ use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
 use crate::limits;
-use crate::port::{Cluster, Failure, Kind, Op, Outcome, PageQuery, Reason, SYSTEM_NAMESPACE};
+use crate::port::{Cluster, Failure, Kind, Live, Op, Outcome, PageQuery, Reason, SYSTEM_NAMESPACE};
 use nodes::Node;
 use pod::{PullPod, State};
 
@@ -29,23 +29,29 @@ pub struct Prepull {
 /// The pull and the node of each Pod, by the Pod's name.
 type Wanted<'a> = BTreeMap<String, (&'a Pull, &'a str)>;
 
+/// The Namespaces and ServiceAccounts that were read; `None` for a missing one.
+type Known = BTreeMap<Identity, Option<Live>>;
+
 impl Prepull {
     /// It may be cancelled at any point.
     pub async fn run(&self, cluster: &dyn Cluster) -> Result<Progress, Failure> {
         let mut progress = Progress::default();
-        let pulls = self.possible_pulls(cluster, &mut progress).await?;
+        let mut known = Known::new();
+        let pulls = self.possible_pulls(cluster, &mut known, &mut progress).await?;
         let nodes =
             if pulls.is_empty() { Vec::new() } else { list(cluster, "Node", BTreeMap::new(), Node::read).await? };
         let mut missing = self.wanted_pods(&pulls, &nodes, &mut progress);
         let mut unfinished = BTreeMap::<&str, usize>::new();
-        for pod in list(cluster, "Pod", pod::labels(Some(&self.bundle)), PullPod::read).await? {
+        let pods = list(cluster, "Pod", pod::labels(Some(&self.bundle)), PullPod::read).await?;
+        let movable = movable_pulls(&missing, &pods);
+        for pod in pods {
             let Identity { name, namespace, .. } = &pod.identity;
             let Some((pull, node)) = missing.get(name).copied().filter(|(pull, _)| pull.namespace == *namespace) else {
                 delete(cluster, &pod).await?;
                 continue;
             };
             missing.remove(name);
-            if !count(&pod.state, pull, node, &mut progress) {
+            if !count(&pod.state, pull, node, movable.contains(&pull), &mut progress) {
                 *unfinished.entry(node).or_default() += 1;
                 if pod.needs_replacing(self.now_unix_millis) {
                     delete(cluster, &pod).await?;
@@ -58,7 +64,9 @@ impl Prepull {
             *pods <= limits::PREPULL_PODS_PER_NODE_MAX
         });
         for (name, (pull, node)) in missing.into_iter().take(limits::PREPULL_CREATIONS_MAX) {
-            if let Some(reason) = self.create(cluster, &name, pull, node).await? {
+            let namespace = known.get(&identity("Namespace", "", &pull.namespace));
+            let namespace = namespace.and_then(|live| live.as_ref()?.object.as_deref()).unwrap_or(&Json::Null);
+            if let Some(reason) = self.create(cluster, pod::manifests(self, &name, pull, node, namespace)).await? {
                 progress.problem.get_or_insert_with(|| Problem::new(Cause::Rejected, &pull.image, &reason));
                 break;
             }
@@ -67,10 +75,15 @@ impl Prepull {
     }
 
     /// Adapts the pulls to namespaces and service accounts that only the release will create.
-    async fn possible_pulls(&self, cluster: &dyn Cluster, progress: &mut Progress) -> Result<Vec<Pull>, Failure> {
-        let (mut pulls, mut known) = (Vec::new(), BTreeMap::new());
+    async fn possible_pulls(
+        &self,
+        cluster: &dyn Cluster,
+        known: &mut Known,
+        progress: &mut Progress,
+    ) -> Result<Vec<Pull>, Failure> {
+        let mut pulls = Vec::new();
         for mut pull in self.query.pulls.clone() {
-            if !exists(cluster, identity("Namespace", "", &pull.namespace), &mut known).await? {
+            if !exists(cluster, identity("Namespace", "", &pull.namespace), known).await? {
                 if self.query.account.is_some() || !pull.secrets.is_empty() {
                     let Pull { image, namespace, .. } = pull;
                     progress
@@ -81,7 +94,7 @@ impl Prepull {
                 (pull.service_account, pull.is_optional) = (String::new(), true);
             }
             let account = identity("ServiceAccount", &pull.namespace, &pull.service_account);
-            if !pull.service_account.is_empty() && !exists(cluster, account, &mut known).await? {
+            if !pull.service_account.is_empty() && !exists(cluster, account, known).await? {
                 // A controller may give the new account a pull secret.
                 (pull.service_account, pull.is_optional) = (String::new(), true);
             }
@@ -105,15 +118,9 @@ impl Prepull {
     }
 
     /// Returns the first rejection if no form of the Pod is admitted.
-    async fn create(
-        &self,
-        cluster: &dyn Cluster,
-        name: &str,
-        pull: &Pull,
-        node: &str,
-    ) -> Result<Option<String>, Failure> {
+    async fn create(&self, cluster: &dyn Cluster, forms: [Json; 4]) -> Result<Option<String>, Failure> {
         let mut rejection = None;
-        for manifest in pod::manifests(self, name, pull, node) {
+        for manifest in forms {
             let apply = Op::Apply { manifest, manager: pod::NAME.into(), dry_run: false };
             match execute(cluster, self.query.account.as_ref(), apply).await {
                 Ok(_) => return Ok(None),
@@ -127,22 +134,41 @@ impl Prepull {
     }
 }
 
-/// Adds a Pod to the progress, and returns whether it has finished.
-fn count(state: &State, pull: &Pull, node: &str, progress: &mut Progress) -> bool {
-    match state {
-        State::Pulling => return false,
-        State::Pulled => progress.pulled += 1,
-        State::Retrying(Cause::Denied | Cause::NotFound | Cause::BackOff, _) if pull.is_optional => {
-            progress.total -= 1;
-            progress.add_note(&format!("{} is left out, because it may need credentials from the release", pull.image));
-        }
-        State::Retrying(cause, detail) | State::Ended(cause, detail) => {
-            progress
-                .problem
-                .get_or_insert_with(|| Problem::new(*cause, &pull.image, &format!("node {node}: {detail}")));
-            return false;
+/// The pulls whose workload can avoid the unfit nodes.
+fn movable_pulls<'a>(wanted: &Wanted<'a>, pods: &[PullPod]) -> Vec<&'a Pull> {
+    let unfit: BTreeSet<&String> =
+        pods.iter().filter(|pod| pod.state.is_node_unfit()).map(|pod| &pod.identity.name).collect();
+    let mut movable = Vec::new();
+    for (name, (pull, _)) in wanted {
+        if !pull.is_daemon && !unfit.contains(name) && !movable.contains(pull) {
+            movable.push(*pull);
         }
     }
+    movable
+}
+
+/// Adds a Pod to the progress, and returns whether it has finished.
+fn count(state: &State, pull: &Pull, node: &str, is_movable: bool, progress: &mut Progress) -> bool {
+    let (cause, detail) = match state {
+        State::Pulling => return false,
+        State::Pulled => {
+            progress.pulled += 1;
+            return true;
+        }
+        State::Retrying(cause, detail) | State::Ended(cause, detail) => (*cause, detail),
+        State::OtherPlatform(detail) => (Cause::NotFound, detail),
+    };
+    // A node without room for one more Pod says nothing about the image.
+    let is_node_left_out = if state.is_node_unfit() { is_movable } else { matches!(state, State::Ended(..)) };
+    if is_node_left_out {
+        progress.add_note(&format!("{} is left out on node {node}: {detail}", pull.image));
+    } else if pull.is_optional && matches!(cause, Cause::Denied | Cause::NotFound | Cause::BackOff) {
+        progress.add_note(&format!("{} is left out, because it may need credentials from the release", pull.image));
+    } else {
+        progress.problem.get_or_insert_with(|| Problem::new(cause, &pull.image, &format!("node {node}: {detail}")));
+        return false;
+    }
+    progress.total -= 1;
     true
 }
 
@@ -173,16 +199,13 @@ async fn execute(cluster: &dyn Cluster, account: Option<&ServiceAccount>, op: Op
     }
 }
 
-async fn exists(
-    cluster: &dyn Cluster,
-    identity: Identity,
-    known: &mut BTreeMap<Identity, bool>,
-) -> Result<bool, Failure> {
-    if let Some(exists) = known.get(&identity) {
-        return Ok(*exists);
+async fn exists(cluster: &dyn Cluster, identity: Identity, known: &mut Known) -> Result<bool, Failure> {
+    if let Some(live) = known.get(&identity) {
+        return Ok(live.is_some());
     }
     let outcome = execute(cluster, None, Op::Get { identity: identity.clone(), version: "v1".into() }).await?;
-    Ok(*known.entry(identity).or_insert(matches!(outcome, Outcome::Got(Some(_)))))
+    let live = if let Outcome::Got(live) = outcome { live } else { None };
+    Ok(known.entry(identity).or_insert(live).is_some())
 }
 
 async fn delete(cluster: &dyn Cluster, pod: &PullPod) -> Result<(), Failure> {

@@ -25,6 +25,12 @@ const CAUSES: [(Cause, &[&str]); 3] = [
     (Cause::NotFound, &["not found", "manifest unknown", "name unknown"]),
 ];
 
+/// How containerd, Docker and CRI-O say that an image has no build for the node's OS or architecture.
+const OTHER_PLATFORM: [&str; 4] =
+    ["no match for platform", "no matching manifest", "cannot be used on this platform", "no image found in"];
+/// An annotation of a Namespace: `KEY=VALUE` pairs that its admission policies demand of every Pod.
+const EXTRA_LABELS: &str = "prepull.drover.dev/labels";
+
 #[derive(Serialize, Deserialize)]
 struct Mark {
     creator: Option<ServiceAccount>,
@@ -49,6 +55,8 @@ pub(super) enum State {
     Retrying(Cause, String),
     /// The kubelet rejected or evicted the Pod.
     Ended(Cause, String),
+    /// The image has no build for this node.
+    OtherPlatform(String),
 }
 
 impl PullPod {
@@ -74,6 +82,16 @@ impl PullPod {
     }
 }
 
+impl State {
+    /// Whether the workload's own pull would fail on this node too, but may work on another.
+    pub(super) fn is_node_unfit(&self) -> bool {
+        matches!(
+            self,
+            Self::OtherPlatform(_) | Self::Ended(Cause::DiskPressure, _) | Self::Retrying(Cause::DiskPressure, _)
+        )
+    }
+}
+
 fn state(status: &Json) -> State {
     let container = items(&status["containerStatuses"]).iter().find(|container| container["name"] == NAME);
     let container = container.unwrap_or(&Json::Null);
@@ -90,12 +108,19 @@ fn state(status: &Json) -> State {
     };
     let (cause, detail) = match text(&waiting["reason"]) {
         _ if !text(&container["imageID"]).is_empty() => return State::Pulled,
+        _ if matches!(text(&container["state"]["terminated"]["reason"]), "StartError" | "ContainerCannotRun") => {
+            return State::Pulled;
+        }
         _ if status["phase"] == "Failed" => {
             let (cause, detail) = classify(status, Cause::Other);
             return State::Ended(cause, detail);
         }
-        // The kubelet checks the image's user after the pull.
-        "CreateContainerConfigError" => return State::Pulled,
+        // The kubelet checks the image's user after the pull. CRI-O misses the command when it creates the container, and
+        // then reports no image ID.
+        "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => return State::Pulled,
+        _ if OTHER_PLATFORM.iter().any(|sign| text(&waiting["message"]).contains(sign)) => {
+            return State::OtherPlatform(classify(waiting, Cause::NotFound).1);
+        }
         "" | "ContainerCreating" | "PodInitializing" => return State::Pulling,
         "ImagePullBackOff" if !text(&waiting["message"]).contains("ErrImagePull") => classify(waiting, Cause::BackOff),
         _ => classify(waiting, Cause::Other),
@@ -123,14 +148,22 @@ pub(super) fn name(bundle: &str, pull: &Pull, node: &str) -> String {
 
 /// The forms of the Pod, to be tried in order. A quota demands resources, while a LimitRange can forbid such small ones.
 /// OpenShift picks the user itself.
-pub(super) fn manifests(prepull: &Prepull, name: &str, pull: &Pull, node: &str) -> [Json; 4] {
+pub(super) fn manifests(prepull: &Prepull, name: &str, pull: &Pull, node: &str, namespace: &Json) -> [Json; 4] {
     let mark = Mark { creator: prepull.query.account.clone(), unix_millis: prepull.now_unix_millis };
     let mut labels = labels(Some(&prepull.bundle));
     labels.insert("sidecar.istio.io/inject".into(), "false".into());
+    // The workload's own labels would let its Services and ReplicaSets select the Pod.
+    let extra = object::annotation(namespace, EXTRA_LABELS).unwrap_or_default();
+    for (key, value) in extra.split(',').filter_map(|pair| pair.split_once('=')) {
+        labels.entry(key.trim().into()).or_insert_with(|| value.trim().into());
+    }
+    // They never run. Common admission policies require both, and that they differ.
+    let probe = |purpose: &str| json!({"exec": {"command": [format!("/proc/{NAME}"), purpose]}, "periodSeconds": 10});
     let annotations = json!({KEY: json!(mark).to_string(), "linkerd.io/inject": "disabled"});
     let secrets: Vec<Json> = pull.secrets.iter().map(|name| json!({"name": name})).collect();
     let container = json!({
         "name": NAME, "image": pull.image, "imagePullPolicy": "IfNotPresent", "command": [format!("/proc/{NAME}")],
+        "livenessProbe": probe("live"), "readinessProbe": probe("ready"),
         "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
     });
     let account = if pull.service_account.is_empty() { "default" } else { &pull.service_account };
