@@ -21,6 +21,11 @@ fn hybrid_site_example_has_no_defects() -> Result<()> {
     check_example("hybrid-site", 2)
 }
 
+#[test]
+fn smoke_test_example_has_no_defects() -> Result<()> {
+    check_example("smoke-test", 1)
+}
+
 /// Checks an example that must have at least `bundles` bundles.
 fn check_example(example: &str, bundles: usize) -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(example);
