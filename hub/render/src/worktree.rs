@@ -12,7 +12,9 @@ pub mod images;
 mod late_notes;
 pub mod lock;
 mod macs;
+mod object_notes;
 pub mod plan;
+mod service_notes;
 mod source_role;
 pub mod tree;
 mod variable_notes;
@@ -266,6 +268,7 @@ impl Worktree {
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
         self.host_notes(&mut defects);
+        self.object_notes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
             if let Some(goal) = self.goals.bundles.get(full_path)
