@@ -207,7 +207,10 @@ impl Agent {
             Event::Lease(is_held) => self.on_lease(is_held),
             Event::LedgerLoaded { id, records, cluster_uid } => self.on_ledger_loaded(id, &records, cluster_uid),
             Event::AgeKeys(keys) => self.on_age_keys(keys),
-            Event::ServerVersion(version) => self.cx.set_server_version(version),
+            Event::ServerVersion(version) => {
+                self.cx.set_server_version(version);
+                self.reconciler.enqueue_all();
+            }
             Event::Connected => self.session.set_connected(true),
             Event::Disconnected => self.session.set_connected(false),
             Event::Hub(message) => self.on_hub_message(message),

@@ -115,7 +115,7 @@ impl DryRun {
         let (identity, body) = (&live.identity, live.object.as_deref().unwrap_or(&Json::Null));
         let manager = names::field_manager(&self.bundle);
         let replicas = Replicas { is_autoscaled: false, is_owned: live.owns_replicas };
-        let mut update = live_values::keep(manifest.clone(), identity, body, &manager, &self.ignore, replicas);
+        let mut update = live_values::keep(manifest.clone(), identity, body, &manager, &self.ignore, replicas, None);
         // A status update since the read must not fail the dry-run.
         if let Some(metadata) = update["metadata"].as_object_mut() {
             metadata.remove("resourceVersion");

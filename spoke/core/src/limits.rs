@@ -90,6 +90,10 @@ pub const UNWATCHED_MILLIS_MIN: u64 = 10_000;
 pub const ABSENT_MILLIS: u64 = 30_000;
 /// How often an intermediate step of an upgrade path is checked.
 pub const UPGRADE_STEP_POLL_MILLIS: u64 = 10_000;
+/// Analysis intervals in which Flagger must notice a change. Some changes start no analysis, so the wait has to end.
+pub const CANARY_WAIT_INTERVALS: u64 = 2;
+/// How far Flagger's clock may be ahead of the API server's. It is below Flagger's shortest analysis.
+pub const CANARY_CLOCK_SKEW_SECS: u64 = 5;
 /// Page size of lists that are read in full: a Service's endpoints, a namespace's autoscalers.
 pub const LIST_OBJECTS_MAX: usize = 500;
 /// Pages of such a list.

@@ -34,7 +34,7 @@ pub fn stamp(objects: &mut [Json], bound: &[bool], settings: &Settings) {
         return;
     }
     for object in objects {
-        let used: BTreeSet<Key> = uses(object, default_namespace).into_iter().collect();
+        let used: BTreeSet<Key> = used_configs(object, default_namespace).into_iter().collect();
         let parts: Vec<Vec<u8>> = used
             .iter()
             .filter_map(|key| Some((key, digests.get(key)?)))
@@ -78,8 +78,9 @@ fn list<'a>(value: &'a Json, field: &str) -> impl Iterator<Item = &'a Json> {
     value.get(field).and_then(Json::as_array).into_iter().flatten()
 }
 
-// The ConfigMaps and Secrets that the pods of a workload read.
-fn uses(object: &Json, default_namespace: &str) -> Vec<Key> {
+/// The kind, namespace and name of each ConfigMap and Secret that the pods of a workload read.
+#[must_use]
+pub fn used_configs(object: &Json, default_namespace: &str) -> Vec<Key> {
     let mut found = Vec::new();
     let Some(pod) = object.pointer("/spec/template/spec").filter(|_| is_workload(object)) else {
         return found;

@@ -6,6 +6,7 @@ mod fake;
 mod log;
 
 mod busy_loops;
+mod controllers;
 mod corruption;
 mod cut_off;
 mod dependents;

@@ -114,7 +114,15 @@ impl Takeover<'_> {
         injected_ca::omit_placeholders(&identity.kind, &mut manifest);
         let is_owned = live.owns_replicas || live.owners.is_empty();
         let replicas = Replicas { is_autoscaled: self.is_autoscaled(live).await?, is_owned };
-        let mut manifest = live_values::keep(manifest, identity, &taken, &manager, &self.settings().ignore, replicas);
+        let mut manifest = live_values::keep(
+            manifest,
+            identity,
+            &taken,
+            &manager,
+            &self.settings().ignore,
+            replicas,
+            target.delegation,
+        );
         // A status update since the read must not fail the dry-run.
         if let Some(metadata) = manifest["metadata"].as_object_mut() {
             metadata.remove("resourceVersion");

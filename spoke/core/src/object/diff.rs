@@ -7,6 +7,7 @@ use proto_model::Digest;
 use proto_model::annotations::Prune;
 
 use crate::ledger::inventory::Tracked;
+use crate::object::health::signal::Signal;
 use crate::object::health::{self, Assessment, Checks, Workload};
 use crate::object::live::{FieldPath, Live, OWNER_LABEL};
 
@@ -48,6 +49,7 @@ pub struct LiveSummary {
     pub is_kept: bool,
     /// Whether it lacks the owner label, which watches select on.
     pub is_unlabelled: bool,
+    pub signal: Option<Box<Signal>>,
     pub assessment: Assessment,
     /// Set if its Pods can explain its health.
     pub workload: Option<Box<Workload>>,
@@ -87,7 +89,13 @@ impl LiveSummary {
             }
             (None, _) => None,
         };
+        let signal = match (&live.object, before) {
+            (Some(object), _) => Signal::of(&live.identity.kind, object, manager, checks).map(Box::new),
+            (None, LiveState::Live(seen)) if seen.uid == live.uid => seen.signal.clone(),
+            (None, _) => None,
+        };
         Self {
+            signal,
             uid: live.uid.clone(),
             resource_version,
             is_kept: live.prune == Prune::Keep,
@@ -178,6 +186,7 @@ mod tests {
 
     fn live() -> LiveSummary {
         LiveSummary {
+            signal: None,
             uid: "u".into(),
             resource_version: 1,
             managed: Some(Digest::of(b"m")),

@@ -1,12 +1,13 @@
-//! Adjusts a manifest so that an update keeps the live values of ignored fields, generated keys, injected CAs and
-//! autoscaled replicas.
+//! Adjusts a manifest so that an update keeps the live values of ignored fields, generated keys, injected CAs,
+//! autoscaled replicas and the selectors that a Rollout or Canary sets.
 
 use proto_model::Identity;
 use proto_model::variant::Ignore;
 use serde_json::Value as Json;
 
 use crate::object::ignore::{self, REPLICAS};
-use crate::object::injected_ca;
+use crate::object::progressive::Delegation;
+use crate::object::{injected_ca, upgrade_step};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Replicas {
@@ -22,13 +23,16 @@ pub(crate) fn keep(
     manager: &str,
     rules: &[Ignore],
     replicas: Replicas,
+    delegation: Option<Delegation>,
 ) -> Json {
     // Unlike an ignored field, a generated key is created when the live Secret lacks it.
     let generated: Vec<String> =
         ignore::kept_data(&manifest).filter(|pointer| live.pointer(pointer).is_some()).collect();
     injected_ca::keep(&identity.kind, &mut manifest, live, manager);
+    upgrade_step::clear_previous_update(&mut manifest, live);
     let mut pointers = ignore::pointers(rules, identity, &manifest);
     pointers.extend(generated.iter().map(String::as_str));
+    pointers.extend(delegation.and_then(|delegation| delegation.keep(&mut manifest, live)));
     if replicas.is_autoscaled {
         pointers.insert(REPLICAS);
         // Giving the field up before the autoscaler has written it would reset it to one.

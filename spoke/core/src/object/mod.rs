@@ -21,6 +21,7 @@ pub mod order;
 pub mod owner;
 pub mod pod;
 pub(crate) mod problem;
+pub mod progressive;
 pub mod prune;
 pub(crate) mod recreation;
 pub(crate) mod scaler;

@@ -12,10 +12,10 @@ pub(crate) fn kinds() -> [Kind; 2] {
     [kind("autoscaling/v2", "HorizontalPodAutoscaler", "v2"), kind("keda.sh/v1alpha1", "ScaledObject", "v1alpha1")]
 }
 
-/// The object that an autoscaler scales; `None` if the manifest is not an autoscaler.
+/// The object that an autoscaler, Rollout or Canary scales; `None` for any other manifest.
 pub(crate) fn target(identity: &Identity, manifest: &Json) -> Option<Identity> {
     if !kinds().iter().any(|kind| kind.kind == identity.kind) {
-        return None;
+        return super::progressive::scaled_workload(identity, manifest);
     }
     let target = manifest.pointer("/spec/scaleTargetRef")?;
     let text = |key: &str| target.get(key).and_then(Json::as_str);

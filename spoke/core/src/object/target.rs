@@ -14,6 +14,7 @@ use crate::object::encrypted::{self, Decryptor};
 use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
+use crate::object::progressive::{self, Delegation, Subject};
 use crate::object::secret_variables::{self, Binder};
 use crate::object::{injected_ca, lost_fields, scaler, secret};
 
@@ -52,6 +53,10 @@ pub struct Target {
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
     pub has_upgrade_path: bool,
+    /// Set if a Rollout or Canary of the bundle controls a part of it.
+    pub delegation: Option<Delegation>,
+    /// Set for a Rollout or Canary that releases another object of the bundle.
+    pub subject: Option<Box<Subject>>,
     /// The paths of its secret fields, including those that binding marked.
     pub marks: BTreeSet<String>,
 }
@@ -201,6 +206,8 @@ impl Target {
             role: Role::Ordinary,
             ignored: Vec::new(),
             is_strict: false,
+            delegation: None,
+            subject: None,
             marks: proto_model::decrypted::paths(&[manifest]),
             has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
@@ -276,6 +283,7 @@ pub fn desired_objects(
     if !problems.is_empty() {
         return Err(problems);
     }
+    progressive::link(&mut desired.targets, bound);
     let namespaces = desired.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
     desired.own_namespaces = namespaces.map(|identity| identity.name.clone()).collect();
     let is_used = |name: &str| desired.targets.keys().any(|identity| identity.namespace == name);

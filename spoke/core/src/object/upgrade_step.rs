@@ -23,9 +23,14 @@ pub(crate) fn next(manifest: &Json, live: Option<&Json>, server: Option<&str>) -
     let Some(UpgradePath { kind, steps, target }) = UpgradePath::read(manifest)? else { return Ok(UpgradeStep::Last) };
     let mut progress = live.and_then(|live| progress(kind, live));
     // A new or outdated Plan does not show what the cluster runs. Other Plans upgrade something else, such as the OS.
-    if kind == UpgradeKind::Plan && ["k3s", "rke2"].iter().any(|name| target.text.contains(name)) {
+    if kind == UpgradeKind::Plan && is_kubernetes(&target) {
         let Some(server) = server.and_then(Version::parse) else { return Ok(UpgradeStep::AwaitServerVersion) };
-        progress = progress.filter(|(asked, _)| !asked.is_before(server)).or(Some((server, true)));
+        // A Plan that selects no node is Complete at any version, so it may be far ahead of the cluster.
+        let next_minor = (server.minor.0, server.minor.1.saturating_add(1));
+        progress = progress
+            .filter(|(asked, _)| !asked.is_before(server) && asked.minor <= next_minor)
+            .map(|(asked, is_complete)| (asked, is_complete && !server.is_before(asked)))
+            .or(Some((server, true)));
     }
     let (current, is_finished) = match progress {
         Some(progress) => progress,
@@ -53,6 +58,28 @@ pub(crate) fn next(manifest: &Json, live: Option<&Json>, server: Option<&str>) -
     })?;
     let message = format!("is upgrading to {} first, on the way to {to}", step.text);
     Ok(UpgradeStep::Intermediate { pointer: kind.spec_pointer(), version: step.text.into(), message })
+}
+
+/// Whether a Plan with this version upgrades the API server.
+pub(crate) fn is_kubernetes(version: &Version<'_>) -> bool {
+    ["k3s", "rke2"].iter().any(|name| version.text.contains(name))
+}
+
+/// Clears the fields that `oc adm upgrade` left in a ClusterVersion and Git does not set. The old image would contradict the new
+/// version, and `force` would waive its verification.
+pub(crate) fn clear_previous_update(manifest: &mut Json, live: &Json) {
+    if UpgradeKind::of(manifest) != Some(UpgradeKind::ClusterVersion) {
+        return;
+    }
+    let Some(Json::Object(update)) = manifest.pointer_mut("/spec/desiredUpdate") else { return };
+    if !update.contains_key("version") && !update.contains_key("image") {
+        return;
+    }
+    for (field, unset) in [("version", Json::from("")), ("image", "".into()), ("force", false.into())] {
+        if live["spec"]["desiredUpdate"].get(field).is_some_and(|value| *value != unset) {
+            update.entry(field).or_insert(unset);
+        }
+    }
 }
 
 /// The number that ends `v1.34.2+k3s1` or `v1.34.2+rke2r1`.
@@ -111,6 +138,9 @@ mod tests {
             ("1.32.1", "1.32.1", "False", "1.31.2", "step v1.32.9+k3s1"),
             ("1.32.10", "1.32.10", "False", "1.31.2", "step v1.32.10+k3s1"),
             ("1.32.9", "1.32.9", "True", "1.32.9", "step v1.33.6+k3s1"),
+            ("1.32.9", "1.32.9", "True", "1.31.2", "step v1.32.9+k3s1"),
+            ("1.32.9", "1.32.9", "True", "1.32.1", "step v1.32.9+k3s1"),
+            ("1.34.2", "1.34.2", "True", "1.31.2", "step v1.32.9+k3s1"),
             ("1.33.6", "1.33.6", "True", "1.33.6", "Last"),
             ("1.34.1", "1.34.1", "False", "1.33.6", "Last"),
             ("1.31.2", "1.31.2", "True", "1.33.1", "Last"),

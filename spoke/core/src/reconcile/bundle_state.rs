@@ -356,7 +356,7 @@ impl Bundle {
             {
                 object.requests.retry = None;
             }
-            if object.tracked.awaits_status {
+            if object.tracked.awaits_status && !object.awaits_analysis() {
                 match object.poll_status_wait(now) {
                     Some(deadline) => self.timer.wake_at(deadline),
                     None => is_changed = true,

@@ -52,5 +52,14 @@ pub(super) fn for_update(
     let object = bundles.object(name, identity)?;
     let is_autoscaled = object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity);
     let replicas = Replicas { is_autoscaled, is_owned: live.owns_replicas || object.tracked.previous_owner.is_some() };
-    Some(live_values::keep(manifest, identity, body, &names::field_manager(name), &settings.ignore, replicas))
+    let delegation = object.target.as_ref()?.delegation;
+    Some(live_values::keep(
+        manifest,
+        identity,
+        body,
+        &names::field_manager(name),
+        &settings.ignore,
+        replicas,
+        delegation,
+    ))
 }

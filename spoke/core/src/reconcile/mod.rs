@@ -4,6 +4,7 @@
 
 mod bundle;
 mod bundle_state;
+mod cross_checks;
 mod dependencies;
 mod discovery;
 mod drift;

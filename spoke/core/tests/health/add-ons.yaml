@@ -248,3 +248,22 @@ status: {readyToUse: false, error: {message: no quota}}
 apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshotClass
 metadata: {name: x}
+---
+# Healthy: back at the promoted revision
+apiVersion: flagger.app/v1beta1
+kind: Canary
+metadata: {name: x, namespace: shop}
+status: {phase: Failed, lastAppliedSpec: a, lastPromotedSpec: a}
+---
+# Degraded: a ConfigMap may have failed
+apiVersion: flagger.app/v1beta1
+kind: Canary
+metadata: {name: x, namespace: shop}
+status: {phase: Failed, lastAppliedSpec: a, lastPromotedSpec: a, trackedConfigs: {configmap/web: b}}
+---
+# Progressing: suspended during an analysis
+apiVersion: flagger.app/v1beta1
+kind: Canary
+metadata: {name: x, namespace: shop}
+spec: {suspend: true}
+status: {phase: Progressing}

@@ -45,7 +45,7 @@ metadata: {name: web, namespace: shop, generation: 6}
 spec: {replicas: 5, strategy: {canary: {}}}
 status: {observedGeneration: "6", replicas: 6, updatedReplicas: 5, availableReplicas: 5, currentPodHash: a, stableRS: a}
 ---
-# Healthy: canary at a pause step
+# Progressing: canary at a pause step
 apiVersion: argoproj.io/v1alpha1
 kind: Rollout
 metadata: {name: web, namespace: shop, generation: 6}
@@ -243,3 +243,38 @@ status:
 apiVersion: argoproj.io/v1alpha1
 kind: WorkflowTemplate
 metadata: {name: build, namespace: ci, generation: 1}
+---
+# Progressing: inconclusive analysis
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop}
+spec: {strategy: {canary: {steps: [{analysis: {}}]}}}
+status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: old, pauseConditions: [{reason: InconclusiveAnalysisRun}]}
+---
+# Progressing: blue-green awaiting promotion
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop}
+spec: {strategy: {blueGreen: {}}}
+status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: old, pauseConditions: [{reason: BlueGreenPause}]}
+---
+# Progressing: paused before a change
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop}
+spec: {paused: true}
+status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: old}
+---
+# Healthy: paused after its promotion
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop}
+spec: {paused: true}
+status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: new}
+---
+# Degraded: aborted during a pause
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop}
+spec: {paused: true}
+status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: old, abort: true}

@@ -186,3 +186,29 @@ kind: Database
 metadata: {name: a}
 spec: {}
 status: {conditions: [{type: AutoUpdating, status: "True"}, {type: NotUpgrading, status: "True"}, {type: Progressing, status: "True"}, {type: UpgradeAvailable, status: "True"}]}
+---
+# Progressing: a new channel has not been polled
+apiVersion: upgrade.cattle.io/v1
+kind: Plan
+metadata: {name: x, namespace: shop}
+spec: {channel: "https://example.com/channels/v1.33"}
+status: {latestVersion: v1.32.9-k3s1}
+---
+# Healthy: a resolved channel
+apiVersion: upgrade.cattle.io/v1
+kind: Plan
+metadata: {name: x, namespace: shop}
+spec: {channel: "https://example.com/channels/v1.32"}
+status: {latestVersion: v1.32.9-k3s1}
+---
+# Progressing: a pool with outdated machines
+apiVersion: cluster.x-k8s.io/v1beta2
+kind: MachinePool
+metadata: {name: x, namespace: shop}
+status: {phase: Running, replicas: 3, upToDateReplicas: 0}
+---
+# Healthy: an upgraded pool
+apiVersion: cluster.x-k8s.io/v1beta2
+kind: MachinePool
+metadata: {name: x, namespace: shop}
+status: {phase: Running, replicas: 3, upToDateReplicas: 3}

@@ -1,4 +1,6 @@
 //! Rolls out the upgrade guide's declarations. The test plays system-upgrade-controller on the canary's real API server.
+//!
+//! That server cannot change its version, so the Plan that completes is for the OS. One for k3s must stay at its first step.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
@@ -52,6 +54,21 @@ fn report(site: &Site, version: &str, complete: &str) -> Result<()> {
     .map(drop)
 }
 
+fn server_minor(site: &Site) -> Result<u32> {
+    let server: Json = serde_json::from_str(&site.cluster.get_raw("/version")?.context("no version")?)?;
+    Ok(server["minor"].as_str().context("no minor")?.trim_end_matches('+').parse()?)
+}
+
+/// Creates the finished Plan of an earlier upgrade.
+fn install_plan(site: &Site, version: &str) -> Result<()> {
+    let plan = json!({"apiVersion": "upgrade.cattle.io/v1", "kind": "Plan", "metadata": {"name": "server"}, "spec": {"version": version}});
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, plan.to_string())?;
+    site.kubectl(&["create", "namespace", "system-upgrade"])?;
+    site.kubectl(&["create", "-n", "system-upgrade", "-f", &file.path().to_string_lossy()])?;
+    report(site, version, "True")
+}
+
 fn store_has_started(site: &Site) -> Result<bool> {
     let status = site.fleet.status()?;
     Ok(fleet::bundle(&status, "store", "main/k3s").context("the store has no goal")?["hold"].is_null())
@@ -60,9 +77,8 @@ fn store_has_started(site: &Site) -> Result<bool> {
 #[test]
 fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Result<()> {
     let mut site = Site::joined(Options::bare("lab"))?;
-    let server: Json = serde_json::from_str(&site.cluster.get_raw("/version")?.context("no version")?)?;
-    let minor: u32 = server["minor"].as_str().context("no minor")?.trim_end_matches('+').parse()?;
-    let [first, second, last] = [1, 2, 3].map(|step| format!("v1.{}.1+k3s1", minor + step));
+    let minor = server_minor(&site)?;
+    let [first, second, last] = [1, 2, 3].map(|step| format!("v1.{}.1+os1", minor + step));
     let blocks: Vec<&str> = GUIDE.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let plan = |target: &str| {
         blocks[1].replace("v1.32.9+k3s1", &first).replace("v1.33.6+k3s1", &second).replace("v1.34.2+k3s1", target)
@@ -72,7 +88,9 @@ fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Re
     site.write("controller/crd.yaml", CRD)?;
     site.fleet.join_all(&["store"])?;
     site.settle("the controller")?;
-    site.write("k3s/drover.yaml", &blocks[0].replace(", soak: 1h", "").replace(", windows: cluster", ""))?;
+    install_plan(&site, &format!("v1.{minor}.1+os1"))?;
+    let declarations = blocks[0].replace(", soak: 1h", "").replace(", windows: cluster", "");
+    site.write("k3s/drover.yaml", &declarations.replace("rollout: upgrades", "rollout: upgrades, adopt: always"))?;
     site.write("k3s/plan.yaml", &plan(&last))?;
     site.fleet.repo.commit("three minor versions ahead")?;
     let images = site.fleet.drover(&["render", "--images", "--source", &site.fleet.repo.dir().to_string_lossy()])?;
@@ -102,5 +120,26 @@ fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Re
     site.fleet.repo.commit("go back")?;
     site.wait_explained("k3s", &[&format!("refusing the downgrade from {last} to {second}")])?;
     assert_eq!(asked(&site)?, last);
+    Ok(())
+}
+
+#[test]
+fn a_complete_plan_that_upgraded_no_node_stays_at_its_step() -> Result<()> {
+    let site = Site::joined(Options::bare("lab"))?;
+    let minor = server_minor(&site)?;
+    let [first, last] = [1, 2].map(|step| format!("v1.{}.1+k3s1", minor + step));
+    let metadata =
+        json!({"name": "server", "namespace": "system-upgrade", "annotations": {"drover.dev/upgrade-path": first}});
+    let plan =
+        json!({"apiVersion": "upgrade.cattle.io/v1", "kind": "Plan", "metadata": metadata, "spec": {"version": last}});
+    site.kubectl(&["create", "namespace", "system-upgrade"])?;
+    site.bundle("k3s", "")?;
+    site.write("k3s/crd.yaml", CRD)?;
+    site.settle("the controller")?;
+    site.write("k3s/plan.yaml", &plan.to_string())?;
+    site.fleet.repo.commit("two minor versions ahead")?;
+    report(&site, &first, "True")?;
+    site.wait_explained("k3s", &["is Complete, but the API server runs"])?;
+    assert_eq!(asked(&site)?, first);
     Ok(())
 }

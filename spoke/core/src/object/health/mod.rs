@@ -11,6 +11,7 @@ mod conditions;
 mod generic;
 mod library;
 pub(crate) mod pods;
+pub mod signal;
 mod workload;
 
 use proto_model::{GroupKind, Health, ProblemReason, object};
@@ -33,6 +34,8 @@ pub struct Assessment {
     /// The object has no status yet, although a controller may write one. It counts as Healthy unless its kind has a
     /// status subresource.
     pub lacks_status: bool,
+    /// False if the object is Healthy only because no rule understands its status.
+    pub is_understood: bool,
     /// The storage class of a claim that waits for its first consumer. The claim never binds if that class does not
     /// exist.
     pub storage_class: Option<Box<str>>,
@@ -40,7 +43,15 @@ pub struct Assessment {
 
 impl Assessment {
     fn new(health: Health, message: String) -> Self {
-        Self { health, message, reason: None, finished: None, lacks_status: false, storage_class: None }
+        Self {
+            health,
+            message,
+            reason: None,
+            finished: None,
+            lacks_status: false,
+            is_understood: true,
+            storage_class: None,
+        }
     }
 
     fn because(self, reason: ProblemReason) -> Self {

@@ -33,7 +33,7 @@ use super::queue::WorkQueue;
 use super::request::{Action, Request};
 use super::scheduler::RequestScheduler;
 use super::watches::Watches;
-use super::{dependencies, permit};
+use super::{cross_checks, dependencies, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
 use crate::object::diff::SyncAction;
@@ -72,6 +72,7 @@ impl<'a> BundleReconciler<'a> {
     pub(super) fn reconcile(&mut self) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         bundle.queued_steps.clear();
+        cross_checks::refresh(bundle, self.env.cx.server_version(), self.now);
         match self.ledger.entries.get(self.name) {
             _ if self.ledger.is_suspended(self.name) => self.reconcile_suspended(),
             _ if self.ledger.reverted(self.name).is_some() => self.reconcile_reverted(),

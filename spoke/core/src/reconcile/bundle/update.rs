@@ -47,6 +47,8 @@ impl BundleReconciler<'_> {
                 || object.drops_replicas()
                 || kept_values::may_keep(&identity.kind) && !object.is_applied()
                 || object.target.as_ref().is_some_and(|target| !target.ignored.is_empty() || target.has_upgrade_path)
+                || object.target.as_ref().is_some_and(|target| target.delegation.is_some())
+                || identity.kind.is("config.openshift.io", "ClusterVersion")
                 || object.is_strict() && object.manual_fields().next().is_some()
                 || object.live().is_some_and(|live| {
                     live.has_shared_fields || live.scaled && object.preflight.is_autoscaled != Some(false)

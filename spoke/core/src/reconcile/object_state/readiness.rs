@@ -8,6 +8,7 @@ use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::order;
 use crate::port::Live;
+use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::pod_monitor::{PodMonitor, Verdict};
 
 const FAILED_AND_DELETED: &str = "failed and was deleted; change it in Git to run it again";
@@ -17,6 +18,8 @@ pub(in crate::reconcile) struct Readiness {
     pub(crate) storage_class: StorageClassCheck,
     /// The Services that this webhook configuration calls have endpoints, or the wait timed out.
     pub(crate) endpoints_ready: bool,
+    /// Set for a Rollout, Canary or Plan.
+    pub(in crate::reconcile) cross_check: Option<Box<CrossCheck>>,
     endpoint_wait_since: Option<u64>,
     /// When to stop waiting for a controller to write the first status.
     status_deadline: Option<u64>,
@@ -69,6 +72,7 @@ impl ObjectState {
             _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
             LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
             LiveState::Foreign => (Health::Degraded, ""),
+            LiveState::Live(_) if let Some(found) = self.cross_checked() => (found.health, &found.message),
             LiveState::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
                 (Health::Progressing, "is waiting for its controller to write a status")
             }
@@ -169,7 +173,7 @@ impl ObjectState {
     /// After an apply, waits for the first status of a new or changed custom resource that has a status subresource.
     pub(crate) fn begin_status_wait(&mut self, applied: &Live, is_new: bool, now: u64) {
         if !applied.has_status || !self.live().is_some_and(|live| live.assessment.lacks_status) {
-            self.tracked.awaits_status = false;
+            self.tracked.awaits_status = self.awaits_analysis();
         } else if is_new {
             self.tracked.awaits_status = true;
             self.readiness.status_deadline = Some(now + limits::STATUS_WAIT_MILLIS);

@@ -64,16 +64,22 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
         "Rollout" => [
             "all replicas are updated and available, a canary has no old replicas, and the newest revision \
                  is stable",
-            "condition InvalidSpec is True, condition Progressing has reason RolloutAborted or ProgressDeadlineExceeded, or phase is Degraded",
-            "`spec.paused`, or it is at a pause step",
+            "it is aborted, condition InvalidSpec is True, condition Progressing has reason RolloutAborted or ProgressDeadlineExceeded, or phase is Degraded",
+            "it is paused, and the newest revision is stable",
         ],
+        "Canary" => [
+            "`phase` is Initialized or Succeeded, or its workload is [back at the promoted revision](../guides/canaries.md#flagger)",
+            "`phase` is Failed otherwise",
+            "",
+        ],
+        "MachinePool" => ["`upToDateReplicas`, if present, covers all machines", "", ""],
         "Application" => [
             "`health` is Healthy",
             "`health` is Degraded, or not Healthy with a condition whose name ends in Error",
             "`health` is Suspended",
         ],
         "Plan" => [
-            "`latestVersion` is `spec.version`, Complete is True if present, and no node is applying it",
+            "`latestVersion` is `spec.version`, Complete is True if present, no node is applying it, and for k3s or RKE2 the API server has that version",
             "Complete has a reason such as JobFailed",
             "",
         ],

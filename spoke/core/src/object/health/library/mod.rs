@@ -10,6 +10,7 @@
 mod custom;
 #[cfg(test)]
 mod markdown;
+mod progressive;
 mod rule;
 mod table;
 mod upgrades;

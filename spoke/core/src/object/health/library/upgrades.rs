@@ -11,7 +11,13 @@ use super::custom::{first_shortfall, machines};
 /// A Plan has no observed generation: until `latestVersion` follows the spec, `Complete` is about the previous version.
 pub(super) fn plan(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     let (wanted, latest) = (text(object, "/spec/version"), text(object, "/status/latestVersion"));
-    if latest.is_empty() || !wanted.is_empty() && wanted.replace('+', "-") != latest {
+    // A channel is polled only every 15 minutes. One such as `.../channels/v1.33` shows what it will resolve to.
+    let channel = text(object, "/spec/channel").rsplit('/').next().and_then(Version::parse);
+    let is_outdated = match wanted {
+        "" => Version::parse(latest).zip(channel).is_some_and(|(latest, channel)| latest.is_before(channel)),
+        wanted => wanted.replace('+', "-") != latest,
+    };
+    if latest.is_empty() || is_outdated {
         return Some(Assessment::progressing("its controller has not resolved the version yet"));
     }
     // Old controllers have only `applying`.
@@ -50,6 +56,15 @@ pub(super) fn machine_config_pool(object: &Json, _: &Conditions<'_>) -> Option<A
     generation_lag(object)
         .or_else(|| first_shortfall(count(object, "/status/machineCount"), "machines", &counts))
         .or_else(|| is_behind.then(|| Assessment::progressing("has not reached its new configuration yet")))
+}
+
+/// A pool stays Running while its machines are replaced. Only newer versions count them.
+pub(super) fn machine_pool(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
+    generation_lag(object).or_else(|| {
+        let updated =
+            number(object, "/status/upToDateReplicas").or(number(object, "/status/v1beta2/upToDateReplicas"))?;
+        first_shortfall(count(object, "/status/replicas"), "machines", &[("up to date", updated)])
+    })
 }
 
 pub(super) fn kubeadm_control_plane(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {

@@ -1,7 +1,7 @@
 //! Rules for cert-manager, Argo, Flux and Flagger.
 
-use super::super::custom;
 use super::super::rule::{PauseSignal, Phase, RequiredCondition, Rule};
+use super::super::{custom, progressive};
 use super::{READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 pub(super) const CERT_MANAGER: &[Row] = &[
@@ -48,7 +48,7 @@ const RUN: Rule = Rule {
 };
 
 pub(super) const ARGO: &[Row] = &[
-    with_rule("argoproj.io", &["Rollout"], &Rule { custom: Some(custom::rollout), ..Rule::NONE }),
+    with_rule("argoproj.io", &["Rollout"], &Rule { custom: Some(progressive::rollout), ..Rule::NONE }),
     with_rule("argoproj.io", &["AnalysisRun", "Experiment"], &RUN),
     without_status("argoproj.io", &["AnalysisTemplate", "ClusterAnalysisTemplate"]),
     with_rule("argoproj.io", &["Application"], &Rule { custom: Some(custom::application), ..Rule::NONE }),
@@ -152,17 +152,5 @@ pub(super) const FLUX: &[Row] = &[
     with_rule("fluxcd.controlplane.io", &["FluxInstance", "ResourceSet", "ResourceSetInputProvider"], &FLUX_RULE),
 ];
 
-pub(super) const FLAGGER: &[Row] = &[with_rule(
-    "flagger.app",
-    &["Canary"],
-    &Rule {
-        paused: &[PauseSignal::Flag("/spec/suspend")],
-        phase: Some(Phase {
-            pointer: "/status/phase",
-            healthy: &["Initialized", "Succeeded"],
-            degraded: &["Failed"],
-            messages: &["/status/conditions/0/message"],
-        }),
-        ..Rule::NONE
-    },
-)];
+pub(super) const FLAGGER: &[Row] =
+    &[with_rule("flagger.app", &["Canary"], &Rule { custom: Some(progressive::canary), ..Rule::NONE })];

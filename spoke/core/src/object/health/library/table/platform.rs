@@ -76,6 +76,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
         "cluster.x-k8s.io",
         &["MachinePool"],
         &Rule {
+            custom: Some(upgrades::machine_pool),
             paused: PAUSED,
             phase: Some(Phase {
                 pointer: "/status/phase",

@@ -1,0 +1,231 @@
+//! Tests bundles that hand a release to Argo Rollouts, Flagger or an upgrade controller. The tests play those controllers.
+
+use proto_model::{Health, HealthCheck, Settings};
+use serde_json::{Value as Json, json};
+
+use super::fake::{World, config, manifest};
+use crate::agent::Event;
+
+fn object(api_version: &str, kind: &str, name: &str, spec: Json) -> Json {
+    let mut object = manifest(api_version, kind, name);
+    object["spec"] = spec;
+    object
+}
+
+/// The check keeps the Deployment's own health out of the results.
+fn assign(world: &mut World, manifests: &[Json]) {
+    let check = HealthCheck {
+        api_version: "apps/v1".into(),
+        kind: "Deployment".into(),
+        healthy: "true".into(),
+        ..HealthCheck::default()
+    };
+    world.assign(
+        "main/web",
+        Settings { namespace: Some("shop".into()), health: vec![check], ..Settings::default() },
+        manifests,
+    );
+}
+
+#[track_caller]
+fn expect(world: &mut World, after_secs: u64, health: Health) {
+    world.advance(after_secs * 1000);
+    assert_eq!(world.report("main/web").health, health, "{}", world.summary("main/web"));
+}
+
+fn spec(world: &mut World, name: &str) -> Json {
+    world.object_mut(name).manifest["spec"].clone()
+}
+
+fn take_field(world: &mut World, name: &str, field: &str, value: Json) {
+    world.object_mut(name).manifest["spec"][field] = value;
+    world.drift(name);
+    world.advance(10_000);
+}
+
+fn deployment(image: &str) -> Json {
+    let pod = json!({"containers": [{"image": image, "envFrom": [{"configMapRef": {"name": "settings"}}]}]});
+    object("apps/v1", "Deployment", "web", json!({"replicas": 3, "template": {"spec": pod}}))
+}
+
+fn service(app: &str) -> Json {
+    object("v1", "Service", "front", json!({"selector": {"app": app}, "ports": [{"port": 80}]}))
+}
+
+fn flagger(image: &str, setting: &str) -> [Json; 4] {
+    let spec = json!({"targetRef": {"kind": "Deployment", "name": "web"}, "service": {"name": "front"}});
+    [
+        deployment(image),
+        config("settings", setting),
+        service("web"),
+        object("flagger.app/v1beta1", "Canary", "canary", spec),
+    ]
+}
+
+/// Image 1 is the promoted one, and every phase begins at noon.
+fn analyse(world: &mut World, phase: &str, image: &str, setting: &str) {
+    let status = json!({
+        "phase": phase, "lastAppliedSpec": image, "lastPromotedSpec": "1", "trackedConfigs": {"configmap/settings": setting},
+        "conditions": [{"type": "Promoted", "lastUpdateTime": "2026-01-01T12:00:00Z"}],
+    });
+    world.set_status("canary", status);
+}
+
+fn stamp_deployment(world: &mut World, generation: i64, time: &str) {
+    let metadata = &mut world.object_mut("web").manifest["metadata"];
+    metadata["generation"] = generation.into();
+    metadata["managedFields"] =
+        json!([{"manager": "drover/main/web", "operation": "Apply", "time": format!("2026-01-01T{time}:00Z")}]);
+    world.touch("web");
+}
+
+fn restart(world: &mut World) {
+    world.restart();
+    world.step(Event::Connected);
+    world.welcome(true);
+}
+
+fn initialized() -> World {
+    let mut world = World::new();
+    assign(&mut world, &flagger("1", "a"));
+    analyse(&mut world, "Initialized", "1", "a");
+    expect(&mut world, 2, Health::Healthy);
+    world
+}
+
+#[test]
+fn stale_canary_status_passes_no_change_even_after_a_restart() {
+    for (image, setting) in [("2", "a"), ("1", "b")] {
+        let mut world = initialized();
+        world.log();
+        assign(&mut world, &flagger(image, setting));
+        expect(&mut world, 50, Health::Progressing);
+        assert!(!world.log().iter().any(|line| line.contains("Applied Healthy")));
+        restart(&mut world);
+        expect(&mut world, 100, Health::Progressing);
+        analyse(&mut world, "Progressing", image, setting);
+        analyse(&mut world, "Succeeded", image, setting);
+        expect(&mut world, 2, Health::Healthy);
+        world.advance(60_000);
+        restart(&mut world);
+        expect(&mut world, 2, Health::Healthy);
+    }
+}
+
+#[test]
+fn canary_waits_two_intervals_unless_it_was_suspended_by_hand() {
+    let mut world = initialized();
+    assign(&mut world, &flagger("2", "a"));
+    expect(&mut world, 115, Health::Progressing);
+    expect(&mut world, 10, Health::Healthy);
+    world.object_mut("canary").manifest["spec"]["suspend"] = true.into();
+    world.touch("canary");
+    assign(&mut world, &flagger("3", "a"));
+    expect(&mut world, 600, Health::Progressing);
+}
+
+#[test]
+fn failed_canary_blames_no_fix_and_recovers_with_a_rollback() {
+    let mut world = initialized();
+    for image in ["2", "3"] {
+        assign(&mut world, &flagger(image, "a"));
+        analyse(&mut world, "Failed", image, "a");
+        expect(&mut world, 2, Health::Progressing);
+        analyse(&mut world, "Progressing", image, "a");
+        analyse(&mut world, "Failed", image, "a");
+        expect(&mut world, 2, Health::Degraded);
+    }
+    assign(&mut world, &flagger("1", "a"));
+    stamp_deployment(&mut world, 4, "12:00");
+    expect(&mut world, 2, Health::Progressing);
+    analyse(&mut world, "Failed", "1", "a");
+    expect(&mut world, 2, Health::Healthy);
+}
+
+#[test]
+fn failed_config_change_is_no_rollback() {
+    let mut world = initialized();
+    stamp_deployment(&mut world, 1, "11:00");
+    assign(&mut world, &flagger("1", "b"));
+    analyse(&mut world, "Progressing", "1", "b");
+    analyse(&mut world, "Failed", "1", "b");
+    expect(&mut world, 2, Health::Degraded);
+}
+
+#[test]
+fn flagger_keeps_its_fields_until_the_canary_leaves_git() {
+    let mut world = initialized();
+    take_field(&mut world, "web", "replicas", 0.into());
+    take_field(&mut world, "front", "selector", json!({"app": "web-primary"}));
+    assign(&mut world, &flagger("2", "a"));
+    assert_eq!(spec(&mut world, "web")["replicas"], 0);
+    assert_eq!(spec(&mut world, "front")["selector"]["app"], "web-primary");
+    assign(&mut world, &flagger("2", "a")[..3]);
+    assert_eq!(spec(&mut world, "web")["replicas"], 3);
+    assert_eq!(spec(&mut world, "front")["selector"]["app"], "web");
+}
+
+fn rollout(scale_down: &str) -> Json {
+    let workload = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "scaleDown": scale_down});
+    let spec = json!({"replicas": 0, "workloadRef": workload, "strategy": {"canary": {"stableService": "front"}}});
+    object("argoproj.io/v1alpha1", "Rollout", "rollout", spec)
+}
+
+#[test]
+fn rollout_keeps_its_hash_and_the_replicas_that_it_scales_down() {
+    for (scale_down, replicas) in [("onsuccess", 0), ("never", 3)] {
+        let mut world = World::new();
+        assign(&mut world, &[deployment("1"), service("web"), rollout(scale_down)]);
+        take_field(&mut world, "web", "replicas", 0.into());
+        take_field(&mut world, "front", "selector", json!({"app": "web", "rollouts-pod-template-hash": "a"}));
+        assign(&mut world, &[deployment("1"), service("shop"), rollout(scale_down)]);
+        assert_eq!(spec(&mut world, "web")["replicas"], replicas);
+        assert_eq!(spec(&mut world, "front")["selector"], json!({"app": "shop", "rollouts-pod-template-hash": "a"}));
+    }
+}
+
+#[test]
+fn rollout_must_observe_its_workload() {
+    let mut world = World::new();
+    assign(&mut world, &[deployment("1"), rollout("never")]);
+    stamp_deployment(&mut world, 2, "12:00");
+    for (observed, health) in [("1", Health::Progressing), ("2", Health::Healthy)] {
+        world.set_status("rollout", json!({"workloadObservedGeneration": observed}));
+        expect(&mut world, 2, health);
+    }
+}
+
+#[test]
+fn complete_plan_waits_for_the_api_server_at_every_step() {
+    let mut world = World::new();
+    let mut plan = object("upgrade.cattle.io/v1", "Plan", "server", json!({"version": "v1.33.6+k3s1"}));
+    plan["metadata"]["annotations"] = json!({"drover.dev/upgrade-path": "v1.32.9+k3s1"});
+    world.step(Event::ServerVersion("1.31.0".into()));
+    assign(&mut world, &[plan]);
+    for version in ["1.32.9", "1.33.6"] {
+        world.set_status("server", json!({"latestVersion": format!("v{version}-k3s1")}));
+        world.advance(60_000);
+        assert_eq!(spec(&mut world, "server")["version"], format!("v{version}+k3s1"));
+        assert!(world.summary("main/web").contains("but the API server runs"), "{}", world.summary("main/web"));
+        world.step(Event::ServerVersion(version.into()));
+        world.advance(15_000);
+    }
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+}
+
+#[test]
+fn openshift_update_clears_the_fields_that_oc_left() {
+    let cluster =
+        |update| [object("config.openshift.io/v1", "ClusterVersion", "version", json!({"desiredUpdate": update}))];
+    for (update, expected) in [
+        (json!({"version": "4.18.9"}), json!({"version": "4.18.9", "image": "", "force": false})),
+        (json!({"image": "new", "force": true}), json!({"version": "", "image": "new", "force": true})),
+    ] {
+        let mut world = World::new();
+        assign(&mut world, &cluster(json!({"version": "4.17.3"})));
+        world.object_mut("version").manifest["spec"]["desiredUpdate"] =
+            json!({"version": "4.17.3", "image": "old", "force": true});
+        assign(&mut world, &cluster(update));
+        assert_eq!(spec(&mut world, "version")["desiredUpdate"], expected);
+    }
+}

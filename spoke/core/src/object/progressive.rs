@@ -1,0 +1,151 @@
+//! Finds the objects that a bundle's Argo Rollouts and Flagger Canaries control, and keeps the fields that those controllers set.
+
+use std::collections::BTreeMap;
+
+use proto_model::{Digest, GroupKind, Identity, bind};
+use serde_json::{Value as Json, json};
+
+use super::target::Target;
+
+const ROLLOUT_SERVICES: [&str; 6] = [
+    "/blueGreen/activeService",
+    "/blueGreen/previewService",
+    "/canary/stableService",
+    "/canary/canaryService",
+    "/canary/pingPong/pingService",
+    "/canary/pingPong/pongService",
+];
+
+/// The part of an object that a Rollout or Canary controls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delegation {
+    Replicas,
+    /// Flagger stops a DaemonSet with a node selector that matches no node.
+    NodeSelector,
+    /// Argo Rollouts adds a revision's hash to a Service's selector.
+    RevisionSelector,
+    /// Flagger points a Service's selector and ports at its copy of the workload.
+    PrimaryRouting,
+}
+
+/// The objects of the same bundle that a Rollout or Canary releases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subject {
+    pub(crate) workload: Identity,
+    /// Flagger also analyses a change of these ConfigMaps and Secrets.
+    pub(crate) configs: Vec<Identity>,
+    /// Digest of the Pod template and the data of `configs`.
+    pub(crate) revision: Digest,
+    /// Whether Git suspends the Canary.
+    pub(crate) is_suspended: bool,
+}
+
+pub(crate) fn is_canary(kind: &GroupKind) -> bool {
+    kind.is("flagger.app", "Canary")
+}
+
+pub(crate) fn is_rollout(kind: &GroupKind) -> bool {
+    kind.is("argoproj.io", "Rollout")
+}
+
+fn sibling(of: &Identity, api_version: &str, kind: &str, name: &str) -> Identity {
+    Identity { kind: GroupKind::of(api_version, kind), namespace: of.namespace.clone(), name: name.into() }
+}
+
+fn workload(identity: &Identity, manifest: &Json) -> Option<Identity> {
+    let reference = match &identity.kind {
+        kind if is_canary(kind) => &manifest["spec"]["targetRef"],
+        kind if is_rollout(kind) => &manifest["spec"]["workloadRef"],
+        _ => return None,
+    };
+    let api_version = reference["apiVersion"].as_str().unwrap_or("apps/v1");
+    Some(sibling(identity, api_version, reference["kind"].as_str()?, reference["name"].as_str()?))
+}
+
+/// The Deployment whose replicas a Rollout or Canary sets. Without `scaleDown`, a Rollout leaves them to Git.
+pub(crate) fn scaled_workload(identity: &Identity, manifest: &Json) -> Option<Identity> {
+    let workload = workload(identity, manifest).filter(|workload| workload.kind.is("apps", "Deployment"))?;
+    let scale_down = manifest["spec"]["workloadRef"]["scaleDown"].as_str();
+    (is_canary(&identity.kind) || matches!(scale_down, Some("onsuccess" | "progressively"))).then_some(workload)
+}
+
+fn delegations(identity: &Identity, manifest: &Json) -> Vec<(Identity, Delegation)> {
+    let service = |name: &str| sibling(identity, "v1", "Service", name);
+    let mut found = Vec::from_iter(scaled_workload(identity, manifest).map(|scaled| (scaled, Delegation::Replicas)));
+    if is_rollout(&identity.kind) {
+        let names = ROLLOUT_SERVICES.iter().filter_map(|field| manifest["spec"]["strategy"].pointer(field)?.as_str());
+        found.extend(names.map(|name| (service(name), Delegation::RevisionSelector)));
+    } else if let Some(workload) = workload(identity, manifest).filter(|workload| workload.kind.group == "apps") {
+        let name = manifest["spec"]["service"]["name"].as_str().filter(|name| !name.is_empty());
+        found.push((service(name.unwrap_or(&workload.name)), Delegation::PrimaryRouting));
+        if workload.kind.is("apps", "DaemonSet") {
+            found.push((workload, Delegation::NodeSelector));
+        }
+    }
+    found
+}
+
+fn subject(identity: &Identity, targets: &BTreeMap<Identity, Target>, bound: &[Json]) -> Option<Subject> {
+    let manifest_of = |identity: &Identity| bound.get(targets.get(identity)?.index);
+    let own = manifest_of(identity)?;
+    let workload = workload(identity, own)?;
+    let manifest = manifest_of(&workload)?;
+    let used = bind::used_configs(manifest, "").into_iter().map(|(kind, _, name)| sibling(identity, "v1", kind, &name));
+    let configs: Vec<Identity> = used.filter(|config| targets.contains_key(config)).collect();
+    let data = configs.iter().filter_map(manifest_of).map(|config| [&config["data"], &config["binaryData"]]);
+    // A Canary can also release a Service, which has no template.
+    let template = manifest["spec"].get("template").unwrap_or(&manifest["spec"]);
+    let revision = Digest::of_json(&json!([template, Vec::from_iter(data)]));
+    Some(Subject { workload, configs, revision, is_suspended: own["spec"]["suspend"] == true })
+}
+
+/// Sets [`Target::subject`] and [`Target::delegation`].
+pub(crate) fn link(targets: &mut BTreeMap<Identity, Target>, bound: &[Json]) {
+    let controllers = targets.keys().filter(|identity| is_canary(&identity.kind) || is_rollout(&identity.kind));
+    for identity in Vec::from_iter(controllers.cloned()) {
+        let subject = subject(&identity, targets, bound);
+        let Some(controller) = targets.get_mut(&identity) else { continue };
+        controller.subject = subject.map(Box::new);
+        let Some(manifest) = bound.get(controller.index) else { continue };
+        for (controlled, delegation) in delegations(&identity, manifest) {
+            targets.entry(controlled).and_modify(|target| target.delegation = Some(delegation));
+        }
+    }
+}
+
+impl Delegation {
+    /// Copies the controller's live values into a manifest. Returns a field that the update must treat as ignored.
+    pub(crate) fn keep(self, manifest: &mut Json, live: &Json) -> Option<&'static str> {
+        let (pointer, key) = match self {
+            // They count as autoscaled.
+            Self::Replicas => return None,
+            Self::NodeSelector => ("/spec/template/spec/nodeSelector", "flagger.app/scale-to-zero"),
+            Self::RevisionSelector => ("/spec/selector", "rollouts-pod-template-hash"),
+            Self::PrimaryRouting => return keep_primary_routing(manifest, live),
+        };
+        // Selectors are atomic: adding one key takes the whole map from us, and applying Git's map removes that key.
+        let (actual, desired) = (live.pointer(pointer)?, manifest.pointer_mut(pointer)?);
+        desired.as_object_mut()?.extend(actual.get(key).map(|value| (key.to_owned(), value.clone())));
+        if desired == actual {
+            return Some(pointer);
+        }
+        require_unchanged(manifest, live);
+        None
+    }
+}
+
+fn keep_primary_routing(manifest: &mut Json, live: &Json) -> Option<&'static str> {
+    let mut values = live["spec"]["selector"].as_object()?.values().filter_map(Json::as_str);
+    values.find(|value| value.ends_with("-primary"))?;
+    // Flagger owns only the parts of a port that it changed, so omitting the list would remove the others.
+    *manifest.pointer_mut("/spec/ports")? = live["spec"]["ports"].clone();
+    require_unchanged(manifest, live);
+    Some("/spec/selector")
+}
+
+/// A stale copy of a live value would send traffic to the wrong revision.
+fn require_unchanged(manifest: &mut Json, live: &Json) {
+    if let Some(version) = live["metadata"].get("resourceVersion") {
+        manifest["metadata"]["resourceVersion"] = version.clone();
+    }
+}

@@ -1,0 +1,182 @@
+//! Corrects the health of objects whose own status can mislead. It makes no requests.
+//!
+//! - A Rollout with a `workloadRef`, or a Canary, describes the previous revision until its controller notices the new one.
+//! - A Canary stays `Failed` after its workload has returned to the promoted revision.
+//! - A Plan is `Complete` whenever it selects no node.
+
+use proto_model::upgrade_path::Version;
+use proto_model::{Digest, Health, Identity};
+
+use super::bundle_state::Bundle;
+use super::object_state::ObjectState;
+use crate::limits;
+use crate::object::health::Assessment;
+use crate::object::health::signal::{CanaryStatus, Signal};
+use crate::object::progressive::{self, Subject};
+use crate::object::target::DesiredObjects;
+
+#[derive(Debug, Default)]
+pub(super) struct CrossCheck {
+    /// Replaces the object's own assessment.
+    result: Option<Assessment>,
+    /// The last desired revision of a Canary's subject.
+    revision: Option<Digest>,
+    wait: Option<AnalysisWait>,
+}
+
+/// The wait for Flagger to notice a revision. `Tracked::awaits_status` carries it across a restart.
+#[derive(Clone, Copy, Debug, Default)]
+struct AnalysisWait {
+    /// The Canary's status before the revision was applied.
+    before: Option<CanaryStatus>,
+    /// `None` while Flagger cannot notice the revision.
+    deadline: Option<u64>,
+}
+
+impl ObjectState {
+    pub(super) fn cross_checked(&self) -> Option<&Assessment> {
+        self.readiness.cross_check.as_ref()?.result.as_ref()
+    }
+
+    pub(super) fn awaits_analysis(&self) -> bool {
+        self.readiness.cross_check.as_ref().is_some_and(|check| check.wait.is_some())
+    }
+
+    fn signal(&self) -> Option<&Signal> {
+        self.live()?.signal.as_deref()
+    }
+
+    fn subject(&self) -> Option<&Subject> {
+        self.target.as_ref()?.subject.as_deref()
+    }
+}
+
+/// Applies an object again when its Rollout or Canary leaves the bundle. Otherwise a workload would stay at zero replicas.
+pub(super) fn reclaim_delegated(bundle: &mut Bundle, desired: &DesiredObjects, now: u64) {
+    let mut is_changed = false;
+    for (identity, object) in &mut bundle.objects {
+        let was_delegated = object.target.as_ref().is_some_and(|target| target.delegation.is_some());
+        if was_delegated && desired.targets.get(identity).is_some_and(|target| target.delegation.is_none()) {
+            object.tracked.applied = None;
+            object.is_durable = false;
+            is_changed = true;
+        }
+    }
+    if is_changed {
+        bundle.mark_unsaved(now);
+    }
+}
+
+pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u64) {
+    let checked = bundle.objects.iter().filter(|(_, object)| {
+        object.subject().is_some()
+            || object.readiness.cross_check.is_some()
+            || matches!(object.signal(), Some(Signal::Plan { .. }))
+    });
+    let checks =
+        checked.map(|(identity, object)| (identity.clone(), check(bundle, identity, object, server_version, now)));
+    for (identity, check) in Vec::from_iter(checks) {
+        let Some(object) = bundle.objects.get_mut(&identity) else { continue };
+        let (wait, was_waiting) = (check.wait, object.awaits_analysis());
+        object.readiness.cross_check = Some(Box::new(check));
+        if wait.is_some() != was_waiting {
+            object.tracked.awaits_status = wait.is_some();
+            bundle.mark_unsaved(now);
+        }
+        if let Some(deadline) = wait.and_then(|wait| wait.deadline) {
+            bundle.timer.wake_at(deadline);
+        }
+    }
+}
+
+fn check(bundle: &Bundle, identity: &Identity, object: &ObjectState, server: Option<&str>, now: u64) -> CrossCheck {
+    let result = match (object.signal(), object.subject()) {
+        (_, Some(subject)) if progressive::is_canary(&identity.kind) => return canary(bundle, object, subject, now),
+        (Some(Signal::Rollout { workload_generation }), Some(subject)) => {
+            let is_behind = matches!(workload_signal(bundle, subject), Some(Signal::Workload { generation, .. }) if generation > workload_generation);
+            is_behind.then(|| unnoticed(subject))
+        }
+        (Some(Signal::Plan { version }), _) if own_health(object) == Some(Health::Healthy) => plan(version, server),
+        _ => None,
+    };
+    CrossCheck { result, ..CrossCheck::default() }
+}
+
+fn own_health(object: &ObjectState) -> Option<Health> {
+    object.live().map(|live| live.assessment.health)
+}
+
+fn workload_signal<'a>(bundle: &'a Bundle, subject: &Subject) -> Option<&'a Signal> {
+    bundle.objects.get(&subject.workload)?.signal()
+}
+
+fn unnoticed(subject: &Subject) -> Assessment {
+    Assessment::progressing(format!("its controller has not observed the change of {} yet", subject.workload))
+}
+
+fn plan(version: &str, server: Option<&str>) -> Option<Assessment> {
+    let Some(server) = server.and_then(Version::parse) else {
+        return Some(Assessment::unknown("is waiting for the API server's version"));
+    };
+    server.is_before(Version::parse(version)?).then(|| {
+        Assessment::progressing(format!(
+            "is Complete, but the API server runs {}; check the Plan's nodeSelector and concurrency",
+            server.text
+        ))
+    })
+}
+
+fn canary(bundle: &Bundle, object: &ObjectState, subject: &Subject, now: u64) -> CrossCheck {
+    let mut inputs = subject.configs.iter().chain([&subject.workload]).filter_map(|input| bundle.objects.get(input));
+    let is_applied = inputs.all(ObjectState::is_applied);
+    let wait = match object.readiness.cross_check.as_deref() {
+        Some(CrossCheck { revision: Some(known), wait, .. }) if *known == subject.revision => *wait,
+        Some(CrossCheck { revision: Some(_), .. }) => Some(AnalysisWait::default()),
+        _ => (object.tracked.awaits_status || !is_applied).then(AnalysisWait::default),
+    };
+    let revision = Some(subject.revision);
+    let Some(Signal::Canary(status)) = object.signal() else {
+        // A live Canary without a signal has a custom check.
+        let wait = wait.filter(|_| object.live().is_none()).map(|wait| AnalysisWait { deadline: None, ..wait });
+        return CrossCheck { result: None, revision, wait };
+    };
+    let wait = wait.and_then(|wait| wait.advance(status, is_applied, now));
+    let is_waiting = wait.is_some() && is_applied && !subject.is_suspended;
+    let result = match own_health(object) {
+        Some(Health::Progressing) => None,
+        _ if is_waiting && status.is_suspended => {
+            Some(Assessment::progressing("is suspended, so the change is not analysed; remove spec.suspend"))
+        }
+        _ if is_waiting => Some(unnoticed(subject)),
+        _ => is_reverted(status, workload_signal(bundle, subject)).then(Assessment::healthy),
+    };
+    CrossCheck { result, revision, wait }
+}
+
+/// A failed change of a ConfigMap alone leaves the same status as a revert, but its workload was applied before the failure.
+fn is_reverted(status: &CanaryStatus, workload: Option<&Signal>) -> bool {
+    let Some(Signal::Workload { applied_unix_secs: Some(applied), .. }) = workload else { return false };
+    let is_applied_since =
+        status.phase_since_unix_secs.is_some_and(|failed| failed <= applied + limits::CANARY_CLOCK_SKEW_SECS);
+    status.has_failed && status.is_template_promoted && is_applied_since
+}
+
+impl AnalysisWait {
+    /// Returns `None` when the wait is over.
+    fn advance(self, status: &CanaryStatus, is_applied: bool, now: u64) -> Option<Self> {
+        if !is_applied || status.is_suspended {
+            return Some(Self { before: Some(*status), deadline: None });
+        }
+        let before = self.before.unwrap_or(*status);
+        let has_new_template = status.template != before.template;
+        let has_new_configs = status.configs != before.configs;
+        // A failed Canary records a new revision first, and leaves that phase in a second write.
+        let is_noticed = match status.has_failed {
+            true => has_new_template && status.is_template_promoted && !has_new_configs,
+            false => has_new_template || has_new_configs,
+        };
+        let millis = status.interval_secs.saturating_mul(limits::CANARY_WAIT_INTERVALS * 1000);
+        let deadline = self.deadline.unwrap_or(now.saturating_add(millis));
+        (!is_noticed && now < deadline).then_some(Self { before: Some(before), deadline: Some(deadline) })
+    }
+}
