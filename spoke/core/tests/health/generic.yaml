@@ -220,3 +220,93 @@ apiVersion: example.com/v1
 kind: Widget
 metadata: {name: x, namespace: shop}
 status: {clusterStatus: Updating}
+---
+# Degraded: completed by failing
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {conditions: [{type: Complete, status: "True", reason: JobFailed}]}
+---
+# Progressing: healthy on its previous package
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {conditions: [{type: Healthy, status: "True"}, {type: Installed, status: "False"}]}
+---
+# Progressing: unknown component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {conditions: [{type: WorkersReady, status: Unknown, reason: Pending}]}
+---
+# Degraded: a limit
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {state: RoleLimitReached}
+---
+# Degraded: not compliant
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {compliant: NonCompliant}
+---
+# Degraded: a result
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {jobResult: {status: failed}}
+---
+# Degraded: all members
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {memberStatus: [{health: Unhealthy}]}
+---
+# Healthy: one of two members
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {memberStatus: [{health: Healthy}, {health: Unhealthy}]}
+---
+# Degraded: only an error text
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {errMsg: no route}
+---
+# Healthy: an error text after a recovery
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {phase: Running, error: no route}
+---
+# Progressing: an activity with an object
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {state: Provisioning volumes}
+---
+# Healthy: a finished activity
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {state: ProvisioningSucceeded}
+---
+# Progressing: too few replicas
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {replicas: 3, readyReplicas: 1}
+---
+# Progressing: a ratio
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {ready: 0/2}
+---
+# Healthy: a pool in use
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {replicas: 3, readyReplicas: 1, allocatedReplicas: 2}

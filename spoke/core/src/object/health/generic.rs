@@ -1,9 +1,13 @@
 //! Assesses kinds that have no rule, using common status conventions.
 //!
 //! A false alarm blocks a rollout, so only recognized keywords count, and any other status is Healthy.
+//! If none of it reports success either, it is marked as not understood.
 
+mod counts;
+mod success;
 mod vocabulary;
 
+use proto_model::Health;
 use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
@@ -16,6 +20,7 @@ const SUMMARY_CONDITIONS: [&str; 6] = ["Ready", "Available", "Healthy", "Succeed
 /// Conditions about the current spec. An object can stay Ready on its previous spec while one is False.
 const SPEC_CONDITIONS: [&str; 5] = ["Synced", "Valid", "Accepted", "Admitted", "Reconciled"];
 const STATE_FIELDS: [&str; 4] = ["phase", "state", "status", "health"];
+const ERROR_FIELDS: [&str; 5] = ["/error", "/errorMessage", "/errMsg", "/errorDescription", "/error/message"];
 const MESSAGE_FIELDS: [&str; 5] = ["/message", "/errorMessage", "/error", "/reason", "/description"];
 
 pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
@@ -41,6 +46,11 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
             findings.extend(relevant().filter_map(component_condition));
             findings.extend(component_field(status));
             findings.extend(per_controller(object));
+            findings.extend(counts::shortfall(object));
+        }
+        // An error text may be left over from before a recovery.
+        if findings.is_empty() && !success::is_reported(object, conditions) {
+            return error_field(status).unwrap_or_else(|| Assessment { is_understood: false, ..Assessment::healthy() });
         }
     }
     worst(findings.into_iter()).unwrap_or_else(Assessment::healthy)
@@ -69,6 +79,13 @@ fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {
 fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
     let is_failure = match condition.status {
         "True" if Phrase::new(condition.name).is_failure() => true,
+        "True"
+            if matches!(condition.name, "Complete" | "Completed" | "Finished")
+                && Phrase::new(condition.reason).is_failure() =>
+        {
+            true
+        }
+        "False" if condition.name == "Installed" => Phrase::new(condition.reason).is_failure(),
         "True" if Phrase::new(condition.name).is_upgrade() => false,
         "False" if SPEC_CONDITIONS.contains(&condition.name) => !Phrase::new(condition.reason).is_in_progress(),
         "False" if condition.reason == "ProgressDeadlineExceeded" => true,
@@ -80,6 +97,10 @@ fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
 /// A condition about one step or component, such as `PodsHealthy`.
 fn component_condition(condition: &Condition<'_>) -> Option<Assessment> {
     let name = Phrase::new(condition.name);
+    let is_awaited = name.is_goal() || condition.name == "Completed";
+    if condition.status == "Unknown" && is_awaited && Phrase::new(condition.reason).is_in_progress() {
+        return Some(finding(false, condition.describe()));
+    }
     if condition.status != "False" || name.is_failure() {
         return None;
     }
@@ -90,13 +111,19 @@ fn component_condition(condition: &Condition<'_>) -> Option<Assessment> {
 /// Reads `name: Failed`, or one level down as in `health: {status: Failed}`.
 fn state_field(status: &Json, name: &str) -> Option<Assessment> {
     let field = status.get(name)?;
+    if let Some(members) = field.as_array() {
+        // One failure among several may be a past attempt or a spare.
+        let failure = |member| STATE_FIELDS.into_iter().find_map(|inner| state_field(member, inner));
+        let all: Option<Vec<Assessment>> = members.iter().map(failure).collect();
+        return all?.pop().filter(|found| found.health == Health::Degraded);
+    }
     let (parent, value) = match field.as_str() {
         Some(value) => (status, value),
         None => (field, STATE_FIELDS.into_iter().find_map(|inner| field.get(inner)?.as_str())?),
     };
     let phrase = Phrase::new(value);
-    (phrase.is_failure() || phrase.is_in_progress())
-        .then(|| finding(phrase.is_failure(), with_message(&format!("{name} is {value}"), parent)))
+    (phrase.is_failed_state() || phrase.is_unfinished_state())
+        .then(|| finding(phrase.is_failed_state(), with_message(&format!("{name} is {value}"), parent)))
 }
 
 /// Fields such as `clusterStatus` or `applicationState`.
@@ -109,6 +136,11 @@ fn component_field(status: &Json) -> Option<Assessment> {
         values.next().is_some_and(|value| value.eq_ignore_ascii_case("pending"))
     };
     worst(names.filter(|name| !is_pending(name)).filter_map(|name| state_field(status, name)))
+}
+
+fn error_field(status: &Json) -> Option<Assessment> {
+    let error = ERROR_FIELDS.into_iter().map(|pointer| text(status, pointer).trim()).find(|error| !error.is_empty())?;
+    Some(Assessment::degraded(truncate_message(&format!("error: {error}"))))
 }
 
 fn flags(status: &Json) -> Option<Assessment> {

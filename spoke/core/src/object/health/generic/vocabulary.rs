@@ -1,8 +1,20 @@
 //! Classifies the words in status values, condition types and reasons.
 
-const FAILURE: &str = "failed failure failing error errored degraded invalid unhealthy rejected";
+const FAILURE: &str = "failed failure failing error errored degraded invalid unhealthy rejected \
+    broken crashed fatal misconfigured unreachable faulted";
+/// Failures in a state field, with the words joined.
+const FAILED_STATE: &str =
+    "noncompliant notcompliant unavailable timedout crashloopbackoff imagepullbackoff errimagepull";
+const FAILED_STATE_ENDINGS: [&str; 5] =
+    ["limitreached", "limitexceeded", "quotaexceeded", "deadlineexceeded", "notallowed"];
+/// Verbs that still mean work in progress with an object, as in `Provisioning volumes`.
+const ACTIVITY: &str =
+    "creating provisioning initializing installing deploying updating upgrading reconciling restarting";
+const WORKING: &str = "running active available succeeded successful complete completed bound established accepted applied \
+    created provisioned operational online green ok exists initialized";
 const IN_PROGRESS: &str = "pending progressing inprogress creating provisioning initializing initialising starting \
-    installing deploying updating upgrading reconciling restarting scaling deleting terminating notready";
+    installing deploying updating upgrading reconciling restarting scaling deleting terminating notready \
+    stopping expanding resizing migrating restoring bootstrapping notreconciled";
 /// Words that cancel a failure or a goal, as in `NoError`, `NotReady` or `RestartOnFailure`.
 const NEGATION: &str = "no not non without on ignore ignored recovered resolved tolerated";
 const SWITCHED_OFF: &str = "paused suspended disabled stopped hibernated skipped";
@@ -41,6 +53,25 @@ impl Phrase {
         is_listed(&self.0.concat(), IN_PROGRESS)
     }
 
+    /// Wider than [`Self::is_failure`], because a condition such as `ScalingLimitReached` can be harmless.
+    pub(super) fn is_failed_state(&self) -> bool {
+        let joined = self.0.concat();
+        self.is_failure()
+            || is_listed(&joined, FAILED_STATE)
+            || FAILED_STATE_ENDINGS.iter().any(|ending| joined.ends_with(ending))
+    }
+
+    /// Also `ClusterReconciling` and `DEPLOYED_NOT_READY`.
+    pub(super) fn is_unfinished_state(&self) -> bool {
+        let is_over = self.is_working() || self.is_switched_off() || self.contains(NEGATION) || self.contains(SETTING);
+        let is_active = (self.starts_with(ACTIVITY) || self.ends_with(ACTIVITY)) && !is_over;
+        self.is_in_progress() || is_active || self.0.concat().ends_with("notready")
+    }
+
+    pub(super) fn is_working(&self) -> bool {
+        self.is_goal() || self.ends_with(WORKING) && !self.contains(NEGATION)
+    }
+
     /// Whether a condition of this type is True only during an upgrade. `Progressing` often stays True afterwards.
     pub(super) fn is_upgrade(&self) -> bool {
         let (joined, endings) =
@@ -59,7 +90,7 @@ impl Phrase {
     }
 
     pub(super) fn names_current_state(&self) -> bool {
-        self.ends_with("phase state status health") && !self.contains(NOT_CURRENT)
+        self.ends_with("phase state status health result compliant") && !self.contains(NOT_CURRENT)
     }
 
     fn starts_with(&self, list: &str) -> bool {
