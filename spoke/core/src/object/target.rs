@@ -14,6 +14,7 @@ use crate::object::encrypted::{self, Decryptor};
 use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
+use crate::object::progressive::{self, Delegation, Subject};
 use crate::object::secret_variables::{self, Binder};
 use crate::object::service::Service;
 use crate::object::{injected_ca, lost_fields, scaler, secret};
@@ -58,6 +59,10 @@ pub struct Target {
     /// Whether a release may take all its endpoints or nodes away.
     pub allows_empty: bool,
     pub service: Option<Box<Service>>,
+    /// Set if a Rollout or Canary of the bundle controls a part of it.
+    pub delegation: Option<Delegation>,
+    /// Set for a Rollout or Canary that releases another object of the bundle.
+    pub subject: Option<Box<Subject>>,
     /// The paths of its secret fields, including those that binding marked.
     pub marks: BTreeSet<String>,
 }
@@ -207,6 +212,8 @@ impl Target {
             role: Role::Ordinary,
             ignored: Vec::new(),
             is_strict: false,
+            delegation: None,
+            subject: None,
             marks: proto_model::decrypted::paths(&[manifest]),
             has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
@@ -285,6 +292,7 @@ pub fn desired_objects(
     if !problems.is_empty() {
         return Err(problems);
     }
+    progressive::link(&mut desired.targets, bound);
     let namespaces = desired.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
     desired.own_namespaces = namespaces.map(|identity| identity.name.clone()).collect();
     let is_used = |name: &str| desired.targets.keys().any(|identity| identity.namespace == name);

@@ -36,7 +36,7 @@ use super::queue::WorkQueue;
 use super::request::{Action, Request};
 use super::scheduler::RequestScheduler;
 use super::watches::Watches;
-use super::{dependencies, permit};
+use super::{cross_checks, dependencies, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
 use crate::object::diff::SyncAction;
@@ -85,6 +85,7 @@ impl<'a> BundleReconciler<'a> {
         bundle.queued_steps.clear();
         bundle.release.is_soaking =
             self.notice.is_some_and(|notice| notice.is_soaking && notice.release == bundle.release.state.id);
+        cross_checks::refresh(bundle, self.env.cx.server_version(), self.now);
         match self.ledger.entries.get(self.name) {
             _ if self.ledger.is_suspended(self.name) => self.reconcile_suspended(),
             _ if self.ledger.reverted(self.name).is_some() => self.reconcile_reverted(),
