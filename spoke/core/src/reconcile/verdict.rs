@@ -96,7 +96,9 @@ fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
     let can_tell = match object.workload() {
         Some(workload) => workload.pods.updated > 0,
         None => {
-            health::depth(&identity.kind) == Depth::Whole && !health::is_built_in(&identity.kind.group)
+            health::depth(&identity.kind) == Depth::Whole
+                && !health::is_built_in(&identity.kind.group)
+                && object.live().is_some_and(|live| live.assessment.is_understood && !live.assessment.lacks_status)
                 || object.baseline.served_ports.is_some()
         }
     };
@@ -158,12 +160,18 @@ fn restarts_nothing(bundle: &Bundle) -> bool {
     let objects = bundle.targets().map(|(_, object)| object);
     let mut workloads =
         objects.filter(|object| object.workload().is_some_and(|workload| !workload.is_job())).peekable();
-    workloads.peek().is_some() && workloads.all(|object| object.is_applied() && !object.has_new_template())
+    workloads.peek().is_some()
+        && workloads.all(|object| object.is_applied() && !object.has_new_template() && !is_delegated(object))
+}
+
+/// A Rollout or Canary runs the Pods of such a workload.
+fn is_delegated(object: &ObjectState) -> bool {
+    object.target.as_ref().is_some_and(|target| target.delegation.is_some())
 }
 
 /// Where Git itself means that nothing tries a change.
 fn untried_by_design(identity: &Identity, object: &ObjectState, restarts_nothing: bool) -> Option<&'static str> {
-    if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() {
+    if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() || is_delegated(object) {
         return None;
     }
     let is_configuration = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
@@ -180,14 +188,16 @@ fn untried_by_design(identity: &Identity, object: &ObjectState, restarts_nothing
         None if is_configuration && restarts_nothing => {
             Some("changed without a restart, so no Pod has tried starting with it; see restartOnChange")
         }
-        None => None, //UNDERSTOOD
+        None => object.live().is_some_and(|live| !live.assessment.is_understood).then_some(
+            "has a status that no health rule understands, so it counts as Healthy; add a HealthCheck for it",
+        ),
     }
 }
 
 /// The images that only workloads without a running, updated Pod have.
 fn idle_images(bundle: &Bundle) -> Vec<String> {
     let (mut idle, mut running) = (BTreeSet::new(), BTreeSet::new());
-    for object in bundle.objects.values() {
+    for object in bundle.objects.values().filter(|object| !is_delegated(object)) {
         let Some((workload, monitor)) = object.pods() else { continue };
         let cannot_start = !monitor.facts().has_working
             && monitor.finding().is_some_and(|finding| {

@@ -8,9 +8,9 @@ use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::order;
 use crate::port::Live;
+use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
 use crate::reconcile::release::EndpointCheck;
-use crate::reconcile::cross_checks::CrossCheck;
 
 const FAILED_AND_DELETED: &str = "failed and was deleted; change it in Git to run it again";
 

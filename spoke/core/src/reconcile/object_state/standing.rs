@@ -127,7 +127,8 @@ impl ObjectState {
 
     /// A new label gives a workload's Pods nothing new to run. A rollback has the earlier template, and Pods to replace.
     fn has_change_to_try(&self) -> bool {
-        let Some(workload) = self.workload() else { return self.baseline.is_changed };
+        let releases_another = self.target.as_ref().is_some_and(|target| target.subject.is_some());
+        let Some(workload) = self.workload() else { return self.baseline.is_changed || releases_another };
         let is_updating =
             !workload.is_observed || workload.pods.outdated > 0 || workload.pods.updated < workload.pods.desired;
         self.has_new_template() || self.baseline.is_changed && is_updating
