@@ -13,6 +13,7 @@ use crate::object::live::{FieldPath, Live, OWNER_LABEL};
 
 /// The last observed state of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "nearly every object is live, so a box would save nothing")]
 pub enum LiveState {
     /// The watch has not reported the object yet.
     #[default]
