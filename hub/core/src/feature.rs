@@ -136,7 +136,7 @@ features! {
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
     Guarantees { level: 10, text: "the rollout guarantees" }
     Verdicts {
-        level: 10, text: "verdicts, rollbacks that keep protected objects, and `rollbackHooks`",
+        level: 10, rules: proto_model::verdict::APPLY_RULES, text: "verdicts, rollbacks that keep protected objects, and `rollbackHooks`",
         fields: ["RolloutPolicy.rollbackHooks"]
     }
 }

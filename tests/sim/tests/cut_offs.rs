@@ -104,9 +104,10 @@ fn canary_undoes_a_cut_off_through_restarts_and_stops_the_wave() {
         assert_eq!((content(&world), reverted_sites(&world)), ((before, 1), 1), "seed {seed}");
         let bundle = &world.fleet().unwrap().bundles[BUNDLE];
         let rollout = bundle.rollout.as_ref().unwrap();
-        assert_eq!(bundle.reverted.0.len(), 1, "seed {seed}");
-        // The guard holds the rollback, which would delete the claim.
-        let is_stopped = if seed % 2 == 0 { matches!(rollout.state, State::Failed(_)) } else { bundle.held.len() == 1 };
+        let is_stopped = match seed % 2 {
+            0 => matches!(rollout.state, State::Failed(_)) && bundle.reverted.0.len() == 1,
+            _ => bundle.unrestored.is_empty() && bundle.verdicts.with_kept_objects.0.len() == 1,
+        };
         assert!(is_stopped, "seed {seed}: {rollout:?}");
     }
 }

@@ -83,6 +83,13 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
         let more = count(preview.clusters_more.into(), "more cluster");
         out.heading(&format!("{more} with other changes; see them with `drover plan`."));
     }
+    if preview.is_rollback
+        && preview.changes.iter().flat_map(|set| &set.objects).any(|object| object.change == "removed")
+    {
+        out.heading(
+            "Of the removed objects, those that the deletion guard protects stay until their deletion is approved.",
+        );
+    }
     if !preview.unreached.is_empty() {
         out.heading("Will not be reached now:");
     }

@@ -109,7 +109,7 @@ impl<'a> BundlePlan<'a> {
     pub(super) fn guard(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, undeclared: &RoaringBitmap) {
         let bundle = self.bundle;
         let available = self.available();
-        guard::spare_in_rollback(fleet, bundle, hub, &mut self.removals);
+        guard::spare_in_rollback(fleet, facts, (self.name, bundle), hub, &mut self.removals);
         self.kept = guard::still_kept(fleet, facts, bundle, &self.members.off_goal);
         let mut removals = self.removals.clone();
         removals.retain(|cluster, _| available.contains(*cluster));

@@ -222,7 +222,7 @@ pub enum InvalidMove {
     MissingBody { bundle: String, cluster: u32 },
     #[error("{bundle}: the permit for cluster {cluster} allows {permitted} deletions, but the move needs {needed}")]
     Permit { bundle: String, cluster: u32, permitted: u64, needed: u64 },
-    #[error("{bundle}: the flags or kept objects of the permit for cluster {cluster} do not match the objects")]
+    #[error("{bundle}: the orphan or confirm flag of the permit for cluster {cluster} does not match the objects")]
     PermitFlags { bundle: String, cluster: u32 },
     #[error("{bundle}: cluster {cluster} would move before bundle {to}, which takes objects over from it")]
     BeforeNewOwner { bundle: String, cluster: u32, to: String },
@@ -256,7 +256,11 @@ fn validate_bundle(
     let mut errors = Vec::new();
     let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
     let mut all_removals = cache.for_clusters(&moves.bundle, bundle, known);
-    spare_in_rollback(fleet, bundle, hub, &mut all_removals);
+    for (cluster, permit, _) in moves.permits.iter().filter(|(_, permit, _)| !permit.keep.is_empty()) {
+        all_removals
+            .entry(*cluster)
+            .and_modify(|removals| *removals = Arc::new(removals.sparing(|id| permit.keep.contains(id))));
+    }
     let permits: BTreeMap<u32, &Permit> = moves.permits.iter().map(|(one, permit, _)| (*one, permit)).collect();
     let nothing = Permit::default();
     for cluster in &moves.clusters.0 {
@@ -285,10 +289,7 @@ fn validate_bundle(
         if permitted != needed {
             errors.push(InvalidMove::Permit { bundle: name(), cluster, permitted, needed });
         }
-        if removals.spared.iter().any(|object| !permit.keep.contains(object))
-            || permit.orphan != removals.orphans
-            || permit.confirmed != (removals.confirms > 0)
-        {
+        if permit.orphan != removals.orphans || permit.confirmed != (removals.confirms > 0) {
             errors.push(InvalidMove::PermitFlags { bundle: name(), cluster });
         }
         let moves_too = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));

@@ -132,6 +132,14 @@ impl<'a> Evaluator<'a> {
         step_if_any(&(&has_goal - &healthy) - &unhealthy, Step::Unhealthy)
             .or_else(|| step_if_any(&(&unhealthy & &healthy) & &has_goal, Step::Healthy))
             .or_else(|| step_if_any(&(&unhealthy & blocked) - &rollout.blocked.0, Step::Blocked))
+            .or_else(|| {
+                let starting =
+                    (&unhealthy & &rollout.soaks.judged.0) - inputs.healthy - inputs.failing - &rollout.failed.0;
+                step_if_any(
+                    (starting & &inputs.connectivity.disconnected) - &rollout.soaks.disconnected.0,
+                    Step::Disconnected,
+                )
+            })
             .or_else(|| step_if_any(&rollout.blocked.0 - blocked, Step::Unblocked))
             .or_else(|| {
                 step_if_any(

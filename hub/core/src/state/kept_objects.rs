@@ -10,7 +10,9 @@ impl Bundle {
     /// `None` while the guard holds a move, so that approving that one deletes nothing else.
     #[must_use]
     pub fn deletable_kept(&self, cluster: u32) -> Option<&BTreeSet<Identity>> {
-        let is_offered = self.held.is_empty() && self.verdicts.with_kept_objects.contains(cluster);
+        // The release that is on its way may declare them again.
+        let awaits_release = self.is_soaking() && !self.has_goal(cluster);
+        let is_offered = !awaits_release && self.held.is_empty() && self.verdicts.with_kept_objects.contains(cluster);
         is_offered
             .then(|| self.permits.get(&cluster))
             .flatten()

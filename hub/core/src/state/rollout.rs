@@ -185,6 +185,8 @@ pub enum Step {
     End,
     /// Sets [`ApprovalScope::is_waived`]. From level 10.
     WaiveApproval(bool),
+    /// These clusters disconnected during their update. Each gets a new deadline once, when it reports again. From level 10.
+    Disconnected(Bits),
 }
 
 impl Rollout {
@@ -311,6 +313,7 @@ impl Rollout {
                 self.failed.0 |= &clusters.0;
                 self.retried.0 -= &clusters.0;
             }
+            Step::Disconnected(clusters) => self.soaks.disconnected.0 |= &clusters.0,
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,
             Step::Stop(group) => self.state = State::Failed(group.clone()),

@@ -32,11 +32,18 @@ pub struct Soaks {
     interrupted: Column<u64>,
     /// When each cluster first failed after it had passed.
     failing_since: Column<u64>,
+    /// The clusters that have lost their connection while they were starting the release.
+    pub(crate) disconnected: Bits,
+    /// Those that have come back, and have had a new deadline for it.
+    extended: Bits,
 }
 
 impl Soaks {
     pub(super) fn is_empty(&self) -> bool {
-        self.judged.is_empty() && self.interrupted.is_empty() && self.failing_since.is_empty()
+        self.judged.is_empty()
+            && self.interrupted.is_empty()
+            && self.failing_since.is_empty()
+            && self.disconnected.is_empty()
     }
 
     pub(super) fn is_interrupted(&self, cluster: u32) -> bool {
@@ -72,6 +79,12 @@ impl Rollout {
             return self.record_health(cluster, true, now_millis);
         }
         self.interrupt(cluster, 0, now_millis);
+        if verdict == Some(Verdict::Pending)
+            && self.soaks.disconnected.contains(cluster)
+            && self.soaks.extended.0.insert(cluster)
+        {
+            self.unhealthy.insert(cluster, now_millis);
+        }
         if verdict == Some(Verdict::Failing) && self.soaks.is_interrupted(cluster) {
             self.soaks.interrupted.insert(cluster, 0);
             let failing_since = *self.soaks.failing_since.get_or_insert(cluster, now_millis);

@@ -461,7 +461,8 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
 /// The hold caused by the cluster's own state or its spoke's report.
 pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     // During a rollback, a cluster that is Healthy on the release in Git still has to move.
-    if view.is_settled() && target.bundle.has_goal(target.record.number) {
+    let lacks_evidence = target.bundle.verdicts.no_evidence.contains(target.record.number);
+    if view.is_settled() && target.bundle.has_goal(target.record.number) && !lacks_evidence {
         return None;
     }
     let of_cluster = || of_cluster(target.record, target.connection);
@@ -482,10 +483,7 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
         return is_current.then(|| hold(HoldKind::Observing, None, proto_model::comparison::OBSERVING));
     }
     let number = target.record.number;
-    if target.bundle.verdicts.no_evidence.contains(number)
-        && target.bundle.has_goal(number)
-        && target.bundle.rollout.is_some()
-    {
+    if lacks_evidence && target.bundle.has_goal(number) && target.bundle.rollout.is_some() {
         return Some(hold(
             HoldKind::NoEvidence,
             view.since_unix_millis,
@@ -660,10 +658,10 @@ fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTran
             )
         }
         PossibleTransfer::TakenOver(object) => {
-            let unpin = target.bundle.pinned.as_ref().map(|_| format!("`drover rollback {name} --unpin` and "));
+            let unpin = target.bundle.pinned.as_ref().map(|_| format!(" and run `drover rollback {name} --unpin`"));
             format!(
                 "{object} may have been taken over from another bundle. To keep it, revert the commit that \
-                     added it, or commit a fix and run {}`drover rollout supersede {name}`",
+                     added it, or commit a fix{}",
                 unpin.unwrap_or_default()
             )
         }

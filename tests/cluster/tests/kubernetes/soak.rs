@@ -1,6 +1,6 @@
 //! Tests that a wave's soak time follows the workload health reported by real controllers.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
@@ -8,9 +8,11 @@ use tests_cluster::site::Site;
 use tests_tools::{Options, fleet};
 
 const SOAK_SECS: u64 = 3_600;
+const OUTAGE_SECS: u64 = 10;
+const ROUNDING_SECS: u64 = 3;
 
 #[test]
-fn soak_restarts_when_a_workload_loses_its_pod() -> Result<()> {
+fn soak_pauses_while_a_workload_has_no_pod() -> Result<()> {
     let site = Site::joined(Options::full("soak"))?;
     let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");
     site.write("slow.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
@@ -24,17 +26,20 @@ fn soak_restarts_when_a_workload_loses_its_pod() -> Result<()> {
     };
     fleet::wait_for("the wave to soak for 8 seconds", || Ok(soaked_secs()? >= Some(8)))?;
 
+    let measured_at = Instant::now();
+    let before = soaked_secs()?.context("the soak stopped early")?;
     site.kubectl(&["cordon", "node-1"])?;
     site.kubectl(&["delete", "pods", "--all", "-n", "shop", "--wait=false"])?;
     fleet::wait_for("the soak to stop", || Ok(soaked_secs()?.is_none()))?;
-    let unhealthy_at = Instant::now();
+    std::thread::sleep(Duration::from_secs(OUTAGE_SECS));
     site.kubectl(&["uncordon", "node-1"])?;
-    fleet::wait_for("the soak to restart", || Ok(soaked_secs()?.is_some()))?;
-    let soaked = soaked_secs()?.context("the soak stopped again")?;
+    fleet::wait_for("the soak to go on", || Ok(soaked_secs()?.is_some()))?;
+    let after = soaked_secs()?.context("the soak stopped again")?;
+    let available_secs = measured_at.elapsed().as_secs() - OUTAGE_SECS;
+    ensure!(after + ROUNDING_SECS >= before, "the soak fell from {before} s to {after} s");
     ensure!(
-        soaked <= unhealthy_at.elapsed().as_secs() + 2,
-        "soaked for {soaked} s, but was unhealthy {:?} ago",
-        unhealthy_at.elapsed()
+        after <= before + available_secs + ROUNDING_SECS,
+        "the soak rose from {before} s to {after} s, but a Pod was available for at most {available_secs} s"
     );
     Ok(())
 }

@@ -271,6 +271,14 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                     now.extend(before.intersection(&there).cloned());
                 }
                 now.extend(kept);
+                now.extend(
+                    after
+                        .bundles
+                        .get(name)
+                        .into_iter()
+                        .flat_map(|bundle| bundle.permit(*cluster).keep)
+                        .filter(|kept| before.contains(kept)),
+                );
                 out.push(Change {
                     bundle: name,
                     cluster: *cluster,

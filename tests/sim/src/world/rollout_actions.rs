@@ -139,6 +139,7 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
         State::Running => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
         State::Paused(_) | State::Failed(_) => Some(RolloutAction::Resume),
         State::Aborted(_) => Some(RolloutAction::Retry { cluster: None }),
+        State::Done if rollout.is_rollback && bundle.queued.is_some() => Some(RolloutAction::Retry { cluster: None }),
         State::Done => None,
     }
 }

@@ -122,14 +122,15 @@ impl Removals {
         id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind) || self.to_confirm.contains(id)
     }
 
-    /// The same move without some deletions, which must include all protected ones.
+    /// The same move without some deletions.
     pub(super) fn sparing(&self, is_spared: impl Fn(&Identity) -> bool) -> Self {
         let (spared, objects): (Vec<_>, Vec<_>) = self.objects.iter().cloned().partition(is_spared);
         let counted = self
             .counted
             .saturating_sub(spared.iter().filter(|id| stem(id).is_none()).count() as u64)
             .min(objects.len() as u64);
-        Self { objects, spared, counted, confirms: 0, ..self.clone() }
+        let confirms = objects.iter().filter(|id| self.to_confirm.contains(id)).count() as u64;
+        Self { objects, spared, counted, confirms, ..self.clone() }
     }
 
     #[must_use]

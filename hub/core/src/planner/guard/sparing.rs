@@ -10,19 +10,32 @@ use proto_model::Identity;
 use proto_model::verdict::{APPLY_RULES, KEPT_OBJECTS_MAX};
 use roaring::RoaringBitmap;
 
-use super::{Facts, Removals, guarded, identities};
+use super::{
+    Facts, PossibleTransfer, Removals, find_possible_transfer, fleet_allowance, fleet_recently_deleted, guarded,
+    identities, is_approved,
+};
 use crate::feature::Feature;
 use crate::source::catalog::Guard;
 use crate::state::{Bundle, Fleet};
 
-/// Spares the protected objects or, if the others are still too many, all.
-pub(crate) fn spare_in_rollback(fleet: &Fleet, bundle: &Bundle, hub: &Guard, all: &mut BTreeMap<u32, Arc<Removals>>) {
+/// Spares the protected objects or, if the guard would hold the others too, all.
+pub(crate) fn spare_in_rollback(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    (name, bundle): (&str, &Bundle),
+    hub: &Guard,
+    all: &mut BTreeMap<u32, Arc<Removals>>,
+) {
     if !bundle.is_rolling_back() || !fleet.supports(Feature::Verdicts) {
         return;
     }
     let original = all.clone();
     for spares_all in [false, true] {
-        for cluster in guarded(bundle, hub, all, fleet.at_unix_millis) {
+        let mut held = guarded(bundle, hub, all, fleet.at_unix_millis);
+        if spares_all {
+            held.extend(otherwise_held(fleet, facts, (name, bundle), hub, all));
+        }
+        for cluster in held {
             let can_keep = bundle.goal.contains_key(&cluster)
                 && fleet.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= APPLY_RULES);
             let Some(removals) = original.get(&cluster).filter(|removals| can_keep && !removals.empties) else {
@@ -34,6 +47,31 @@ pub(crate) fn spare_in_rollback(fleet: &Fleet, bundle: &Bundle, hub: &Guard, all
             all.insert(cluster, if fits { Arc::new(sparing) } else { Arc::clone(removals) });
         }
     }
+}
+
+/// The clusters that the fleet's daily limit would hold, or that may have the objects from another bundle.
+fn otherwise_held(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    (name, bundle): (&str, &Bundle),
+    hub: &Guard,
+    all: &BTreeMap<u32, Arc<Removals>>,
+) -> Vec<u32> {
+    let deleting = all.iter().filter(|(cluster, removals)| removals.counted > 0 && !is_approved(bundle, **cluster));
+    let counted: u64 = deleting.clone().map(|(_, removals)| removals.counted).sum();
+    let is_over_limit = counted > 0
+        && fleet_recently_deleted(fleet, fleet.at_unix_millis) + counted > fleet_allowance(fleet, hub, facts);
+    let held = deleting.filter(|(cluster, removals)| {
+        match find_possible_transfer(fleet, facts, (name, bundle), **cluster, removals) {
+            // Until a transfer is complete, its objects are not this bundle's to keep.
+            Some(PossibleTransfer::TakenOver(_)) => {
+                fleet.bundles.values().all(|other| !other.transferring.contains(**cluster))
+            }
+            Some(_) => false,
+            None => is_over_limit,
+        }
+    });
+    held.map(|(cluster, _)| *cluster).collect()
 }
 
 /// The objects that earlier rollbacks have left in `clusters`, and that their goal does not take back.

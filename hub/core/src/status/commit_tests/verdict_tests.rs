@@ -89,6 +89,36 @@ fn power_cut_pauses_the_soak() {
 }
 
 #[test]
+fn power_cut_during_the_update_renews_the_deadline_once() {
+    let mut hub = Hub::new();
+    soak(&mut hub).judge("a", Verdict::Pending);
+    for (minutes, expected) in [(13, AT_CANARY), (2, ["one"; 3])] {
+        hub.offline(&["a"]).advance(minutes / 2).offline(&[]);
+        hub.report_with("a", WEB, (Sync::Applied, Health::Unknown), |report| {
+            report.release.verdict = Some(Verdict::Pending)
+        });
+        assert!(hub.judge("a", Verdict::Pending).advance(minutes).assigns(expected));
+    }
+}
+
+#[test]
+fn rollback_keeps_what_may_be_another_bundles_or_exceeds_the_fleets_limit() {
+    for is_taken_over in [true, false] {
+        let mut hub = Hub::new();
+        hub.fleet.clusters.get_mut("a").unwrap().apply_rules = Some(APPLY_RULES);
+        hub.on_failure("rollback").commit(2, "extra");
+        let bundle = Arc::make_mut(hub.fleet.bundles.get_mut(WEB).unwrap());
+        if is_taken_over {
+            bundle.releases.back_mut().unwrap().took_over.entry(pair("extra").variant).or_default().0.insert(0);
+        } else {
+            bundle.deleted.insert(1, vec![(hub.unix_millis / 3_600_000, 1_000)]);
+        }
+        assert!(hub.degrade("a").assigns(["one"; 3]));
+        assert_eq!(hub.canary_permit(), (0, vec!["extra".into()]));
+    }
+}
+
+#[test]
 fn outage_fails_a_release_that_never_worked_or_if_the_policy_says_so() {
     for (verdict, policy) in [(Verdict::Pending, ""), (Verdict::Passing, r#", "offline": "fail""#)] {
         let mut hub = Hub::new();
