@@ -264,12 +264,14 @@ impl PodMonitor {
             });
         }
         let is_update = !workload.is_job() && (self.ran_before || inputs.was_installed && workload.is_revised);
+        // The second exit starts the grace period, and only a further one can end it for a ready Pod.
+        let is_recovering = finding.is_recovering || assessment.health == Health::Healthy && finding.exits <= 2;
         let is_lasting = is_lasting(finding, inputs, is_update || self.is_proven && !workload.is_job());
         Some(Diagnosis {
             reason: Some(finding.cause.reason()),
             is_crashing_update: is_update
                 && !finding.is_outdated
-                && !finding.is_recovering
+                && !is_recovering
                 && matches!(finding.cause, Cause::CrashLoop { .. }),
             ..own(
                 if is_degraded || is_lasting { Health::Degraded } else { Health::Progressing },

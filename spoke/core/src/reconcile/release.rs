@@ -148,7 +148,7 @@ impl Bundle {
         }
         let now = time.mono_millis;
         let deadline = *self.release.baseline_deadline.get_or_insert(now + limits::BASELINE_WAIT_MILLIS);
-        if now < deadline && self.targets().any(|(identity, object)| is_being_read(identity, object)) {
+        if now < deadline && self.objects.iter().any(|(identity, object)| is_being_read(identity, object)) {
             self.timer.wake_at(deadline);
             return false;
         }
@@ -159,9 +159,26 @@ impl Bundle {
             }
             object.readiness.endpoints.take_if(|check| !check.is_forbidden);
         }
+        self.follow_renamed_service();
         self.release.state.needs_baseline = false;
         self.mark_release_unsaved(now);
         true
+    }
+
+    /// The only new Service of a release that removes a working one is its successor.
+    fn follow_renamed_service(&mut self) {
+        let removed = self
+            .objects
+            .values()
+            .filter(|object| object.target.is_none())
+            .find_map(|object| object.baseline.served_ports.clone());
+        let mut added = self
+            .objects
+            .values_mut()
+            .filter(|object| !object.exists() && object.target.as_ref().is_some_and(|target| target.service.is_some()));
+        if let (Some(successor), None) = (added.next(), added.next()) {
+            successor.baseline.served_ports = removed;
+        }
     }
 
     /// Notes what the release has changed and what has run. Call it after the health of the workloads was updated.
@@ -213,12 +230,13 @@ impl Bundle {
 
 fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool {
     let has_status = || crate::object::health::depth(&identity.kind) == crate::port::Depth::Whole;
-    let is_unobserved = object.observed == LiveState::Unknown && object.exists() && has_status();
+    let is_unobserved =
+        object.observed == LiveState::Unknown && object.exists() && object.target.is_some() && has_status();
     let has_unread_pods = object
         .pods()
         .is_some_and(|(workload, monitor)| workload.is_observed && !monitor.has_read() && !object.is_healthy());
     is_unobserved
-        || has_unread_pods && !object.is_paused_by_hand()
+        || has_unread_pods && object.target.is_some() && !object.is_paused_by_hand()
         || object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result)
 }
 

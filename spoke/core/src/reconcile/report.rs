@@ -178,7 +178,7 @@ pub(super) fn summarize_object<'a>(
         health,
         message,
         reason,
-        is_crashing_update: health != Health::Unknown && object.is_crashing_update(),
+        is_crashing_update: health != Health::Unknown && object.is_crashing_update(identity),
         is_drifted: object.is_drifted(),
         failure,
     }

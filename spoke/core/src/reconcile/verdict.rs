@@ -25,6 +25,8 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
     troubled.sort_by_key(|(.., standing)| (!matches!(standing, Standing::Untried(_)), *standing == Standing::Works));
     let verdict = combine(bundle, summary, &troubled.iter().map(|(.., standing)| *standing).collect::<Vec<_>>());
 
+    let serving = serving_leftover(bundle);
+    let verdict = if serving.is_some() && verdict == Verdict::Passing { Verdict::NoEvidence } else { verdict };
     let causes = troubled
         .iter()
         .filter_map(|(identity, object, standing)| Some((*identity, describe(object, *standing, verdict)?)));
@@ -36,7 +38,7 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
         };
         Some((identity, missing_permission(object, nodes).or_else(|| untried().map(str::to_owned))?))
     });
-    let notes = causes.chain(leftovers).chain(gaps).take(NOTES_MAX);
+    let notes = serving.into_iter().chain(causes).chain(leftovers).chain(gaps).take(NOTES_MAX);
 
     // Without its Pods, an eviction looks like a crash.
     let is_blind = troubled.iter().any(|(_, object, _)| {
@@ -133,9 +135,22 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
     })
 }
 
+/// The undone release still answers requests, so the cluster runs neither release.
+fn serving_leftover(bundle: &Bundle) -> Option<(&Identity, String)> {
+    bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::KeptByRollback)).find_map(|(identity, object)| {
+let labels = &object.workload().filter(|workload| workload.pods.desired > 0 && !workload.is_job())?.template.labels;
+let selects = |other: &ObjectState| other.target.as_ref().and_then(|target| target.service.as_ref()).is_some_and(|service| service.selects(labels));
+let (service, _) = bundle.targets().find(|(service, other)| service.namespace == identity.namespace && selects(other))?;
+Some((identity, format!("is from the undone release, and Service {} still sends requests to it; approve its deletion, or scale it to zero", service.name)))
+})
+}
+
 fn describe_leftover(object: &ObjectState) -> Option<String> {
     match &object.leftover {
-        Some(Leftover::KeptByRollback) => Some("stays after the rollback, because deleting it needs an approval".into()),
+        Some(Leftover::KeptByRollback) => {
+let images = object.workload().filter(|workload| workload.pods.desired > 0).map(|workload| Vec::from_iter(workload.template.images.clone()).join(", "));
+let running = images.map(|images| format!("; its Pods still have {images}")).unwrap_or_default();
+Some(format!("stays after the rollback, because deleting it needs an approval{running}")) },
         Some(Leftover::InUse(user)) => Some(format!("is no longer declared, and stays until {user} stops using it")),
         None => object.baseline.is_unreverted.then(|| {
             "stays as the undone release left it, because the API server refuses its earlier size or fields; keep the newer values in Git".into()
@@ -201,7 +216,10 @@ fn idle_images(bundle: &Bundle) -> Vec<String> {
         let Some((workload, monitor)) = object.pods() else { continue };
         let cannot_start = !monitor.facts().has_working
             && monitor.finding().is_some_and(|finding| {
-                matches!(finding.cause, Cause::ImagePull | Cause::Config | Cause::Unschedulable | Cause::NodeNotReady)
+                matches!(
+                    finding.cause,
+                    Cause::Stuck | Cause::ImagePull | Cause::Config | Cause::Unschedulable | Cause::NodeNotReady
+                )
             });
         let is_held =
             workload.is_observed && workload.pods.updated == 0 && (workload.is_idle || workload.keeps_old_pods);

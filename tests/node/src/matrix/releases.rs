@@ -43,7 +43,9 @@ pub(super) fn build(cluster: &Cluster, cell: &Cell, release: &str) -> Release {
         return built;
     }
     built.policy["waves"][0]["soak"] = format!("{}s", SOAK.as_secs()).into();
-    built.with_deadline(cell.disturbance.deadline().as_secs()).with_crash_grace(CRASH_GRACE.as_secs())
+    // The kubelet's back-off after the second exit can take the whole usual grace period.
+    let back_off_secs = if cell.kind == Kind::Good(Workload::ExitsTwice) { 10 } else { 0 };
+    built.with_deadline(cell.disturbance.deadline().as_secs()).with_crash_grace(CRASH_GRACE.as_secs() + back_off_secs)
 }
 
 /// A drain evicts a Pod of every workload. A dead node spares single Pods, so that each Service works before the update.

@@ -107,11 +107,11 @@ fn healthy_bundle_causes_no_pod_requests() {
 #[test]
 fn crashing_update_stays_degraded_while_it_is_available_for_moments() {
     let mut world = updated();
-    world.set_pod("web-a", "web-2", crash_loop(1, world.secs()));
+    world.set_pod("web-a", "web-2", crash_loop(2, world.secs()));
     world.advance(15_000);
     assert_eq!(world.cause(), (Health::Degraded, Some(ProblemReason::CrashLoop), CRASH.into()));
     assert!(world.take_reports().pop().unwrap().has_crashing_update());
-    for restarts in 2..40 {
+    for restarts in 3..40 {
         let now = world.secs();
         world.set_pod("web-a", "web-2", restarted(running(now, true), restarts, exit(1, "Error", now - 10)));
         world.set_available(1);

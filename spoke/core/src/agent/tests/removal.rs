@@ -26,8 +26,10 @@ fn prunes_after_the_remaining_objects_are_healthy() {
     assert_eq!(
         world.log(),
         [
-            "get ConfigMap shop/b",
+            "list Pod",
+            "store inventory/main/web",
             "send Report main/web Applying Healthy",
+            "get ConfigMap shop/b",
             "delete ConfigMap shop/b",
             "get ConfigMap shop/b",
             "store inventory/main/web",

@@ -1,12 +1,12 @@
 //! Tests that a rollback restores the workloads, whatever else the failed release has done.
 
 use proto_model::verdict::Rollback;
-use proto_model::verdict::Verdict::Passing;
+use proto_model::verdict::Verdict::{NoEvidence, Passing};
 use proto_model::{Permit, Sync};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, permit};
-use super::shop::{SHOP, Shop, deployment, ready};
+use super::shop::{SHOP, Shop, deployment, ready, service};
 
 const ROLLBACK: Option<Rollback> = Some(Rollback { runs_upgrade_hooks: false });
 
@@ -45,6 +45,18 @@ fn kept_claim_outlives_its_bundle() {
     assert!(shop.after(5).has("data") && !shop.has("web"));
     assert_eq!(shop.world.report(SHOP).variant, None);
     assert!(!shop.world.records.contains_key("release/main/shop"));
+}
+
+#[test]
+fn rollback_is_unfinished_while_a_kept_workload_gets_traffic() {
+    let earlier = [deployment("web", 1), service("web")];
+    let mut successor = deployment("next", 1);
+    successor["spec"]["template"]["metadata"]["labels"]["app"] = "web".into();
+    let mut shop = Shop::new(&earlier);
+    shop.release(&[deployment("web", 1), service("web"), successor]).pods("next", &[ready()]);
+    let keeping = Permit { keep: [shop.world.find("next")].into(), ..permit(0) };
+    shop.assign(&earlier, keeping, ROLLBACK).after(10).is(NoEvidence, "Service front still sends requests");
+    shop.pods("next", &[]).after(10).is(Passing, "stays after the rollback");
 }
 
 #[test]

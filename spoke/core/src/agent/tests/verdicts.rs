@@ -55,11 +55,13 @@ fn pods_that_stop_being_ready_are_no_eviction() {
 
 #[test]
 fn restarts_fail_a_release_that_reads_ready() {
-    for (run_secs, restarts, verdict) in [(50, 1, Pending), (50, 2, Failing), (900, 2, Passing), (900, 3, Failing)] {
+    for (run_secs, restarts, verdict) in
+        [(50, 1, Pending), (50, 2, Failing), (50, 3, Failing), (900, 2, Passing), (900, 3, Failing)]
+    {
         let mut shop = soaking();
         let container = restarted_after(run_secs, restarts, shop.after(400).now());
         shop.pods("web", &[container]).after(10).is(verdict, "");
-        assert_eq!(shop.world.report(SHOP).has_crashing_update(), verdict == Failing);
+        assert_eq!(shop.world.report(SHOP).has_crashing_update(), restarts == 3);
         assert!(!shop.after(40).world.report(SHOP).has_crashing_update(), "only a further exit ends the grace period");
         shop.after(2 * run_secs).is(Passing, "");
     }
@@ -102,9 +104,10 @@ fn with_broken_printer() -> Shop {
 fn old_crash_is_named_and_blocks_neither_the_release_nor_its_pruning() {
     let mut shop = with_broken_printer();
     shop.assign(&[deployment("web", 2), deployment("printer", 1)], permit(1), None).pods("web", &[ready()]);
-    shop.after(30).is(Passing, "already broken").restart().after(30).is(Passing, "already broken");
+    shop.after(30).is(Passing, "already broken");
     let report = shop.world.report(SHOP);
     assert!(report.health == Health::Degraded && !report.has_crashing_update() && !shop.has("settings"));
+    shop.restart().after(30).is(Passing, "already broken");
 }
 
 #[test]
@@ -147,6 +150,14 @@ fn service_must_keep_its_endpoints_unless_that_is_declared() {
         shop.after(1).endpoints(port).after(20).is(verdict, text).end_rollout();
         shop.release(&[deployment("web", 3), front]).pods("web", &vec![ready(); pods]).after(20).is(verdict, text);
     }
+}
+
+#[test]
+fn renamed_service_must_have_endpoints_too() {
+    let mut renamed = service("wbe");
+    renamed["metadata"]["name"] = "entrance".into();
+    let mut shop = Shop::new(&[deployment("web", 1), service("web")]);
+    shop.assign(&[deployment("web", 1), renamed], permit(1), None).endpoints(None).after(20).is(Failing, "entrance");
 }
 
 #[test]

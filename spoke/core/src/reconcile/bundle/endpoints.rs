@@ -78,9 +78,10 @@ pub(super) fn list_endpoints(namespace: String, service: String) -> Op {
 fn due_services(bundle: &mut Bundle, now: u64) -> Vec<Identity> {
     let is_before = bundle.release.state.needs_baseline;
     let is_judging = bundle.is_judging();
-    let services = bundle.targets().filter(|(_, object)| {
+    let services = bundle.objects.iter().filter(|(identity, object)| {
+        let may_be_renamed = is_before && object.target.is_none() && identity.kind.is("", "Service");
         let is_forbidden = object.readiness.endpoints.as_ref().is_some_and(|check| check.is_forbidden);
-        service_of(object).is_some() && !is_forbidden
+        (service_of(object).is_some() || may_be_renamed) && !is_forbidden
     });
     let wanted = services.map(|(identity, object)| {
         let is_open = (is_judging || object.readiness.loss.is_some()) && object.baseline.served_ports.is_some();
@@ -111,7 +112,12 @@ fn due_services(bundle: &mut Bundle, now: u64) -> Vec<Identity> {
 }
 
 fn service_of(object: &ObjectState) -> Option<&Service> {
-    object.target.as_ref().filter(|target| !target.allows_empty && !object.is_idle_hook())?.service.as_deref()
+    object
+        .target
+        .as_ref()
+        .filter(|target| !target.allows_empty && target.delegation.is_none() && !object.is_idle_hook())?
+        .service
+        .as_deref()
 }
 
 /// The bundle's workloads in a Service's namespace.

@@ -19,7 +19,7 @@ use crate::object::order::Stage;
 use crate::object::prune::{self, Justification, OtherBundles, PruneRequest, PruneVerdict};
 use crate::port::{Live, Op, Outcome};
 use crate::reconcile::bundle_state::{Bundle, Plan, Step};
-use crate::reconcile::leftovers::UserSearch;
+use crate::reconcile::leftovers::{UserSearch, Users};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::permit::{self, PruneAction, PruneScope};
 use crate::reconcile::request::{Action, Request, into_failure};
@@ -114,19 +114,9 @@ impl BundleReconciler<'_> {
                 is_idle && is_deleted && Some(stage_of(identity, object)) == last_stage
             });
             // A removal and `prune: first` do not wait for Pods, which may be what they are meant to stop.
-            let is_unused =
-                |identity| is_removal || scope == PruneScope::First || bundle.users.allow_deletion(identity);
-            let (due, awaited): (Vec<_>, Vec<_>) = due
-                .filter(|(identity, _)| !permit.keep.contains(identity))
-                .partition(|(identity, _)| is_unused(identity));
-            steps.extend(
-                (!awaited.is_empty())
-                    .then(|| Step::FindUsers(awaited.iter().map(|(identity, _)| (*identity).clone()).collect())),
-            );
-            for (identity, object) in due.into_iter().take(budget.saturating_sub(steps.len())) {
-                let is_terminating = object.live().is_some_and(|live| live.deleting.is_some());
-                steps.push(if is_terminating { Step::Get(identity.clone()) } else { Step::Delete(identity.clone()) });
-            }
+            let users = (!is_removal && scope == PruneScope::All).then_some(&bundle.users);
+            let due = due.filter(|(identity, _)| !permit.keep.contains(identity));
+            steps.extend(deletion_steps(due, users).take(budget.saturating_sub(steps.len())));
         }
         bundle.new_owners = Some(new_owners);
         steps
@@ -309,6 +299,20 @@ impl BundleReconciler<'_> {
             self.fail(identity, operation, &into_failure(outcome));
         }
     }
+}
+
+fn deletion_steps<'a>(
+    due: impl Iterator<Item = (&'a Identity, &'a ObjectState)>,
+    users: Option<&Users>,
+) -> impl Iterator<Item = Step> {
+    let (unused, awaited): (Vec<_>, Vec<_>) =
+        due.partition(|(identity, _)| users.is_none_or(|users| users.allow_deletion(identity)));
+    let deletions = unused.into_iter().map(|(identity, object)| {
+        let is_terminating = object.live().is_some_and(|live| live.deleting.is_some());
+        if is_terminating { Step::Get(identity.clone()) } else { Step::Delete(identity.clone()) }
+    });
+    let awaited: Vec<Identity> = awaited.into_iter().map(|(identity, _)| identity.clone()).collect();
+    deletions.chain((!awaited.is_empty()).then_some(Step::FindUsers(awaited)))
 }
 
 /// Returns whether the permit covers the selected objects, and reports a problem if it does not.

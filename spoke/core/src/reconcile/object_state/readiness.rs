@@ -6,7 +6,7 @@ use super::{Loss, ObjectState, Override};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
-use crate::object::order;
+use crate::object::{order, progressive};
 use crate::port::Live;
 use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
@@ -121,10 +121,13 @@ impl ObjectState {
         }
     }
 
-    pub(crate) fn is_crashing_update(&self) -> bool {
+    /// Whether `crashGrace` applies. A canary needs a long deadline, and its abort is final.
+    pub(crate) fn is_crashing_update(&self, identity: &Identity) -> bool {
+        let is_canary = (progressive::is_canary(&identity.kind) || progressive::is_rollout(&identity.kind))
+            && self.has_change_to_try();
         let is_crashing =
             self.diagnosis().is_some_and(|diagnosis| diagnosis.is_crashing_update) && self.has_new_template();
-        (is_crashing || self.readiness.loss.is_some()) && self.standing() == super::Standing::Fails
+        (is_crashing || is_canary || self.readiness.loss.is_some()) && self.standing() == super::Standing::Fails
     }
 
     pub(crate) fn workload(&self) -> Option<&Workload> {

@@ -100,7 +100,7 @@ impl ObjectState {
         let Some((workload, before)) = self.workload().zip(self.baseline.workload.as_ref()) else { return false };
         let is_empty =
             workload.controller == Controller::DaemonSet && workload.is_observed && workload.pods.desired == 0;
-        let is_declared = self.target.as_ref().is_none_or(|target| target.allows_empty);
+        let is_declared = self.target.as_ref().is_none_or(|target| target.allows_empty || target.delegation.is_some());
         is_empty && before.had_pods && before.placement != workload.template.placement && !is_declared
     }
 
@@ -126,7 +126,7 @@ impl ObjectState {
     }
 
     /// A new label gives a workload's Pods nothing new to run. A rollback has the earlier template, and Pods to replace.
-    fn has_change_to_try(&self) -> bool {
+    pub(super) fn has_change_to_try(&self) -> bool {
         let releases_another = self.target.as_ref().is_some_and(|target| target.subject.is_some());
         let Some(workload) = self.workload() else { return self.baseline.is_changed || releases_another };
         let is_updating =

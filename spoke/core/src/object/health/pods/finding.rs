@@ -75,6 +75,8 @@ pub(crate) struct Finding {
     pub(crate) exit: Option<Digest>,
     /// That container has been ready for a while since.
     pub(crate) is_recovering: bool,
+    /// How often it has exited.
+    pub(crate) exits: u32,
 }
 
 /// Examines one Pod.
@@ -251,7 +253,12 @@ impl Inspector<'_> {
         };
         let exit = Some(Digest::of_parts([container.status.name.as_bytes(), &exit.exit_code.to_be_bytes()]));
         // Each restart can make the Pod ready for a moment.
-        Finding { exit, since: self.pod.metadata.creation_timestamp.0, ..finding }
+        Finding {
+            exit,
+            exits: container.status.restart_count + u32::from(container.status.state.running.is_none()),
+            since: self.pod.metadata.creation_timestamp.0,
+            ..finding
+        }
     }
 
     fn image_pull(&self, container: &Subject<'_>, label: &str, waiting: &ContainerWaiting) -> Finding {
@@ -281,6 +288,7 @@ impl Inspector<'_> {
             is_outdated: false,
             exit: None,
             is_recovering: false,
+            exits: 0,
         }
     }
 

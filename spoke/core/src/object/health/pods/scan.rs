@@ -140,6 +140,7 @@ impl PodScan {
             is_outdated: true,
             exit: None,
             is_recovering: false,
+            exits: 0,
         };
         (Some(finding), stuck)
     }
