@@ -103,6 +103,20 @@ tests:
 
 - interval: 1m
   input_series:
+  - {series: 'drover_hub_learner_waiting{job="drover-hub", instance="a", learner="0b", reason="behind"}', values: 1x3 stale}
+  - {series: 'drover_hub_learner_waiting{job="drover-hub", instance="a", learner="0c", reason="content_missing"}', values: 1x20}
+  alert_rule_test:
+  - {alertname: DroverHubReplicaNotVoting, eval_time: 5m, exp_alerts: []}
+  - alertname: DroverHubReplicaNotVoting
+    eval_time: 12m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, learner: 0c, reason: content_missing, severity: warning}
+      exp_annotations:
+        summary: A Drover hub replica cannot become a voter
+        description: Replica 0c cannot take over from the leader (content_missing). `drover hub status` has the next step.
+
+- interval: 1m
+  input_series:
   - {series: 'drover_hub_diverged{job="drover-hub", instance="a"}', values: 0x1 1x2 0x5}
   - {series: 'drover_hub_diverged{job="drover-hub", instance="b"}', values: 0x1 1x2 0x5}
   alert_rule_test:

@@ -47,6 +47,15 @@ groups:
       description: >-
         {{ $labels.instance }} is {{ $value }} log entries behind. Check its disk and its connection to the leader.
 
+  - alert: DroverHubReplicaNotVoting
+    expr: max by (job, learner, reason) (drover_hub_learner_waiting) == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: A Drover hub replica cannot become a voter
+      description: >-
+        Replica {{ $labels.learner }} cannot take over from the leader ({{ $labels.reason }}). `drover hub status` has the next step.
+
   - alert: DroverHubContentMissing
     expr: drover_hub_bodies_missing > 0
     for: 5m

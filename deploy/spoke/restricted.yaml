@@ -199,6 +199,7 @@ spec:
       serviceAccountName: drover-spoke
       securityContext:
         runAsNonRoot: true
+        # On OpenShift, remove runAsUser and fsGroup: the restricted-v2 SCC assigns its own and rejects these.
         runAsUser: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}

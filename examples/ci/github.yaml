@@ -10,7 +10,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
-      - run: drover plan --live --against "origin/$GITHUB_BASE_REF" -o markdown >> "$GITHUB_STEP_SUMMARY"
+      # HEAD is the merge commit. A re-run keeps it, while the base branch may have moved on.
+      - run: drover plan --live --against HEAD^1 -o markdown >> "$GITHUB_STEP_SUMMARY"
         env:
           DROVER_CONTEXT: ci.json
           DROVER_API_TOKEN: ${{ secrets.DROVER_API_TOKEN }}

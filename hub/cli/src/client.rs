@@ -163,6 +163,7 @@ impl Client {
         let mut delay = RETRY_DELAY_MIN;
         loop {
             let (mut reasons, mut stale, mut slow) = (Vec::new(), None, Vec::new());
+            let mut has_answered = false;
             for address in self.addresses() {
                 let channel = match self.connect(&address).await {
                     Ok(channel) => Transport::new(channel, header.clone()),
@@ -190,6 +191,7 @@ impl Client {
                         return Ok(response.into_inner());
                     }
                     Err(status) if can_retry(&status) => {
+                        has_answered |= status.code() == Code::Unavailable && status.source().is_none();
                         self.connection = None;
                         reasons.push(format!("{address}: {}", error_chain(&status)));
                     }
@@ -206,6 +208,9 @@ impl Client {
                 return Err(Error::TimedOut { addresses: slow.join(", "), limit: self.request_timeout });
             }
             if started.elapsed() >= RETRY_TIMEOUT {
+                if has_answered {
+                    return Err(Error::Unavailable(reasons.join("; ")));
+                }
                 let context = self.context.path.display().to_string();
                 return Err(Error::Unreachable { reasons: reasons.join("; "), context });
             }
@@ -239,7 +244,7 @@ impl Client {
             let _ = self.check_expiry(response.get_ref().caller.as_ref().and_then(Validity::of_api_token));
         }
         // Any index above 0 spares the replica a round trip to the leader.
-        let request = ListReplicasRequest { min_applied_index: 1 };
+        let request = ListReplicasRequest { min_applied_index: 1, check_learners: false };
         let mut client = status_service(channel);
         if let Ok(Ok(response)) = tokio::time::timeout(DISCOVERY_TIMEOUT, client.list_replicas(request)).await
             && !response.metadata().contains_key(LEADERLESS)

@@ -20,6 +20,9 @@ pub enum Error {
         /// Path of the context file.
         context: String,
     },
+    /// A replica answered, but none could serve the request.
+    #[error("the hub is running, but cannot serve this request: {0}")]
+    Unavailable(String),
     /// The URL given to `drover login` did not respond.
     #[error(
         "cannot reach the hub at {url}: {reason}\ncheck the URL and that drover-hub runs with --web; for a private \
@@ -70,7 +73,10 @@ impl Error {
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Refused(_) | Self::Unsupported => 1,
-            Self::Unreachable { .. } | Self::ConsoleUnreachable { .. } | Self::TimedOut { .. } => 3,
+            Self::Unreachable { .. }
+            | Self::Unavailable(_)
+            | Self::ConsoleUnreachable { .. }
+            | Self::TimedOut { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
             Self::SpokeUnavailable(_) => 8,

@@ -67,10 +67,10 @@ pub use goals::{
 pub use helm_ignore::HelmIgnore;
 pub use input::{
     Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, LateValues, Patch,
-    PinnedCopy, Provider, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools, Values,
+    PinnedCopy, Provider, Purpose, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools, Values,
 };
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
-pub use late_values::listed_name;
+pub use late_values::{listed_name, sampled_note};
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
 pub use previous_plan::PreviousPlan;
@@ -79,7 +79,7 @@ pub use render_plan::RenderPlan;
 pub use renderings::{RenderFailure, Rendering, Renderings, Unrendered};
 pub use source_recipes::{RecipePasses, SourceRecipes, source_recipes};
 pub use touched::CommitInputs;
-pub use unread_files::unread_files;
+pub use unread_files::{unread_files, unused_patterns};
 pub use unused::unused;
 pub use variables::{ClusterFacts, Layers, Resolved, SharedDeclarations, layers};
 

@@ -135,9 +135,18 @@ features! {
     LateVariables { level: 9, text: "`late` variables", fields: ["Bundle.variables.*.late"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
     Guarantees { level: 10, text: "the rollout guarantees" }
+    SkipCrds { level: 10, text: "`skipCrds`", fields: ["Bundle.render.helm.skipCrds"] }
+    LateChecks {
+        level: 10, text: "`checkAllValues`, and rollouts that start before all late values are checked",
+        fields: ["Bundle.render.checkAllValues"]
+    }
     Verdicts {
         level: 10, rules: proto_model::verdict::APPLY_RULES, text: "verdicts, rollbacks that keep protected objects, and `rollbackHooks`",
         fields: ["RolloutPolicy.rollbackHooks"]
+    }
+    Restores {
+        level: 10, rules: proto_model::verdict::APPLY_RULES,
+        text: "objects that a cluster's backup brought back, refused renewals, and the repair of a restored hub"
     }
 }
 

@@ -47,8 +47,10 @@ pub const PATCH_BYTES_PER_BUNDLE_MAX: usize = 4 * 1024 * 1024;
 pub const RENDERINGS_PER_BUNDLE_MAX: usize = 1_000;
 /// Variables that one rendering binds late. Further ones are bound early.
 pub const LATE_VARIABLES_MAX: usize = 16;
-/// Different late values of one rendering that hold only their clusters. Each costs another check, and more hold the bundle.
+/// Refused samples of one rendering that hold only their clusters. Each costs another round of samples, and more hold the bundle.
 pub const LATE_REFUSALS_MAX: usize = 8;
+/// Different sets of late values of one bundle that the hub all checks unasked. Early binding affords as many renderings.
+pub const LATE_CHECKED_SETS_MAX: usize = RENDERINGS_PER_BUNDLE_MAX;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.
 pub const CONCURRENT_RENDERINGS_MAX: usize = 8;
 /// Nesting of a YAML or JSON document.

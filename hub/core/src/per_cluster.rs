@@ -1,8 +1,10 @@
-//! Decides in which order the clusters of a chart with generated values are rendered, and whether the bundle is published
-//! before all of them are.
+//! Decides in which order the clusters of a bundle with generated or late values are rendered, and whether it is
+//! published before all of them are.
 //!
 //! If it is, the remaining clusters get [pending](crate::state::pending) goals. Otherwise the bundle is held.
 
+#[cfg(test)]
+mod late_tests;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +15,8 @@ use roaring::RoaringBitmap;
 
 use crate::desired::publish::DesiredBundle;
 use crate::desired::{
-    ClusterFacts, Goals, Inputs, PerCluster, RenderInput, RenderPlan, Renderings, SharedDeclarations, Unrendered,
+    ClusterFacts, Goals, Inputs, PerCluster, Purpose, RenderInput, RenderPlan, Renderings, SharedDeclarations,
+    Unrendered,
 };
 use crate::feature::Feature;
 use crate::planner::rollout::{Candidate, assign_groups};
@@ -21,7 +24,7 @@ use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::source::catalog::{Catalog, DefectReason, full_name};
 use crate::state::Fleet;
 use crate::state::command::{Command, Pair};
-use crate::status::{STILL_RENDERING, describe_rendering};
+use crate::status::{STILL_RENDERING, describe_late_checks, describe_rendering};
 
 /// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
 const FIRST_CLUSTERS_MAX: usize = 16;
@@ -31,6 +34,14 @@ const REQUESTED_MAX: usize = 500;
 const JOINING_MAX: u64 = 100;
 const PAIRS_PER_COMMAND: usize = 400;
 const _: () = assert!(PAIRS_PER_COMMAND * 128 < crate::limits::ENTRY_BYTES_MAX);
+
+/// How many inputs of a bundle to list.
+#[derive(Clone, Copy)]
+enum Extent {
+    UpTo(usize),
+    /// Checks beyond the first group would only delay it.
+    FirstGroup,
+}
 
 /// The first inputs of each bundle in `parts`, among those that have no result.
 #[must_use]
@@ -51,9 +62,19 @@ pub fn first_clusters(
     let inputs = bundles.iter().flat_map(|(name, parts)| {
         let numbers = plan.targets(name);
         let targets = Vec::from_iter(all.iter().filter(|cluster| numbers.contains(cluster.number)));
-        next_inputs(fleet, (&expected_policy(fleet, catalog, name), &targets), parts, FIRST_CLUSTERS_MAX)
+        let extent = if are_checks(parts) { Extent::FirstGroup } else { Extent::UpTo(FIRST_CLUSTERS_MAX) };
+        next_inputs(fleet, (&expected_policy(fleet, catalog, name), &targets), parts, extent)
     });
     inputs.collect()
+}
+
+fn are_checks(parts: &[Unrendered]) -> bool {
+    parts.iter().all(|part| part.purpose == Purpose::LateCheck)
+}
+
+/// Whether a goal is withheld for a cause, such as a failed check. Those causes are not stored.
+fn is_refusal(pair: &Pair) -> bool {
+    pair.is_withheld() && !pair.is_pending()
 }
 
 /// Only the leader knows a default policy that another source declares.
@@ -65,12 +86,12 @@ fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolic
         .unwrap_or_else(RolloutPolicySpec::built_in)
 }
 
-/// The first `count` inputs of one bundle, in the order in which its rollout needs them. `targets` are all its clusters.
+/// The first inputs of one bundle, in the order in which its rollout needs them. `targets` are all its clusters.
 fn next_inputs(
     fleet: &Fleet,
     (policy, targets): (&RolloutPolicySpec, &[&ClusterFacts]),
     unrendered: &[Unrendered],
-    count: usize,
+    extent: Extent,
 ) -> Vec<RenderInput> {
     let Some(first) = unrendered.first() else { return Vec::new() };
     let bundle = fleet.bundles.get(&first.input.bundle);
@@ -90,16 +111,25 @@ fn next_inputs(
     let mut rejected = Vec::from_iter(bundle.iter().flat_map(|bundle| &bundle.rejected_in).copied());
     rejected.sort_unstable_by_key(|(_, pair)| *pair);
     let rejected: RoaringBitmap = rejected.iter().rev().take(2).map(|(cluster, _)| *cluster).collect();
-    let parts = unrendered.iter().flat_map(|part| part.clusters.iter().map(move |(number, _)| (*number, part)));
-    let mut parts: BTreeMap<u32, &Unrendered> = parts.collect();
+    let mut parts: BTreeMap<u32, Vec<(Digest, &Unrendered)>> = BTreeMap::new();
+    for part in unrendered {
+        part.clusters.iter().for_each(|(number, input)| parts.entry(*number).or_default().push((*input, part)));
+    }
     let names: BTreeMap<u32, &str> = targets.iter().map(|cluster| (cluster.number, &*cluster.name)).collect();
+    let count = match extent {
+        Extent::UpTo(count) => count,
+        Extent::FirstGroup if parts.len() <= FIRST_CLUSTERS_MAX => FIRST_CLUSTERS_MAX,
+        Extent::FirstGroup => {
+            let first = groups.values().map(|members| members & &available).find(|members| !members.is_empty());
+            (first.unwrap_or_default() | &rejected).iter().count().clamp(1, FIRST_CLUSTERS_MAX)
+        }
+    };
     let order = groups.values().flatten().filter(|number| available.contains(*number));
     let order = rejected.iter().chain(order).chain(groups.values().flatten());
-    let inputs = order.filter_map(|number| {
-        let part = parts.remove(&number)?;
-        Some(part.input.for_cluster(names.get(&number)?, part.template))
-    });
-    inputs.take(count).collect()
+    let needed = order.filter_map(|number| Some((*names.get(&number)?, parts.remove(&number)?)));
+    let needed = needed.flat_map(|(name, own)| own.into_iter().map(move |(input, part)| (name, input, part)));
+    let mut seen = BTreeSet::new();
+    needed.filter(|(_, input, _)| seen.insert(*input)).take(count).map(|(name, _, part)| part.input_for(name)).collect()
 }
 
 /// Collects the fills, requests and holds of one source's bundles.
@@ -127,7 +157,7 @@ impl<'a> PerClusterPlan<'a> {
     }
 
     pub fn add(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
-        self.fill(name, desired, &per_cluster.promises);
+        self.fill(name, desired, per_cluster);
         if per_cluster.unrendered.is_empty() {
             return;
         }
@@ -141,16 +171,19 @@ impl<'a> PerClusterPlan<'a> {
             total += clusters.len();
             if pair.is_pending() {
                 pending += clusters.len();
-                displaces_content |= old.any(|old| !old.is_withheld());
+                // A new leader repeats the failed checks, which is no change either.
+                displaces_content |=
+                    old.any(|old| !old.is_withheld() || per_cluster.has_late_checks && is_refusal(&old));
             } else {
                 is_changed |= old.any(|old| old != *pair);
             }
         }
         // A new comment or Helm version renders every cluster again, and must not start a rollout.
         let may_be_unchanged = displaces_content && !is_changed;
-        if has_cached || pending == total || may_be_unchanged || !self.allows_pending(name, desired) {
+        if has_cached || pending == total || may_be_unchanged || !self.allows_pending(name, desired, per_cluster) {
             let is_join = goal.is_some() && !displaces_content && !is_changed && pending <= JOINING_MAX;
-            self.held.push((name.to_owned(), (!is_join).then(|| describe_rendering(pending, total))));
+            let describe = if are_checks(&per_cluster.unrendered) { describe_late_checks } else { describe_rendering };
+            self.held.push((name.to_owned(), (!is_join).then(|| describe(pending, total))));
         }
     }
 
@@ -169,7 +202,8 @@ impl<'a> PerClusterPlan<'a> {
         (self.fills, self.incomplete)
     }
 
-    fn fill(&mut self, name: &str, desired: &DesiredBundle, promises: &[(Pair, RoaringBitmap)]) {
+    fn fill(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
+        let promises = &per_cluster.promises;
         let Some(bundle) = self.fleet.bundles.get(name).filter(|_| !promises.is_empty()) else { return };
         let (goal, mut promised) = (bundle.wanted().0, RoaringBitmap::new());
         for (promise, clusters) in promises {
@@ -177,7 +211,12 @@ impl<'a> PerClusterPlan<'a> {
                 clusters.iter().filter(|cluster| self.fleet.pair_of(goal.get(cluster).copied()) == Some(*promise)),
             );
         }
-        let rendered = desired.goal.iter().filter(|(pair, _)| !pair.is_withheld());
+        // A failed check settles its promise too. A publish would add a revision, which a rollback would then return to.
+        if per_cluster.has_late_checks && self.fleet.supports(Feature::LateChecks) {
+            let refused = desired.goal.iter().filter(|(pair, _)| is_refusal(pair)).flat_map(|(_, clusters)| clusters);
+            promised.extend(refused.filter(|cluster| self.fleet.is_pending(goal.get(cluster))));
+        }
+        let rendered = desired.goal.iter().filter(|(pair, _)| !pair.is_pending());
         let pairs = rendered.flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (cluster, *pair)));
         let pairs: Vec<(u32, Pair)> = pairs.filter(|(cluster, _)| promised.contains(*cluster)).collect();
         for part in pairs.chunks(PAIRS_PER_COMMAND) {
@@ -194,16 +233,16 @@ impl<'a> PerClusterPlan<'a> {
         let is_cached = |(_, input): &(u32, Digest)| self.fleet.renderings.contains_key(input);
         let cached = unrendered.iter().filter_map(|part| {
             let clusters: Vec<_> = part.clusters.iter().copied().filter(is_cached).collect();
-            (!clusters.is_empty()).then(|| Unrendered { input: part.input.clone(), template: part.template, clusters })
+            (!clusters.is_empty()).then(|| Unrendered { input: part.input.clone(), clusters, ..*part })
         });
         let cached: Vec<Unrendered> = cached.collect();
         let (parts, count) = if cached.is_empty() { (unrendered, REQUESTED_MAX) } else { (&cached[..], usize::MAX) };
         let policy = desired.policy.as_deref().cloned().unwrap_or_else(RolloutPolicySpec::built_in);
-        self.missing.extend(next_inputs(&self.fleet, (&policy, &targets), parts, count));
+        self.missing.extend(next_inputs(&self.fleet, (&policy, &targets), parts, Extent::UpTo(count)));
         !cached.is_empty()
     }
 
-    fn allows_pending(&self, name: &str, desired: &DesiredBundle) -> bool {
+    fn allows_pending(&self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) -> bool {
         let fleet = &self.fleet;
         // An older commit can be promoted, and its pending goals would never be filled.
         let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
@@ -212,6 +251,7 @@ impl<'a> PerClusterPlan<'a> {
         let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
             item.spec.replaces.iter().any(|old| fleet.bundles.contains_key(&full_name(&item.source, old)))
         });
-        fleet.supports(Feature::PendingGoals) && !is_promoted && !is_recovering && !takes_over
+        let feature = if per_cluster.has_late_checks { Feature::LateChecks } else { Feature::PendingGoals };
+        fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over
     }
 }

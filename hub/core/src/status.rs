@@ -46,6 +46,7 @@ pub use review::{action_warning, approval_warning, review_notes};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
+pub(crate) use rollout_summary::describe_late_checks;
 pub use rollout_summary::{
     RolloutState, RolloutSummary, STILL_RENDERING, describe_rendering, rollout_summaries, rollout_summaries_where,
 };

@@ -168,6 +168,38 @@ pub enum ReadError {
     Corrupt { commit: String, reason: String },
 }
 
+pub(crate) const SHA256_UNSUPPORTED: &str =
+    "the repository has SHA-256 object ids, which Drover cannot read; use one with SHA-1, which is Git's default";
+
+impl ReadError {
+    /// The message for a user's own checkout, which no fetch repairs and which must not be removed.
+    #[must_use]
+    pub fn in_checkout(&self, checkout: &Path) -> String {
+        let place = checkout.display();
+        let is_promisor =
+            |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "promisor");
+        let packs = crate::mirror::open_any(checkout)
+            .ok()
+            .and_then(|repository| repository.common_dir().join("objects/pack").read_dir().ok());
+        let is_partial = packs.is_some_and(|packs| packs.flatten().any(is_promisor));
+        match self {
+            Self::Mirror { reason, .. } if reason.contains("sha256") || reason.contains("objectFormat") => {
+                format!("{place}: {SHA256_UNSUPPORTED}")
+            }
+            Self::Corrupt { commit, .. } | Self::NoCommit { commit } if is_partial => {
+                format!(
+                    "{place} is a partial clone and lacks files of commit {commit}; clone without --filter, or run `git fetch --refetch --no-filter`"
+                )
+            }
+            Self::Mirror { reason, .. } | Self::Corrupt { reason, .. } => {
+                format!("the Git repository in {place} cannot be read: {reason}; check it with `git fsck`")
+            }
+            Self::NoCommit { commit } => format!("{place} has no commit {commit}; run `git fetch`"),
+            other => other.to_string(),
+        }
+    }
+}
+
 fn hint(found: &[String]) -> String {
     if found.is_empty() {
         return ": check the source's ref (a commit id must be complete)".to_owned();

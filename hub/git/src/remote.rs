@@ -264,6 +264,9 @@ impl<'a> Remote<'a> {
         let url = self.location.url();
         let reason = explain(error);
         let all = causes(error).join(": ");
+        if contains_any(&all, &["hash sized 64", "extensions.objectFormat"]) {
+            return FetchError::Unsupported { url, reason: crate::error::SHA256_UNSUPPORTED.into() };
+        }
         if error.is_unauthenticated()
             || error.is_permission_denied()
             || contains_any(&all, &["status 401", "status 403", "No credentials"])

@@ -183,6 +183,7 @@ pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
             let mut helm = chart_fields(chart);
             (helm["releaseName"], helm["values"]) = (json!(release), shared_values.into());
             helm["valuesFiles"] = files(&first.values_files[..file_count]).into();
+            helm["skipCrds"] = first.settings.skips_crds.then_some(true).into();
             render.insert("helm".into(), compact(helm).into());
         }
     }

@@ -24,13 +24,29 @@ pub(crate) struct Shared {
     pub(crate) passed: BTreeSet<Vec<String>>,
 }
 
-/// Each entry has its estimated size.
 #[derive(Default)]
-pub(crate) struct LateCache(Mutex<BTreeMap<Digest, (Shared, usize)>>);
+pub(crate) struct LateCache {
+    /// Each entry has its estimated size.
+    shared: Mutex<BTreeMap<Digest, (Shared, usize)>>,
+    /// Spares `plan` the checks of a bundle that is the same in both trees.
+    passed_checks: Mutex<BTreeSet<Digest>>,
+}
 
 impl LateCache {
+    pub(crate) fn has_passed(&self, check: &Digest) -> bool {
+        self.passed_checks.lock().contains(check)
+    }
+
+    pub(crate) fn record_pass(&self, check: Digest) {
+        let mut passed = self.passed_checks.lock();
+        if passed.len() >= limits::LATE_PASSED_CHECKS_MAX {
+            passed.clear();
+        }
+        passed.insert(check);
+    }
+
     pub(crate) fn get(&self, key: &Digest) -> Option<Shared> {
-        self.0.lock().get(key).map(|(shared, _)| shared.clone())
+        self.shared.lock().get(key).map(|(shared, _)| shared.clone())
     }
 
     pub(crate) fn insert(&self, key: Digest, shared: &Shared) {
@@ -39,7 +55,7 @@ impl LateCache {
         if bytes > limits::LATE_CACHE_BYTES_MAX {
             return;
         }
-        let mut entries = self.0.lock();
+        let mut entries = self.shared.lock();
         entries.remove(&key);
         if entries.values().map(|(_, bytes)| bytes).sum::<usize>() + bytes > limits::LATE_CACHE_BYTES_MAX {
             entries.clear();
@@ -50,6 +66,6 @@ impl LateCache {
 
 impl fmt::Debug for LateCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} shared renderings", self.0.lock().len())
+        write!(f, "{} shared renderings", self.shared.lock().len())
     }
 }

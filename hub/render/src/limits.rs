@@ -24,7 +24,15 @@ pub const RENDER_POLL_MILLIS: u64 = 10;
 pub const CHART_CACHE_BYTES_MAX: u64 = 1 << 30;
 /// Renderings whose CRDs are cached for the charts that depend on them.
 pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
-/// Clusters whose late values are checked for one rendering.
+/// Different sets of late values of one bundle that a working tree has all checked without `--all-values`.
+pub const LATE_LINTED_SETS_MAX: usize = 100;
+/// Passed checks that are remembered in memory.
+pub const LATE_PASSED_CHECKS_MAX: usize = 20_000;
+/// The values of one ConfigMap or Secret, as the API server limits them.
+pub const CONFIG_DATA_BYTES_MAX: usize = 1024 * 1024;
+/// The annotations of one object, likewise.
+pub const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
+/// Clusters whose late values are sampled for one rendering.
 pub const LATE_SAMPLES_MAX: usize = 256;
 /// Regular expressions, and arguments of string functions, that each late value is tested against.
 pub const LATE_LITERALS_MAX: usize = 512;

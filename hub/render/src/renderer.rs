@@ -27,6 +27,17 @@ pub struct Renderer {
     pub programs: Arc<Programs>,
     pub charts: ChartCache,
     pub keys: DecryptionKeys,
+    pub late_scope: LateScope,
+}
+
+/// The late values that are checked in a working tree, besides the samples.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum LateScope {
+    /// All of a bundle that has at most [`limits::LATE_LINTED_SETS_MAX`] sets.
+    #[default]
+    SmallBundles,
+    All,
+    Cluster(String),
 }
 
 impl Default for Renderer {
@@ -36,6 +47,7 @@ impl Default for Renderer {
             programs: Arc::default(),
             charts: ChartCache::default(),
             keys: DecryptionKeys::default(),
+            late_scope: LateScope::default(),
         }
     }
 }

@@ -9,12 +9,15 @@ mod fetch_base;
 mod ignored;
 mod image_markers;
 pub mod images;
+mod late_checks;
 mod late_notes;
 pub mod lock;
 mod macs;
 mod object_notes;
 pub mod plan;
 mod service_notes;
+mod shared_crds;
+mod sizes;
 mod source_role;
 pub mod tree;
 mod variable_notes;
@@ -219,11 +222,13 @@ impl Worktree {
                 self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
         }
         self.defects.extend(late_notes::notes(&self.catalog, &inputs));
-        let render = |index: usize| renderer.render_with(&inputs[index], &read, &|| true, decryption);
-        let mut results = parallel_map(inputs.len(), render);
+        let render = |input: &RenderInput| renderer.render_with(input, &read, &|| true, decryption);
+        let mut results = parallel_map(inputs.len(), |index| render(&inputs[index]));
         results.sort_by_key(|(index, _)| *index);
+        let checks = late_checks::LateChecks::new(&renderer.late_scope, &inputs);
+        self.defects.extend(checks.notes(&self.catalog));
         for (input, (_, result)) in inputs.iter().zip(results) {
-            match result {
+            match result.and_then(|shared| checks.run(input, &shared, render).map(|()| shared)) {
                 Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
                 Err(error) => {
                     renderings.failed.insert(input.digest);
@@ -263,12 +268,14 @@ impl Worktree {
         self.unused_clusters(&mut defects);
         defects.extend(unused(&self.catalog, &self.metas()));
         self.duplicate_owner_notes(&mut defects);
+        self.shared_crd_notes(&mut defects);
         self.rollout_notes(&mut defects);
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
         self.host_notes(&mut defects);
         self.object_notes(&mut defects);
+        self.check_sizes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
             if let Some(goal) = self.goals.bundles.get(full_path)

@@ -504,7 +504,13 @@ fn renderer(args: &Run, dir: &DataDir) -> Renderer {
     let keys = args.credentials_dir.clone().map_or_else(DecryptionKeys::default, |folder| {
         DecryptionKeys::new(move |name| hub_credentials::age_keys(&folder, name).map_err(|error| error.to_string()))
     });
-    Renderer { kube_version: args.kube_version.clone(), programs: Arc::new(programs), charts, keys }
+    Renderer {
+        kube_version: args.kube_version.clone(),
+        programs: Arc::new(programs),
+        charts,
+        keys,
+        late_scope: hub_render::LateScope::default(),
+    }
 }
 
 #[cfg(test)]

@@ -47,6 +47,7 @@ pub struct Metrics {
     rollouts: Family<[(&'static str, &'static str); 1], Gauge>,
     pub impaired: Gauge,
     pub bodies_missing: Gauge,
+    learner_waiting: Family<[(&'static str, String); 2], Gauge>,
     pub applied_index: Gauge,
     pub leads: Gauge,
     pub ready: Gauge,
@@ -89,6 +90,7 @@ impl Default for Metrics {
             rollouts: metric(r, "rollouts", "Rollouts by state; exported only by the leader"),
             impaired: metric(r, "impaired", "1 if rollouts are on hold because many clusters disconnected at once"),
             bodies_missing: metric(r, "bodies_missing", "Bodies that this replica has yet to fetch"),
+            learner_waiting: metric(r, "learner_waiting", "1 for each replica that cannot vote yet, by reason"),
             applied_index: metric(r, "applied_index", "Index of the last log entry applied"),
             leads: metric(r, "leads", "1 if this replica is the leader"),
             ready: metric(r, "ready", "1 if /readyz reports that this replica is ready"),
@@ -146,6 +148,14 @@ impl Metrics {
         }
         for (state, count) in counts {
             self.rollouts.get_or_create(&[("state", state)]).set(count);
+        }
+    }
+
+    /// Each learner's id, with the reason.
+    pub(crate) fn waiting_learners(&self, learners: Vec<(String, &'static str)>) {
+        self.learner_waiting.clear();
+        for (replica, reason) in learners {
+            self.learner_waiting.get_or_create(&[("learner", replica), ("reason", reason.to_owned())]).set(1);
         }
     }
 

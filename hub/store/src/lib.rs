@@ -7,11 +7,13 @@
 //! All calls block: call them from `spawn_blocking`.
 
 mod error;
+mod file;
 mod key;
 mod record;
 mod store;
 
 pub use error::{KeyError, StoreError, is_damaged};
+pub use file::open_or_create;
 pub use key::{SealError, SealingKey};
 pub use record::Kind;
 pub use store::Store;

@@ -7,7 +7,7 @@ use std::{fmt, fs};
 
 use parking_lot::RwLock;
 use proto_model::{Digest, limits};
-use redb::{Builder, Database, DatabaseError, ReadableDatabase, TableDefinition};
+use redb::{Database, DatabaseError, ReadableDatabase, TableDefinition};
 
 use crate::error::{StoreError, is_damaged};
 use crate::key::SealingKey;
@@ -55,7 +55,7 @@ impl Store {
         let created = fs::create_dir_all(dir);
         created.map_err(|source| StoreError::Read { path: path.clone(), cause: Box::new(redb::Error::Io(source)) })?;
         let at = path.clone();
-        let opener = move || Builder::new().set_cache_size(limits::BODY_CACHE_BYTES).create(&at);
+        let opener = move || crate::open_or_create(&at, limits::BODY_CACHE_BYTES);
         Self::open_with(path, key, Box::new(opener))
     }
 

@@ -25,6 +25,8 @@ use crate::error::{Error, Step, timed_out};
 const CHECK_CLOCK: &str = "check the clocks of this machine and of the hub";
 const CHECK_SERVER: &str = "the server is not this hub; check the address, and that load balancers and proxies pass \
                             TLS through instead of terminating it";
+const CHECK_PREAMBLE: &str = "the server could not read the handshake; turn off the PROXY protocol on the load balancer, \
+                              and check that the address is the hub's";
 pub(crate) const CHECK_BACKEND: &str =
     "check that the hub is running, and that load balancers and firewalls pass TLS for this host name (SNI) to it";
 
@@ -109,6 +111,7 @@ fn hint(error: &io::Error) -> &'static str {
         Some(rustls::Error::InvalidCertificate(
             Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
         )) => CHECK_CLOCK,
+        Some(rustls::Error::AlertReceived(rustls::AlertDescription::DecodeError)) => CHECK_PREAMBLE,
         Some(_) => CHECK_SERVER,
         None => CHECK_BACKEND,
     }

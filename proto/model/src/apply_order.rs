@@ -48,13 +48,29 @@ pub fn position(kind: &GroupKind, order: i32) -> Position {
 
 /// Sorts manifests into apply order, keeping the given order among equals. An invalid annotation counts as 0.
 pub fn sort(manifests: &mut [Json]) {
-    manifests.sort_by_cached_key(|manifest| {
-        let names = [ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION];
-        let annotation = names.into_iter().find_map(|name| object::annotation(manifest, name));
-        let order = annotation.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
-        let field = |name: &str| manifest.get(name).and_then(Json::as_str).unwrap_or_default();
-        position(&GroupKind::of(field("apiVersion"), field("kind")), order)
-    });
+    manifests.sort_by_cached_key(position_of);
+}
+
+#[must_use]
+pub fn position_of(manifest: &Json) -> Position {
+    let names = [ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION];
+    let annotation = names.into_iter().find_map(|name| object::annotation(manifest, name));
+    let order = annotation.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+    let field = |name: &str| manifest.get(name).and_then(Json::as_str).unwrap_or_default();
+    position(&GroupKind::of(field("apiVersion"), field("kind")), order)
+}
+
+/// Whether the author put `earlier` before `later`, so that admission may accept the second only after the first.
+///
+/// A hook Job and its account do not count: they come with every release of a chart, which would never fail its preflight.
+#[must_use]
+pub fn is_declared_before(earlier: (&GroupKind, i32), later: (&GroupKind, i32)) -> bool {
+    let runs_hook = |(kind, order): (&GroupKind, i32)| {
+        let is_account = kind.is("", "ServiceAccount") || kind.group == "rbac.authorization.k8s.io";
+        order.saturating_abs() >= HOOK_ORDER_OFFSET / 2 && (is_account || kind.is("batch", "Job") || kind.is("", "Pod"))
+    };
+    let [first, second] = [earlier, later].map(|(kind, order)| position(kind, order));
+    first < second && first.order < second.order && !runs_hook(earlier) && !runs_hook(later)
 }
 
 /// Kinds share a rank when none of them needs another to exist first.

@@ -43,6 +43,8 @@ pub struct Use {
     pub pointer: String,
     /// Whether the reference has its own default, which an empty value selects.
     pub has_default: bool,
+    /// How many such references the scalar has.
+    pub count: u32,
 }
 
 /// A binding failure. Identifies the object and the field, and never includes a value.
@@ -154,16 +156,28 @@ pub fn bind(manifest: &Json, variables: &Variables, binds: &BTreeMap<String, Bin
 pub fn uses(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<BTreeSet<Use>, BindError> {
     let mut found = BTreeSet::new();
     for site in sites_of(manifest, binds)? {
-        let (pointer, identity) = (site.pointer, site.identity);
-        found.extend(site.refs.into_iter().filter(|reference| reference.is_listed).map(|reference| Use {
-            has_default: reference.default.is_some(),
-            name: reference.name,
-            form: reference.form,
-            identity,
-            pointer: pointer.clone(),
+        let mut counts: BTreeMap<_, u32> = BTreeMap::new();
+        for reference in site.refs.into_iter().filter(|reference| reference.is_listed) {
+            *counts.entry((reference.name, reference.form, reference.default.is_some())).or_default() += 1;
+        }
+        found.extend(counts.into_iter().map(|((name, form, has_default), count)| Use {
+            name,
+            form,
+            identity: site.identity,
+            pointer: site.pointer.clone(),
+            has_default,
+            count,
         }));
     }
     Ok(found)
+}
+
+impl Use {
+    /// Its share of [`limits::BINDING_BYTES_MAX`].
+    #[must_use]
+    pub fn substituted_bytes(&self, variables: &Variables) -> usize {
+        variables.0.get(&self.name).map_or(0, |value| value.text().len().saturating_mul(self.count as usize))
+    }
 }
 
 fn sites_of(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<Vec<Site>, BindError> {

@@ -160,7 +160,7 @@ impl Refusal {
         match self {
             Self::Revoked => "the certificate was revoked; join again with a new token",
             Self::DuplicateIdentity => {
-                "duplicate identity: two spokes use this cluster name; run `drover cluster replace`"
+                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
             }
             Self::OtherCluster => {
                 "cluster was reinstalled or cloned: this name is registered to another cluster; run `drover \
@@ -186,6 +186,7 @@ pub enum ToHub {
     /// The entries in the spoke's ledger, by bundle.
     Holding(BTreeMap<String, HeldEntry>),
     Recount(Recount),
+    Strays(Strays),
     /// The parts that the spoke kept from an interrupted delta.
     Resume(ReceivedVariants),
     /// The variants and bodies that the spoke still needs to complete the current delta.
@@ -237,6 +238,17 @@ pub struct Recount {
     pub objects: BTreeMap<Identity, Prune>,
     /// Whether all objects are kept when the bundle is removed.
     pub orphans: bool,
+}
+
+/// Objects with a bundle's owner marks that no assignment accounts for, as after a restore of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Strays {
+    /// Full name of the bundle, which need not be assigned.
+    pub bundle: String,
+    /// The generation of the spoke's assignments.
+    pub generation: u64,
+    /// Replaces the last list for this bundle.
+    pub objects: BTreeMap<Identity, Prune>,
 }
 
 /// Digest of all of a spoke's current reports, ordered by bundle.

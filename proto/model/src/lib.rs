@@ -10,6 +10,7 @@ pub mod assign;
 pub mod backoff;
 pub mod bind;
 pub mod comparison;
+pub mod crd;
 pub mod decrypted;
 pub mod delta;
 pub mod difference;

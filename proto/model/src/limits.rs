@@ -66,6 +66,10 @@ pub const CLUSTER_LABELS_MAX: usize = 64;
 /// Delay before a rejected delta is sent again.
 pub const NACK_RETRY_SECS: u64 = 60;
 pub const VARIABLE_BYTES_MAX: usize = 64 * 1024;
+/// Length of a numeric variable as written.
+pub const NUMBER_BYTES_MAX: usize = 64;
+/// One record of a spoke's ledger, such as the objects of a bundle.
+pub const LEDGER_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The values that are substituted into one document, counted once per reference, and likewise the paths of the
 /// references. Above what the API server accepts, so that it stops only objects that could not be applied anyway.
 pub const BINDING_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -32,6 +32,9 @@ pub const CURRENT_CA: &str = "drover-ca";
 /// Response metadata key of a sync stream: the replica accepts `SpokeMessage.profile`.
 pub const WANTS_PROFILE: &str = "drover-wants-profile";
 
+/// Like [`WANTS_PROFILE`], for `SpokeMessage.strays`.
+pub const WANTS_STRAYS: &str = "drover-wants-strays";
+
 /// The value of [`CURRENT_CA`].
 #[must_use]
 pub fn current_ca(metadata: &tonic::metadata::MetadataMap) -> Option<proto_model::Digest> {

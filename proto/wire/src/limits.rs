@@ -19,9 +19,6 @@ pub const SESSION_TOKEN_BYTES_MAX: usize = 512;
 pub const CLUSTER_UID_BYTES_MAX: usize = 64;
 pub const VERSION_BYTES_MAX: usize = 64;
 
-/// Length of a numeric variable as written.
-pub const NUMBER_BYTES_MAX: usize = 64;
-
 /// Encoded size of the live fields of one bundle.
 pub const SYNC_FIELDS_BYTES_MAX: usize = LIVE_FIELDS_PER_BUNDLE_MAX * (LIVE_FIELD_BYTES_MAX + 64) + 1024;
 

@@ -28,6 +28,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
         ToHub::Recount(recount) => (Blob::Recount, msg::Recount::from(recount).encode_to_vec().into()),
+        ToHub::Strays(strays) => (Blob::Strays, msg::Strays::from(strays).encode_to_vec().into()),
         ToHub::Resume(received) => (Blob::Resume, write_resume(received).encode_to_vec().into()),
         ToHub::Need { variants, bodies } => {
             let need = msg::Need {
@@ -71,6 +72,7 @@ impl Reader {
         let (blob, chunk) = match kind {
             Kind::Holding(chunk) => (Blob::Holding, chunk),
             Kind::Recount(chunk) => (Blob::Recount, chunk),
+            Kind::Strays(chunk) => (Blob::Strays, chunk),
             Kind::Resume(chunk) => (Blob::Resume, chunk),
             Kind::Need(chunk) => (Blob::Need, chunk),
             Kind::Fields(chunk) => (Blob::Fields, chunk),
@@ -94,6 +96,7 @@ impl Reader {
 enum Blob {
     Holding,
     Recount,
+    Strays,
     Resume,
     Need,
     Fields,
@@ -111,6 +114,7 @@ impl Blob {
         match self {
             Self::Holding => ("holding", limits::SYNC_HOLDING_BYTES_MAX),
             Self::Recount => ("recount", limits::SYNC_RECOUNT_BYTES_MAX),
+            Self::Strays => ("strays", limits::SYNC_RECOUNT_BYTES_MAX),
             Self::Resume => ("resume", limits::SYNC_RESUME_BYTES_MAX),
             Self::Need => ("need", limits::SYNC_NEED_BYTES_MAX),
             Self::Fields => ("fields", limits::SYNC_FIELDS_BYTES_MAX),
@@ -126,6 +130,7 @@ impl Blob {
         match self {
             Self::Holding => |chunk| msg::SpokeMessage { kind: Some(Kind::Holding(chunk)) },
             Self::Recount => |chunk| msg::SpokeMessage { kind: Some(Kind::Recount(chunk)) },
+            Self::Strays => |chunk| msg::SpokeMessage { kind: Some(Kind::Strays(chunk)) },
             Self::Resume => |chunk| msg::SpokeMessage { kind: Some(Kind::Resume(chunk)) },
             Self::Need => |chunk| msg::SpokeMessage { kind: Some(Kind::Need(chunk)) },
             Self::Fields => |chunk| msg::SpokeMessage { kind: Some(Kind::Fields(chunk)) },
@@ -160,6 +165,7 @@ fn read_blob(blob: Blob, name: &'static str, bytes: Bytes) -> Result<ToHub, Wire
     Ok(match blob {
         Blob::Holding => ToHub::Holding(read_holding(decode_strict(name, bytes)?)?),
         Blob::Recount => ToHub::Recount(Recount::try_from(decode_strict::<msg::Recount>(name, bytes)?)?),
+        Blob::Strays => ToHub::Strays(decode_strict::<msg::Strays>(name, bytes)?.try_into()?),
         Blob::Resume => ToHub::Resume(read_resume(decode_strict(name, bytes)?)?),
         Blob::Need => {
             let need: msg::Need = decode_strict(name, bytes)?;

@@ -255,6 +255,7 @@ impl Agent {
         self.session.queue_reports(self.reconciler.take_changed_reports());
         self.session.send_reports(&mut self.cx, &self.store, |name| self.reconciler.report(name));
         self.session.send_fields(&mut self.cx, &self.store, self.reconciler.as_ref());
+        self.session.send_strays(&mut self.cx, &self.store, self.reconciler.as_ref());
         for (id, query) in self.session.take_queries(&self.store) {
             self.with_backend(|backend, env| start_query(backend, env, id, query));
         }

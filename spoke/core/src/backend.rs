@@ -25,6 +25,7 @@ use crate::port::event::EventSubject;
 use crate::port::playbook::PlaybookOutput;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use crate::prepull::Prepull;
+use crate::reconcile::StrayLists;
 use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
@@ -114,6 +115,9 @@ pub(crate) trait Backend: Send + Sync {
     /// The objects in a bundle's inventory, each with its prune policy.
     fn prune_policies(&self, _name: &str) -> BTreeMap<Identity, Prune> {
         BTreeMap::new()
+    }
+    fn strays(&self, _ledger: &Ledger) -> StrayLists {
+        StrayLists::new()
     }
     /// All bundles that have a ledger entry or an inventory, sorted.
     fn bundle_names(&self, ledger: &Ledger) -> Vec<String>;

@@ -219,3 +219,8 @@ pub const PREPULL_PODS_PER_NODE_MAX: usize = 4;
 pub const PREPULL_CREATIONS_MAX: usize = 32;
 /// Age at which a pre-pull Pod that cannot recover is replaced.
 pub const PREPULL_REPLACE_MILLIS: u64 = 5 * 60_000;
+
+/// Time from a sign of a restore to the scan for stray objects, so that one scan covers a burst of them.
+pub const STRAY_SCAN_DELAY_MILLIS: u64 = 10_000;
+/// Interval between scans for stray objects without such a sign.
+pub const STRAY_SCAN_INTERVAL_MILLIS: u64 = 6 * 3_600_000;

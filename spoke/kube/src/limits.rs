@@ -10,7 +10,6 @@ pub const LEDGER_CHUNK_BYTES_MAX: usize = 500 * 1024;
 /// Compressed bodies stored in the cluster itself; beyond this they are stored on a volume. While a body is being
 /// replaced, both versions count.
 pub const LEDGER_CLUSTER_BYTES_MAX: usize = 8 * 1024 * 1024;
-pub const LEDGER_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum age of cached API discovery. A response that contradicts the cache refreshes it at once, so this only bounds
 /// how long a newly added status subresource goes unnoticed.
 pub const DISCOVERY_SECS_MAX: u64 = 3_600;

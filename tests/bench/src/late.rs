@@ -1,5 +1,7 @@
 //! Benchmarks a commit to a large chart that has each cluster's name in its values, against one plain run of Helm.
 
+pub(crate) mod full_check;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};

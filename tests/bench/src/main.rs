@@ -133,6 +133,8 @@ enum Measure {
     Commits,
     /// Time until the first wave of 10,000 clusters has a chart with their names in its values, against one run of Helm
     Late,
+    /// Delay of a first wave, another bundle and a rollback by the full check of late values, against a sample
+    LateCheck,
     /// Time for the first read of 100,000 files, against plain Git
     Reading,
     /// Charts rendered per second, against plain Helm
@@ -241,6 +243,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,
             Measure::Fields => runtime(2)?.block_on(status::fields::run(args.status))?,
+            Measure::LateCheck => late::full_check::run(args.late, args.rounds)?,
             Measure::Late => late::run(args.late, args.rounds)?,
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,

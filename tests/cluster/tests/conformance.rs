@@ -10,6 +10,7 @@ mod kube {
     // These depend on kubectl, the scheduler, or validation that the in-memory cluster does not have.
     tests_cluster::conformance_cases! { @each tests_cluster::conformance::World::kube;
         helm_hooks: hooks_of_equal_weight_run_in_sequence
+        crds: dropped_versions_block_no_apply
         day_two: replicas_survive_the_move_to_an_autoscaler
         day_two: a_port_that_was_renumbered_by_hand_is_corrected
         day_two: mutually_exclusive_fields_are_removed

@@ -13,7 +13,8 @@ use hub_core::state::SessionId;
 use hub_core::state::backfill::{Backfill, GoalId, Newcomer};
 use hub_core::state::command::{
     Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
-    OperatorAction, OperatorRequest, Pair, PreviousCa, ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
+    OperatorAction, OperatorRequest, Pair, PreviousCa, ProvisionToken, RestoreFinding, SealedCa, SiteDependency, Token,
+    TokenOrigin,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
@@ -280,6 +281,8 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(OperatorAction::RemoveReplica(7)),
         operator(OperatorAction::Backup),
+        Command::Restore(RestoreFinding::LostBodies([digest].into())),
+        Command::Restore(RestoreFinding::RefusedRenewal { cluster: cluster.clone(), expired_unix_millis: 1 }),
         operator(log_read(&cluster)),
         Command::Freeze(FreezeCommand::Declare { id: "sale@1".into(), name: "sale".into(), spec: Box::default() }),
         operator(OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis: 60_000 })),

@@ -4,14 +4,19 @@
 use std::collections::BTreeMap;
 
 use tests_sim::guarantees::Guarantee;
-use tests_sim::team::{Action, Month, report, shrink};
+use tests_sim::guarantees::event::Event;
+use tests_sim::guarantees::git::{App, Quality};
+use tests_sim::guarantees::setup::{Layout, Setup};
+use tests_sim::team::{Action, Edit, Month, Place, report, shrink};
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 fn month(seed: u64) -> Month {
-    if seed.is_multiple_of(2) { Month::generate(seed) } else { Month::with_troubled_sites(seed) }
+    let mut month = if seed.is_multiple_of(2) { Month::generate(seed) } else { Month::with_troubled_sites(seed) };
+    month.setup.has_late_values = seed % 5 == 4;
+    month
 }
 
 fn print_shrunk(seed: u64, rule: &str) {
@@ -66,6 +71,28 @@ fn rare_months_keep_the_guarantees() {
         8111, 8347, 8542, 9607,
     ] {
         assert_eq!(Month::generate(seed).play().breaches, [], "seed {seed}");
+    }
+}
+
+#[test]
+fn an_unchecked_store_waits_alone_and_skips_the_release_that_was_never_checked() {
+    let release = Action::Commit(Edit::Release(App::Web, Place::Manifest, Quality::Good));
+    let setup = Setup { web: Layout::Plain, has_late_values: true, ..Setup::default() };
+    let actions = vec![Action::DelayLateChecks("store2"), release, Action::Ship, release, Action::Ship];
+    let played = Month { setup, actions }.play();
+    assert_eq!(played.breaches, []);
+    let events = || played.records.iter().map(|record| &record.event);
+    for (store, commits) in [("store2", &[0, 2][..]), ("store3", &[0, 1, 2])] {
+        let deployed = events().filter_map(|event| match event {
+            Event::Deployed(cluster, workload) if *cluster == store => Some(workload.revision.manifest.commit),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(deployed), commits, "{store}");
+    }
+    for text in ["has not checked this cluster's late values", "late values are checked for 4 of 5 clusters"] {
+        let shows =
+            |event: &Event| matches!(event, Event::Viewed(views) if views.messages().any(|line| line.contains(text)));
+        assert!(events().any(shows), "{text}");
     }
 }
 

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,13 +64,31 @@ static int should_fail(int file) {
     return 1;
 }
 
+static int is_file(int file) {
+    struct stat info;
+    return file > STDERR_FILENO && fstat(file, &info) == 0 && S_ISREG(info.st_mode);
+}
+
+/* With DROVER_TEST_KILL_AFTER=N, the process dies after its Nth change to a file. `file` is -1 for a rename. */
+static ssize_t counted(int file, ssize_t result) {
+    static long changes;
+    const char *limit = getenv("DROVER_TEST_KILL_AFTER");
+    if (limit == NULL || result < 0 || (file >= 0 && !is_file(file))) return result;
+    if (__atomic_add_fetch(&changes, 1, __ATOMIC_SEQ_CST) == atol(limit)) raise(SIGKILL);
+    return result;
+}
+
 ssize_t write(int file, const void *bytes, size_t count) {
-    return should_fail(file) ? -1 : NEXT(write)(file, bytes, count);
+    return should_fail(file) ? -1 : counted(file, NEXT(write)(file, bytes, count));
 }
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {
-    return should_fail(file) ? -1 : NEXT(pwrite64)(file, bytes, count, at);
+    return should_fail(file) ? -1 : counted(file, NEXT(pwrite64)(file, bytes, count, at));
 }
+
+int ftruncate64(int file, off64_t length) { return (int)counted(file, NEXT(ftruncate64)(file, length)); }
+
+int rename(const char *from, const char *to) { return (int)counted(-1, NEXT(rename)(from, to)); }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int result = NEXT(clock_gettime)(clock, time);

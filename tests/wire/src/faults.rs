@@ -61,6 +61,14 @@ pub fn hosts(entries: &str) -> Result<[(String, String); 2]> {
     Ok([("LD_PRELOAD".into(), library()?.display().to_string()), ("DROVER_TEST_HOSTS".into(), entries.into())])
 }
 
+/// Environment variables with which a process is killed after this many writes, truncations and renames of files.
+pub fn kill_after(changes: usize) -> Result<[(String, String); 2]> {
+    Ok([
+        ("LD_PRELOAD".into(), library()?.display().to_string()),
+        ("DROVER_TEST_KILL_AFTER".into(), changes.to_string()),
+    ])
+}
+
 /// Builds the library once per test process.
 fn library() -> Result<&'static Path> {
     static BUILT: OnceLock<Result<(tempfile::TempDir, PathBuf), String>> = OnceLock::new();

@@ -2,6 +2,7 @@
 //! `drover up`.
 
 pub mod access;
+pub mod drill;
 pub mod faults;
 pub mod github;
 pub mod history;

@@ -37,8 +37,10 @@ pub async fn load(
     renderer: &Renderer,
 ) -> Result<(String, Worktree)> {
     let last = before.map(Worktree::catalog);
-    let commit = hub_git::resolve(&repo.repository, reference).await?;
-    let tree = hub_git::read(&repo.repository, &commit, &repo.path, |path, _| is_declaration(path)).await?;
+    let explain = |error: hub_git::ReadError| anyhow::Error::msg(error.in_checkout(&repo.repository));
+    let commit = hub_git::resolve(&repo.repository, reference).await.map_err(explain)?;
+    let tree =
+        hub_git::read(&repo.repository, &commit, &repo.path, |path, _| is_declaration(path)).await.map_err(explain)?;
     let mut snapshot = tree.snapshot;
     loop {
         let needed = Worktree::needed_files(&snapshot, role, last, renderer);
@@ -46,7 +48,7 @@ pub async fn load(
             return Ok((commit, Worktree::from_snapshot(&snapshot, role, last, renderer)));
         }
         // Oversized files stay without content; the code that needs one reports the error.
-        hub_git::fill(&repo.repository, &mut snapshot, &needed).await?;
+        hub_git::fill(&repo.repository, &mut snapshot, &needed).await.map_err(explain)?;
         snapshot.requested.extend(needed);
     }
 }

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use hub_core::source::catalog::Defect;
 use hub_render::worktree::Worktree;
+use hub_render::{LateScope, Renderer};
 
 use crate::checkout::{RenderOptions, SourceOptions, describe_role};
 use crate::output::table::{DisplayOptions, Tone};
@@ -19,6 +20,9 @@ pub struct Arguments {
     /// Directory to check; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
+    /// Check every set of late values, also in bundles that have more than 100
+    #[arg(long)]
+    all_values: bool,
     #[command(flatten)]
     source_options: SourceOptions,
     #[command(flatten)]
@@ -30,7 +34,9 @@ pub struct Arguments {
 /// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let role = arguments.source_options.role()?;
-    let mut offline = Worktree::load(&arguments.path, &role, &arguments.render_options.renderer())?;
+    let late_scope = if arguments.all_values { LateScope::All } else { LateScope::SmallBundles };
+    let renderer = Renderer { late_scope, ..arguments.render_options.renderer() };
+    let mut offline = Worktree::load(&arguments.path, &role, &renderer)?;
     let unverified = offline.verify_macs(&arguments.path, &user_keys::load());
     if unverified > 0 {
         let files = output::count(unverified as u64, "encrypted file");

@@ -131,6 +131,7 @@ impl Checker {
         let applied = objects.filter(|entry| matches!(entry.kind, ChangeKind::Added | ChangeKind::Changed));
         let circumstances = Circumstances {
             changed: applied.map(|entry| &entry.object).collect(),
+            follows: candidate.follows.as_ref(),
             has_placeholders,
             changes_account: rendering.accounts()[1] != response.service_account,
         };

@@ -130,6 +130,13 @@ fn encrypted_value(value: plan::EncryptedChange) -> document::EncryptedValue {
     document::EncryptedValue { bundle: value.bundle, file: value.file, path: value.path, change: change.into() }
 }
 
+fn shared_crd(difference: plan::CrdDifference, clusters: Vec<String>) -> document::SharedCrd {
+    let message = difference.message();
+    let plan::CrdDifference { crd, bundle, other, effect, paths } = difference;
+    let missing = if effect == plan::CrdEffect::Differs { Vec::new() } else { paths };
+    document::SharedCrd { crd, bundle, other, clusters, missing, approved: effect == plan::CrdEffect::Drops, message }
+}
+
 /// Converts a plan to its `-o json` document.
 #[must_use]
 pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> document::Plan {
@@ -170,6 +177,11 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         changes: plan.changes.into_iter().map(change).collect(),
         encrypted_values: plan.encrypted.into_iter().map(encrypted_value).collect(),
         promotions: Vec::new(),
+        shared_crds: plan
+            .shared_crds
+            .into_iter()
+            .map(|(difference, clusters)| shared_crd(difference, Vec::from_iter(clusters)))
+            .collect(),
         freezes: Vec::new(),
         holds: plan.holds.into_iter().map(hold).collect(),
         held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),

@@ -10,7 +10,7 @@ use proto_model::printable;
 
 use super::promotions;
 use crate::output::live_plan::{LivePlan, LiveResult};
-use crate::output::plan::{Change, GuardHold, Object, Plan};
+use crate::output::plan::{Change, GuardHold, Object, Plan, SharedCrd};
 use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{count, defect_line};
 pub use comment::markdown;
@@ -55,6 +55,9 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     }
     for line in describe_encrypted(plan) {
         let _ = writeln!(out, "{} {}", paint(Tone::Busy, "encrypted:"), printable::line(&line));
+    }
+    for crd in &plan.shared_crds {
+        let _ = writeln!(out, "{} {}", paint(Tone::Busy, "shared:"), printable::line(&describe_crd(crd)));
     }
     for promotion in &plan.promotions {
         let _ = writeln!(out, "{} {}", paint(Tone::Busy, "promotion:"), promotions::describe(promotion));
@@ -170,6 +173,10 @@ fn describe_encrypted(plan: &Plan) -> Vec<String> {
         format!("{file} of {bundle}: {change}: {values}")
     };
     groups.into_iter().map(describe).collect()
+}
+
+fn describe_crd(crd: &SharedCrd) -> String {
+    if crd.clusters.is_empty() { crd.message.clone() } else { format!("{} ({})", crd.message, clusters(&crd.clusters)) }
 }
 
 fn describe_hold(hold: &GuardHold) -> String {

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::ValueEnum;
 use hub_render::worktree::{Worktree, WorktreeError};
+use hub_render::{LateScope, Renderer};
 
 use crate::checkout::lint::defect;
 use crate::checkout::{RenderOptions, SourceOptions};
@@ -45,7 +46,9 @@ enum OutputFormat {
 
 /// Renders the bundle, binds the cluster's variables and prints the objects in apply order.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
+    let role = arguments.source_options.role()?;
+    let late_scope = arguments.cluster.clone().map(LateScope::Cluster).unwrap_or_default();
+    let renderer = Renderer { late_scope, ..arguments.render_options.renderer() };
     let offline = match &arguments.bundle {
         Some(bundle) => Worktree::load_one(&arguments.source, &role, bundle, &renderer)?,
         None => Worktree::load(&arguments.source, &role, &renderer)?,

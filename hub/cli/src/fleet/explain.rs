@@ -90,6 +90,9 @@ pub fn text(
                 proto_model::printable::line(note)
             );
         }
+        if let Some(line) = super::status::kept_objects(bundle) {
+            crate::output::push_line(&mut text, &format!("  {line}"));
+        }
         for note in notes.iter().filter(|note| note.bundle == bundle.bundle) {
             let message = format!("{}: {}", Tone::Faint.paint("note", display.has_colour), note.message);
             let _ = writeln!(text, "  {}", defect_line(&note.file, non_zero(note.line), &message));

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Result;
+use hub_core::source::catalog::DefectReason;
 use proto_model::time::utc;
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, SourceDetails};
@@ -204,8 +205,19 @@ fn bundle_row(rank: Rank, cluster: &ClusterDetails, bundle: &DeploymentDetails, 
         row.push(Cell::from(bundle.objects.to_string()));
     }
     let reason_tone = if matches!(rank, Rank::Failing | Rank::Held) { Tone::Bad } else { Tone::Plain };
-    row.push(Cell::new(ranking::main_reason(bundle), reason_tone));
+    let reason = Some(ranking::main_reason(bundle)).filter(|reason| !reason.is_empty());
+    row.push(Cell::new(reason.or_else(|| kept_objects(bundle)).unwrap_or_default(), reason_tone));
     row
+}
+
+/// Names what a rollback or a restore has left, with the next step.
+pub(super) fn kept_objects(bundle: &DeploymentDetails) -> Option<String> {
+    let (first, others) = bundle.kept_objects.split_first()?;
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!(
+        "no longer declared: {first}{more}; review and delete with `drover rollout approve {} --deletions`",
+        bundle.bundle
+    ))
 }
 
 fn empty_cluster_row(cluster: &ClusterDetails, display: DisplayOptions) -> Vec<Cell> {
@@ -237,7 +249,7 @@ fn recovery_warning(recovery: &Recovery) -> String {
     )
 }
 
-/// One line for each fetch error, pending history rewrite and defect.
+/// One line for each fetch error, pending history rewrite, defect and sampled bundle.
 pub(super) fn source_warnings(source: &SourceDetails) -> String {
     let (name, rewind) = (&source.name, &source.rewind_commit);
     let mut text = String::new();
@@ -253,7 +265,8 @@ pub(super) fn source_warnings(source: &SourceDetails) -> String {
             if source.commit.is_empty() { "the accepted head" } else { short(&source.commit) },
         );
     }
-    for defect in source.defects.iter().filter(|defect| !defect.note) {
+    for defect in source.defects.iter().filter(|defect| !defect.note || defect.reason == DefectReason::Sampled.as_str())
+    {
         output::push_line(&mut text, &format!("source {name}: {}", describe_defect(defect)));
     }
     if source.defects_omitted > 0 {

@@ -50,16 +50,25 @@ fn parse_id(text: &str) -> Result<u64> {
         .context("expected a replica id of 16 hexadecimal digits, as shown by `drover hub status`")
 }
 
-/// Lists the replicas. Exits 1 if one is unreachable or there is no leader.
+/// Lists the replicas. Exits 1 if one is unreachable or cannot become a voter, or there is no leader.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
-    let response = client.status_call(async |mut hub| hub.list_replicas(ListReplicasRequest::default()).await).await?;
+    let response = client
+        .status_call(async |mut hub| {
+            hub.list_replicas(ListReplicasRequest { check_learners: true, ..Default::default() }).await
+        })
+        .await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
     let has_leader = replicas.iter().any(|replica| replica.role == "leader");
-    let is_healthy = has_leader && replicas.iter().all(|replica| replica.reachable);
+    let is_healthy =
+        has_leader && replicas.iter().all(|replica| replica.reachable && replica.not_voting_reason.is_none());
+    let describe = |replica: &Replica| {
+        Some(format!("\nReplica {} does not vote: {}\n", replica.replica, replica.not_voting_reason.as_ref()?))
+    };
+    let learners: String = replicas.iter().filter_map(describe).collect();
     let document = Replicas { applied_index: response.applied_index, replicas };
     let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);
     let rotation = if is_text && has_leader { super::rotate_ca::summary(&mut client).await } else { String::new() };
-    arguments.output.show(&document, |display| table(&document.replicas).text(display) + &rotation)?;
+    arguments.output.show(&document, |display| table(&document.replicas).text(display) + &learners + &rotation)?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -25,6 +25,9 @@ pub struct Plan {
     /// The names of the Freezes that are added, changed or removed. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<String>,
+    /// New differences between bundles' copies of a CRD. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_crds: Vec<SharedCrd>,
     /// Deletions that the deletion guard would block.
     pub holds: Vec<GuardHold>,
     /// Bundles that would not be updated because of a defect.
@@ -45,6 +48,25 @@ impl Plan {
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty() || !self.encrypted_values.is_empty() || !self.freezes.is_empty()
     }
+}
+
+/// A copy of a CRD that differs from another bundle's in the same clusters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct SharedCrd {
+    /// Name of the CRD.
+    pub crd: String,
+    /// Full bundle name, source/bundle.
+    pub bundle: String,
+    /// The bundle with the other copy.
+    pub other: String,
+    /// Cluster names.
+    pub clusters: Vec<String>,
+    /// The fields and versions that only the other copy has. Unless `approved`, only those that still need approval.
+    pub missing: Vec<String>,
+    /// Whether `drover.dev/may-drop` lets this copy remove them.
+    pub approved: bool,
+    /// The difference and its effect, for people.
+    pub message: String,
 }
 
 /// A bundle whose new content waits for promotion. Its removal from a cluster does not wait.

@@ -97,6 +97,8 @@ pub struct Replica {
     pub entry: Option<u64>,
     /// Number of spokes connected to it.
     pub clusters: u64,
+    /// Why a learner cannot become a voter, and the next step; otherwise null.
+    pub not_voting_reason: Option<String>,
 }
 
 impl From<wire::Replica> for Replica {
@@ -116,6 +118,7 @@ impl From<wire::Replica> for Replica {
             applied_index,
             entry: applied_index,
             clusters: replica.clusters.into(),
+            not_voting_reason: non_empty(&replica.not_voting_reason),
         }
     }
 }

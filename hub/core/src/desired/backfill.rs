@@ -113,7 +113,7 @@ impl EarlierCommit {
         let mut missing = Vec::new();
         for part in &bundle.per_cluster.unrendered {
             let waiting = part.clusters.iter().filter_map(|(number, _)| names.get(number));
-            missing.extend(waiting.map(|name| part.input.for_cluster(name, part.template)));
+            missing.extend(waiting.map(|name| part.input_for(name)));
         }
         if missing.is_empty() { Progress::Done(Box::new(bundle)) } else { Progress::Missing(missing) }
     }

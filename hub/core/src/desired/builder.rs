@@ -304,6 +304,7 @@ impl RecipeBuilder<'_> {
             values_files,
             values: if spec.values.is_empty() { Vec::new() } else { vec![Values::Plain(spec.values.clone())] },
             lookup: spec.lookup,
+            skip_crds: spec.skip_crds,
             kube_version: render.kube_version.unwrap_or_else(|| self.rules.kube_version.to_owned()),
             api_versions: render.api_versions,
             is_lookup_explicit: self.item.lines.contains_key(&field("lookup")),

@@ -120,6 +120,7 @@ impl Recipe {
             provider.add_to(&mut all, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
+        late_values::choose_check(&item.spec, all.iter_mut().map(|entry| &mut entry.input));
         late_values::cover(all.iter_mut().map(|entry| &mut entry.input));
         Ok((all, failures))
     }

@@ -72,14 +72,14 @@ fn evaluate(route: Route, ids: &[&str], mode: fn(SharedDeclarations<'_>) -> Shar
         let mut missing = goals.missing.clone();
         for part in goals.bundles.values().flat_map(|bundle| &bundle.per_cluster.unrendered) {
             let names = part.clusters.iter().map(|(number, _)| &clusters[*number as usize].name);
-            missing.extend(names.map(|name| part.input.for_cluster(name, part.template)));
+            missing.extend(names.map(|name| part.input_for(name)));
         }
         if missing.is_empty() {
             return goals;
         }
         for input in missing {
             assert!(!renderings.failed.iter().any(|failed| input.supersedes(failed)), "the hub would drop a result");
-            assert!(input.late.as_ref().is_none_or(|late| late.checks_all != renderings.failed.is_empty()));
+            assert!(input.late.as_ref().is_none_or(|late| late.checks_all));
             render(route, &input, &mut renderings);
         }
     }

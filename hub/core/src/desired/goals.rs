@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 
 use super::combination::Clusters;
 use super::failures::Failures;
-use super::input::{RenderInput, Tools};
+use super::input::{Purpose, RenderInput, Tools};
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
 use super::renderings::{BundleRenderings, Lookup, Rendering, Renderings, Unrendered};
@@ -55,6 +55,8 @@ pub struct Goals<B = BundleGoals> {
     /// The bundles that have goals although Git has errors for some of their clusters. The notes on those appear only when
     /// a bundle is computed, so it must not be among [`PreviousGoals::bundles`].
     pub partial: BTreeSet<String>,
+    /// The computed bundles of which the hub checks only a sample of the late values.
+    pub sampled: BTreeSet<String>,
     /// Inputs that are not rendered yet. Their bundles are held until they are.
     pub missing: Vec<RenderInput>,
     /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
@@ -72,6 +74,7 @@ impl<B> Default for Goals<B> {
             rendering: BTreeSet::new(),
             defects: Vec::new(),
             partial: BTreeSet::new(),
+            sampled: BTreeSet::new(),
             missing: Vec::new(),
             unchanged: BTreeSet::new(),
             awaited: BTreeMap::new(),
@@ -106,13 +109,14 @@ pub struct BundleGoals {
     pub per_cluster: PerCluster,
 }
 
-/// The clusters of a bundle whose chart generates values.
+/// The clusters of a bundle whose chart generates values, or whose late values are all checked.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PerCluster {
     /// Their goals are pending.
     pub unrendered: Vec<Unrendered>,
     /// The pending goal that each cluster has until it is rendered.
     pub promises: Vec<(Pair, RoaringBitmap)>,
+    pub has_late_checks: bool,
 }
 
 /// A rendered variant with its health checks and its preflight setting. They are added after rendering, so that
@@ -220,19 +224,23 @@ fn hold_dependents<B>(goals: &mut Goals<B>, catalog: &Catalog, is_preview: bool)
 }
 
 impl BundleGoals {
-    /// `templates` are the contents that the clusters would have if templates could be assigned.
-    fn add_pending(&mut self, templates: Contents, unrendered: Vec<Unrendered>) {
+    /// `templates` are the contents that the clusters would have if templates could be assigned. The clusters outside
+    /// `generating` need only a check.
+    fn add_pending(&mut self, templates: Contents, generating: &RoaringBitmap, unrendered: Vec<Unrendered>) {
         let waiting: RoaringBitmap =
             unrendered.iter().flat_map(|part| &part.clusters).map(|(number, _)| *number).collect();
         self.per_cluster.unrendered = unrendered;
-        let variant = pending::digest();
         for (template, clusters) in templates.pairs {
+            let (variant, body): (_, fn() -> Variant) = match clusters.is_disjoint(generating) {
+                true => (pending::unchecked_digest(), pending::unchecked_variant),
+                false => (pending::digest(), pending::variant),
+            };
             let rendered = templates.checked.get(&template.variant).map_or(template.variant, |found| found.rendered);
             let variables = pending::table(template.variant, rendered, &template.variables);
             let own = &clusters & &waiting;
             self.per_cluster.promises.push((Pair { variant, variables: variables.digest() }, clusters));
             if !own.is_empty() {
-                self.checked.insert(variant, VariantWithChecks { rendered: variant, variant: pending::variant() });
+                self.checked.entry(variant).or_insert_with(|| VariantWithChecks { rendered: variant, variant: body() });
                 self.pairs.push((PairContent { variant, variables }, own));
             }
         }
@@ -343,8 +351,16 @@ impl BundleGoalsBuilder<'_> {
         let name = &self.recipe.bundle;
         let (combinations, failures) = self.recipe.expand(self.item, common, self.clusters, tools)?;
         let lookup = Lookup { item: self.item, clusters: self.clusters, renderings };
-        let BundleRenderings { complete, mut templates, unrendered, missing, has_failed, mut failures } =
-            lookup.find(combinations, failures);
+        let BundleRenderings {
+            complete,
+            mut templates,
+            mut unrendered,
+            missing,
+            has_failed,
+            late_checks,
+            mut failures,
+        } = lookup.find(combinations, failures);
+        goals.sampled.extend(late_checks.has_sampled.then(|| name.clone()));
         let is_rendering = !missing.is_empty();
         goals.missing.extend(missing);
         if has_failed || is_rendering && failures.hold_bundle(common, true) {
@@ -363,7 +379,14 @@ impl BundleGoalsBuilder<'_> {
         }
         let mut contents = self.bind(&complete, &mut failures)?;
         templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
+        let generating = templates.iter().filter(|(template, _)| template.meta.is_template());
+        let generating: RoaringBitmap = generating.flat_map(|(_, clusters)| clusters).collect();
         let templates = self.bind(&templates, &mut failures)?;
+        // A cluster that lacks another value has no use for a check.
+        for part in unrendered.iter_mut().filter(|part| part.purpose == Purpose::LateCheck) {
+            part.clusters.retain(|(number, _)| !failures.clusters().contains(*number));
+        }
+        unrendered.retain(|part| !part.clusters.is_empty());
         if failures.hold_bundle(common, !contents.pairs.is_empty() || !templates.pairs.is_empty()) {
             return Err(failures.defects);
         }
@@ -378,7 +401,8 @@ impl BundleGoalsBuilder<'_> {
             goals.defects.extend(failures.into_notes().into_iter().map(|note| note.with_held_bundle(name)));
         }
         let mut bundle = self.with_policy(contents, hub_guard);
-        bundle.add_pending(templates, unrendered);
+        bundle.add_pending(templates, &generating, unrendered);
+        bundle.per_cluster.has_late_checks = late_checks.has_full;
         Ok(Some(bundle))
     }
 

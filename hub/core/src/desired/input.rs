@@ -41,7 +41,7 @@ pub struct RenderInput {
     pub notes_version: bool,
     /// The program versions that `digest` was computed with.
     pub tools: Tools,
-    /// Set where this fills in the generated values of one cluster.
+    /// Set where this fills in the generated values of one cluster, or checks its late values.
     pub instance: Option<Instance>,
     /// Content that is put in place before a program runs.
     pub additions: Additions,
@@ -86,7 +86,7 @@ pub struct LateValues {
     pub clusters: Arc<BTreeMap<String, Vec<String>>>,
     /// The input's digest without these values.
     pub shared: Digest,
-    /// Set once the program is known to do more than copy some value, so that a sample says too little about the others.
+    /// Whether each set of values needs a [`Purpose::LateCheck`] of its own, besides the samples. Not part of a digest.
     pub checks_all: bool,
 }
 
@@ -101,6 +101,13 @@ pub struct RefusedValues {
 }
 
 impl LateValues {
+    /// One cluster for each different set of values.
+    #[must_use]
+    pub fn representatives(&self) -> Vec<&str> {
+        let mut seen = BTreeSet::new();
+        self.clusters.iter().filter(|(_, values)| seen.insert(*values)).map(|(cluster, _)| cluster.as_str()).collect()
+    }
+
     /// Pairs the names with these values.
     #[must_use]
     pub fn table(&self, values: &[String]) -> Variables {
@@ -321,9 +328,18 @@ impl Default for Chart {
     }
 }
 
-/// The rendering of a chart with generated values for one cluster.
+/// Why a shared input is rendered again for one cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Compares the shared rendering with one for the cluster's late values. Its result is the shared rendering.
+    LateCheck,
+    GeneratedValues,
+}
+
+/// A rendering for one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
+    pub purpose: Purpose,
     /// Name of the cluster.
     pub cluster: String,
     /// The variant with placeholders.
@@ -335,16 +351,35 @@ pub struct Instance {
 impl RenderInput {
     /// The digest of [`Self::for_cluster`].
     #[must_use]
-    pub fn digest_for(&self, cluster: &str) -> Digest {
+    pub fn digest_for(&self, purpose: Purpose, cluster: &str) -> Digest {
         let shared = self.late.as_ref().map_or(self.digest, |late| late.shared);
-        Digest::of_parts([&b"instance"[..], &shared.0, self.bundle.as_bytes(), cluster.as_bytes()])
+        let bundle = self.bundle.as_bytes();
+        match purpose {
+            Purpose::GeneratedValues => Digest::of_parts([&b"instance"[..], &shared.0, bundle, cluster.as_bytes()]),
+            // Clusters with equal values share a check, and a changed value needs a new one.
+            Purpose::LateCheck => {
+                let values = self.late.iter().filter_map(|late| late.clusters.get(cluster)).flatten();
+                Digest::of_parts(
+                    [&b"late check"[..], &shared.0, bundle].into_iter().chain(values.map(String::as_bytes)),
+                )
+            }
+        }
     }
 
-    /// The input that fills this input's template for one cluster.
+    /// The input for one cluster. `template` is this input's variant.
     #[must_use]
-    pub fn for_cluster(&self, cluster: &str, template: Digest) -> Self {
-        let instance = Instance { cluster: cluster.to_owned(), template, previous: Vec::new() };
-        Self { digest: self.digest_for(cluster), instance: Some(instance), ..self.clone() }
+    pub fn for_cluster(&self, purpose: Purpose, cluster: &str, template: Digest) -> Self {
+        let instance = Instance { purpose, cluster: cluster.to_owned(), template, previous: Vec::new() };
+        Self { digest: self.digest_for(purpose, cluster), instance: Some(instance), ..self.clone() }
+    }
+
+    #[must_use]
+    pub fn is_late_check(&self) -> bool {
+        self.instance.as_ref().is_some_and(|instance| instance.purpose == Purpose::LateCheck)
+    }
+
+    pub(super) fn needs_late_checks(&self) -> bool {
+        self.late.as_ref().is_some_and(|late| late.checks_all)
     }
 }
 

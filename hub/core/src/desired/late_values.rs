@@ -13,6 +13,7 @@ use super::early_binding::NeededVariable;
 use super::input::{LateValues, RefusedValues, RenderInput};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
+use crate::source::catalog::{Catalog, Defect, DefectReason};
 
 /// The start of a digest that stays the same when only the late values change.
 const LINEAGE_BYTES: usize = 12;
@@ -40,6 +41,26 @@ pub(super) fn names(spec: &BundleSpec, needs: &BTreeSet<NeededVariable>) -> BTre
 pub(super) fn take(table: &mut Variables, names: &BTreeMap<String, Form>, supplied: &BTreeSet<String>) -> Vec<String> {
     let values = names.keys().filter(|name| !supplied.contains(*name)).filter_map(|name| table.0.remove(name));
     values.map(|value| value.text().to_owned()).collect()
+}
+
+/// Decides between the full check and a sample, for all inputs of one bundle.
+pub(super) fn choose_check<'a>(spec: &BundleSpec, inputs: impl Iterator<Item = &'a mut RenderInput>) {
+    let all: Vec<&mut LateValues> = inputs.filter_map(|input| input.late.as_mut()).collect();
+    let checks_all = spec.render.as_ref().is_some_and(|render| render.check_all_values)
+        || all.iter().map(|late| late.representatives().len()).sum::<usize>() <= limits::LATE_CHECKED_SETS_MAX;
+    all.into_iter().for_each(|late| late.checks_all = checks_all);
+}
+
+/// The note for a bundle in [`Goals::sampled`](super::Goals::sampled).
+#[must_use]
+pub fn sampled_note(catalog: &Catalog, bundle: &str) -> Option<Defect> {
+    let message = format!(
+        "the late values of bundle {bundle} are only sampled, because it has more than {} sets of them; to check each \
+         cluster before its turn, set spec.render.checkAllValues: true",
+        limits::LATE_CHECKED_SETS_MAX
+    );
+    let note = catalog.bundles.get(bundle)?.defect("spec.variables", message).as_note().with_held_bundle(bundle);
+    Some(Defect { reason: Some(DefectReason::Sampled), ..note })
 }
 
 /// Extends the digests of one bundle's inputs by their late values.
@@ -89,9 +110,10 @@ impl RenderInput {
         let Some(late) = &mut self.late else { return BTreeSet::new() };
         let dropped = Arc::make_mut(&mut late.clusters).extract_if(.., |_, values| *values == refused.values);
         let names = dropped.map(|(name, _)| name).collect();
+        // The program does more than copy some value, so a sample says too little about the others.
         late.checks_all |= refused.is_mismatch;
         // The new input must not supersede the failed one, whose result leads to it.
-        let lineage = Digest::of_parts([&self.digest.0[..LINEAGE_BYTES], &[u8::from(late.checks_all)]]);
+        let lineage = Digest::of_parts([&self.digest.0[..LINEAGE_BYTES], &[0]]);
         self.digest = covering_digest(late, &lineage);
         if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
             baseline.drop_late_values(refused);

@@ -202,6 +202,12 @@ impl ObjectMeta {
         })
     }
 
+    /// The length of all values that binding puts into the object.
+    #[must_use]
+    pub fn substituted_bytes(&self, variables: &Variables) -> usize {
+        self.uses.iter().map(|used| used.substituted_bytes(variables)).sum()
+    }
+
     fn required_rules(&self) -> u32 {
         if self.has_upgrade_path {
             return upgrade_path::APPLY_RULES;

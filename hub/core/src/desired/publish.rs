@@ -81,6 +81,7 @@ impl BundleUpdate {
                 chart: String::new(),
                 stage: desired.stage.clone(),
                 is_held: false,
+                has_late_checks: false,
                 replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, desired))
@@ -93,6 +94,15 @@ impl BundleUpdate {
     pub fn with_chart(mut self, fleet: &Fleet, chart: Option<&str>) -> Self {
         if let Some((head, _)) = self.change.as_mut().filter(|_| fleet.supports(Feature::AppliedVersions)) {
             head.chart = chart.unwrap_or_default().to_owned();
+        }
+        self
+    }
+
+    /// Says whether the goal's late values are all checked. That alone is no change.
+    #[must_use]
+    pub fn with_late_checks(mut self, fleet: &Fleet, has_late_checks: bool) -> Self {
+        if let Some((head, _)) = &mut self.change {
+            head.has_late_checks = has_late_checks && fleet.supports(Feature::LateChecks);
         }
         self
     }

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 
 use super::combination::{Clusters, Combination};
 use super::failures::Failures;
-use super::input::{RefusedValues, RenderInput};
+use super::input::{Purpose, RefusedValues, RenderInput};
 use super::meta::VariantMeta;
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
@@ -36,26 +36,42 @@ pub struct Renderings {
     /// The goals report these, because only they know whether other clusters render. The caller reports the rest of
     /// `failed`, such as a timeout.
     pub causes: BTreeMap<Digest, Arc<RenderFailure>>,
-    /// For `lint` and `plan`: goals keep the placeholders of generated values.
+    /// For `lint` and `plan`: goals keep the placeholders of generated values, and the caller checks late values.
     pub is_preview: bool,
 }
 
 impl Renderings {
-    /// The variant of an input whose chart generates values, and which therefore needs one more rendering for each cluster.
-    #[must_use]
-    pub fn template(&self, input: &RenderInput) -> Option<Digest> {
-        self.done.get(&input.digest).filter(|done| !self.is_preview && done.meta.is_template()).map(|done| done.variant)
+    /// The renderings that each cluster needs after the shared one.
+    pub(super) fn purposes(&self, input: &RenderInput, shared: &Rendering) -> Vec<Purpose> {
+        let check = input.needs_late_checks().then_some(Purpose::LateCheck);
+        let generation = shared.meta.is_template().then_some(Purpose::GeneratedValues);
+        check.into_iter().chain(generation).filter(|_| !self.is_preview).collect()
     }
 }
 
-/// The clusters for which a template has not been filled yet.
+/// The clusters for which a template has not been filled or checked yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unrendered {
+    pub purpose: Purpose,
     /// The input of the template.
     pub input: RenderInput,
     pub template: Digest,
     /// The number of each cluster, and the digest of its input.
     pub clusters: Vec<(u32, Digest)>,
+}
+
+impl Unrendered {
+    #[must_use]
+    pub fn input_for(&self, cluster: &str) -> RenderInput {
+        self.input.for_cluster(self.purpose, cluster, self.template)
+    }
+}
+
+/// How the hub checks a bundle's late values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct LateChecks {
+    pub(super) has_full: bool,
+    pub(super) has_sampled: bool,
 }
 
 /// The renderings of one bundle, each with its clusters.
@@ -68,6 +84,7 @@ pub(super) struct BundleRenderings<'a> {
     pub(super) missing: Vec<RenderInput>,
     /// Whether a rendering failed in a way that belongs to no cluster.
     pub(super) has_failed: bool,
+    pub(super) late_checks: LateChecks,
     pub(super) failures: Failures,
 }
 
@@ -83,10 +100,14 @@ impl<'a> Lookup<'a> {
         let mut found = BundleRenderings { failures, ..BundleRenderings::default() };
         for combination in combinations {
             let Some(Combination { input, clusters }) = self.without_refused(combination, &mut found) else { continue };
+            found.late_checks.has_full |= input.needs_late_checks();
+            found.late_checks.has_sampled |= input.late.is_some() && !input.needs_late_checks();
             match self.renderings.done.get(&input.digest) {
                 None if self.renderings.failed.contains(&input.digest) => self.fail(&input, &clusters, &mut found),
                 None => found.missing.push(input),
-                Some(shared) if self.renderings.template(&input).is_none() => found.complete.push((shared, clusters)),
+                Some(shared) if self.renderings.purposes(&input, shared).is_empty() => {
+                    found.complete.push((shared, clusters))
+                }
                 Some(template) => self.add_instances(Combination { input, clusters }, template, &mut found),
             }
         }
@@ -102,8 +123,7 @@ impl<'a> Lookup<'a> {
             let members = rest.clusters.iter().filter_map(|number| self.clusters.by_number.get(&number));
             let members = members.filter(|cluster| names.contains(&cluster.name));
             let members: RoaringBitmap = members.map(|cluster| cluster.number).collect();
-            let reason = reason(cause).replace(&format!("cluster {}", refused.cluster), "this cluster");
-            found.failures.withhold(&members, reason);
+            found.failures.withhold(&members, reason(cause));
             found.failures.defects.extend(cause.defects.iter().cloned());
             rest.clusters -= members;
             if rest.clusters.is_empty() {
@@ -116,19 +136,35 @@ impl<'a> Lookup<'a> {
 
     fn add_instances(&self, combination: Combination, template: &'a Rendering, found: &mut BundleRenderings<'a>) {
         let Combination { input, clusters } = combination;
-        let mut waiting = Vec::new();
-        for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-            let digest = input.digest_for(&cluster.name);
-            match self.renderings.done.get(&digest) {
-                Some(own) => found.complete.push((own, [cluster.number].into())),
-                None if self.renderings.failed.contains(&digest) => {
-                    self.fail(&input.for_cluster(&cluster.name, template.variant), &[cluster.number].into(), found);
+        let mut results: BTreeMap<u32, &Rendering> = BTreeMap::new();
+        let mut incomplete = RoaringBitmap::new();
+        let mut parts = Vec::new();
+        for purpose in self.renderings.purposes(&input, template) {
+            let mut waiting = Vec::new();
+            for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
+                let digest = input.digest_for(purpose, &cluster.name);
+                if let Some(own) = self.renderings.done.get(&digest) {
+                    results.extend((purpose == Purpose::GeneratedValues).then_some((cluster.number, own)));
+                    continue;
                 }
-                None => waiting.push((cluster.number, digest)),
+                incomplete.insert(cluster.number);
+                if self.renderings.failed.contains(&digest) {
+                    found.fail(self.renderings.causes.get(&digest), &[cluster.number].into());
+                } else {
+                    waiting.push((cluster.number, digest));
+                }
             }
+            parts.push(Unrendered { purpose, input: input.clone(), template: template.variant, clusters: waiting });
         }
-        if !waiting.is_empty() {
-            found.unrendered.push(Unrendered { input, template: template.variant, clusters: waiting });
+        for mut part in parts {
+            part.clusters.retain(|(number, _)| !found.failures.clusters().contains(*number));
+            found.unrendered.extend((!part.clusters.is_empty()).then_some(part));
+        }
+        if template.meta.is_template() {
+            results.retain(|number, _| !incomplete.contains(*number));
+            found.complete.extend(results.into_iter().map(|(number, own)| (own, [number].into())));
+        } else {
+            found.complete.push((template, &clusters - incomplete));
         }
         found.templates.push((template, clusters));
     }
@@ -136,24 +172,36 @@ impl<'a> Lookup<'a> {
     fn fail(&self, input: &RenderInput, clusters: &RoaringBitmap, found: &mut BundleRenderings<'a>) {
         let cause = self.renderings.causes.get(&input.digest);
         // A spoke's value may also make the program run out of time, which has no cause here.
-        if input.depends_on_spoke() && input.instance.is_none() && !self.renderings.is_preview {
+        if input.depends_on_spoke() && !self.renderings.is_preview {
             let reason = reported_reason(input);
             let defect = self.item.defect("spec.render", &reason).with_reason(DefectReason::RenderFailed);
             found.failures.defects.push(defect);
             found.failures.defects.extend(cause.iter().flat_map(|cause| &cause.defects).cloned().map(Defect::as_note));
             found.failures.withhold(clusters, reason);
-        } else if let Some(cause) = cause {
-            found.failures.defects.extend(cause.defects.iter().cloned());
-            found.failures.withhold(clusters, reason(cause));
         } else {
-            found.has_failed = true;
+            found.fail(cause, clusters);
         }
+    }
+}
+
+impl BundleRenderings<'_> {
+    fn fail(&mut self, cause: Option<&Arc<RenderFailure>>, clusters: &RoaringBitmap) {
+        let Some(cause) = cause else { return self.has_failed = true };
+        // Half of a large fleet can differ. Each cluster still has its own reason.
+        if cause.refused.is_none() || self.failures.defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
+            self.failures.defects.extend(cause.defects.iter().cloned());
+        }
+        self.failures.withhold(clusters, reason(cause));
     }
 }
 
 fn reason(cause: &RenderFailure) -> String {
     let first = cause.defects.first().map(|defect| format!(": {}: {}", defect.file, defect.message));
-    format!("rendering fails{}; correct the cluster's values or the bundle in Git", first.unwrap_or_default())
+    let mut first = first.unwrap_or_default();
+    if let Some(refused) = &cause.refused {
+        first = first.replace(&format!("cluster {}", refused.cluster), "this cluster");
+    }
+    format!("rendering fails{first}; correct the cluster's values or the bundle in Git")
 }
 
 /// The reason for an input that has values or facts from the cluster.

@@ -1,4 +1,4 @@
-//! Finds the files in a bundle's folders that nothing reads, for `lint`.
+//! Finds the files in a bundle's folders that nothing reads, and the patterns that match none, for `lint`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use super::input::Engine;
 use super::kustomization::NAMES;
 use super::paths::{below, globset, is_in_nested_bundle, join, relative};
 use super::source_recipes::SourceRecipes;
-use crate::source::catalog::{Catalog, directory};
+use crate::source::catalog::{Catalog, Defect, directory};
 use crate::source::tree::{Snapshot, is_vendored};
 
 /// The files that no bundle reads or excludes, each with advice on how to deploy it.
@@ -47,4 +47,33 @@ pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapsh
         }
     }
     found
+}
+
+/// Notes on the patterns in `include` and `exclude` that match nothing. Bundles from one `folders` count together.
+#[must_use]
+pub fn unused_patterns(catalog: &Catalog, snapshot: &Snapshot) -> Vec<Defect> {
+    let mut is_used: BTreeMap<Defect, bool> = BTreeMap::new();
+    for item in catalog.bundles.values().filter(|item| item.spec.from.is_none()) {
+        let Some(folder) = directory(&item.file, &item.spec.path) else { continue };
+        for (field, patterns) in [("include", &item.spec.include), ("exclude", &item.spec.exclude)] {
+            for (index, pattern) in patterns.iter().enumerate() {
+                let place = format!("spec.{field}.{index}");
+                // A default has no line.
+                let Some(glob) =
+                    globset(std::slice::from_ref(pattern)).ok().filter(|_| item.lines.contains_key(&place))
+                else {
+                    continue;
+                };
+                let matches = below(snapshot, &folder).any(|(path, file)| {
+                    let inside = relative(path, &folder).unwrap_or(path);
+                    glob.is_match(inside) || !file.mode.is_file() && pattern.starts_with(inside)
+                });
+                let message = format!(
+                    "{pattern:?} in {field} matches no file; give a path below the bundle's folder, with /** after a folder"
+                );
+                *is_used.entry(item.defect(&place, message).sanitized().as_note()).or_default() |= matches;
+            }
+        }
+    }
+    is_used.into_iter().filter(|(_, is_used)| !is_used).map(|(note, _)| note).collect()
 }

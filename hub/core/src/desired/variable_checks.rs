@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::Variables;
 use proto_model::bind::{BindError, Problem, Use, check_value};
+use proto_model::{Value, Variables, limits};
 
 use super::early_binding::NeededVariable;
 use super::meta::VariantMeta;
@@ -29,6 +29,8 @@ pub(super) struct VariableChecker<'a> {
     /// One reference for each distinct requirement, so that a valid table costs no pass over the objects.
     distinct: Vec<&'a Use>,
     binds_identities: bool,
+    /// The references of the object that has the most.
+    references_max: usize,
 }
 
 impl<'a> VariableChecker<'a> {
@@ -36,7 +38,13 @@ impl<'a> VariableChecker<'a> {
         let mut seen = BTreeSet::new();
         let uses = meta.objects.iter().flat_map(|object| &object.uses);
         let distinct = uses.filter(|used| seen.insert((used.name.clone(), used.form, used.has_default))).collect();
-        Self { meta, distinct, binds_identities: meta.binds_identities() }
+        let references = meta.objects.iter().map(|object| object.uses.iter().map(|used| used.count as usize).sum());
+        Self {
+            meta,
+            distinct,
+            references_max: references.max().unwrap_or_default(),
+            binds_identities: meta.binds_identities(),
+        }
     }
 
     pub(super) fn problems(&self, table: &Variables) -> Vec<String> {
@@ -50,8 +58,28 @@ impl<'a> VariableChecker<'a> {
                 }));
             }
         }
+        found.extend(self.size_problems(table));
         if found.is_empty() && self.binds_identities {
             found.extend(name_collisions(self.meta, table));
+        }
+        found
+    }
+
+    /// The sizes that a spoke refuses.
+    fn size_problems(&self, table: &Variables) -> Vec<String> {
+        let max = limits::NUMBER_BYTES_MAX;
+        let numbers = table.0.iter().filter(|(_, value)| matches!(value, Value::Number(text) if text.len() > max));
+        let mut found = Vec::from_iter(
+            numbers.map(|(name, _)| format!("variable {name} is a number of more than {max} characters; quote it")),
+        );
+        let longest = table.0.values().map(|value| value.text().len()).max().unwrap_or_default();
+        if longest.saturating_mul(self.references_max) > limits::BINDING_BYTES_MAX {
+            let large =
+                self.meta.objects.iter().filter(|object| object.substituted_bytes(table) > limits::BINDING_BYTES_MAX);
+            found.extend(large.filter_map(|object| {
+                let pointer = object.uses.iter().max_by_key(|used| used.substituted_bytes(table))?.pointer.clone();
+                Some(BindError { object: object.identity.to_string(), pointer, problem: Problem::TooLarge }.to_string())
+            }));
         }
         found
     }

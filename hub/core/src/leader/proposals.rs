@@ -287,7 +287,9 @@ impl ProposalQueue {
                 self.all_dirty = true
             }
             // Removing a cluster also removes its deletions from the guard's counts.
-            Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
+            Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_) | Command::Restore(_)) => {
+                self.all_dirty = true
+            }
             _ => {}
         }
     }

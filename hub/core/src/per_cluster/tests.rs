@@ -46,7 +46,10 @@ fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
     let (input, mut renderings) = (goals(inputs, &Default::default()).missing.remove(0), Renderings::default());
     renderings.done.insert(input.digest, rendering(&input, template, TEMPLATE));
     for cluster in rendered {
-        renderings.done.insert(input.digest_for(cluster), rendering(&input, &format!("{template}{cluster}"), "[]"));
+        renderings.done.insert(
+            input.digest_for(Purpose::GeneratedValues, cluster),
+            rendering(&input, &format!("{template}{cluster}"), "[]"),
+        );
     }
     let inputs = Inputs { renderings: &renderings, ..inputs };
     let mut plan = PerClusterPlan::new(fleet, inputs);

@@ -120,6 +120,8 @@ decision_table! {
     Guard: WaitsUnlessRollback, Runs, [Prepull];
     /// The cluster's generated values are not rendered yet
     Rendering: Waits, Runs, [];
+    /// The cluster's late values are not checked yet
+    LateCheck: Waits, Runs, [];
     /// A value of the cluster is missing or invalid
     ClusterValue: Defers, Runs, [];
     /// The spoke is of the wrong kind

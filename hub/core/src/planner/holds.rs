@@ -58,7 +58,8 @@ impl Subject<'_> {
         if bundle.stale {
             hold(Reason::Recovery, &off_goal.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
         }
-        hold(Reason::Rendering, &members.pending);
+        hold(Reason::Rendering, &(&members.pending - &members.unchecked));
+        hold(Reason::LateCheck, &members.unchecked);
         hold(Reason::ClusterValue, &members.withheld);
         hold(Reason::WrongBackend, &members.with_wrong_backend(clusters));
         hold(Reason::SpokeTooOld, &members.with_old_spoke(clusters, bundle.required_rules()));

@@ -41,6 +41,8 @@ pub(super) struct BundleIndex {
     pub(super) off_goal: RoaringBitmap,
     /// Clusters whose goal is not rendered yet.
     pub(super) pending: RoaringBitmap,
+    /// Those of them that await only the check of their late values.
+    pub(super) unchecked: RoaringBitmap,
     /// Clusters that lack a value of their own.
     pub(super) withheld: RoaringBitmap,
     /// Off-goal clusters whose move removes objects from the bundle, transfers included.
@@ -178,7 +180,8 @@ impl BundleIndex {
             set_membership(&mut self.targeted, cluster, goal != Goal::Remove);
             set_membership(&mut self.deployed, cluster, bundle.assigned.contains_key(&cluster));
             set_membership(&mut self.off_goal, cluster, !bundle.has_goal(cluster));
-            set_membership(&mut self.pending, cluster, matches!(goal, Goal::Pending { .. }));
+            set_membership(&mut self.pending, cluster, matches!(goal, Goal::Pending { .. } | Goal::Unchecked { .. }));
+            set_membership(&mut self.unchecked, cluster, matches!(goal, Goal::Unchecked { .. }));
             set_membership(&mut self.withheld, cluster, matches!(goal, Goal::Withheld { .. }));
             if let Goal::Run(pair) = goal {
                 by_variant.entry(pair.variant).or_default().insert(cluster);

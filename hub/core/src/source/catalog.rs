@@ -9,6 +9,7 @@
 mod admission;
 mod amount;
 mod ansible_spec;
+mod blank_keys;
 mod content_spec;
 mod cycles;
 mod document;
@@ -145,7 +146,7 @@ pub struct Defect {
     pub bundle: Option<String>,
     /// A note is informational and holds no bundle.
     pub note: bool,
-    /// `None` for a note or an ordinary error in a file. Stored from level 9.
+    /// `None` for an ordinary note or error in a file. Stored from level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<DefectReason>,
 }
@@ -161,6 +162,8 @@ proto_model::status_enum! {
         NotPinned,
         /// Helm or Kustomize is missing or cannot run.
         ToolUnavailable,
+        /// A note: only a sample of the bundle's late values is checked. From level 10.
+        Sampled,
     }
 }
 
@@ -298,5 +301,7 @@ pub fn service_account(text: &str, namespace: Option<&str>) -> Result<ServiceAcc
     Ok(ServiceAccount { namespace: namespace.to_owned(), name: name.to_owned() })
 }
 
+#[cfg(test)]
+mod slip_tests;
 #[cfg(test)]
 mod tests;

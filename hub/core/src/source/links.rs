@@ -19,7 +19,7 @@ pub enum LinkCause {
     Unread,
     #[error("leaves the source; give it a relative target inside the source, or replace it with a copy")]
     Outside,
-    #[error("forms a loop; correct or remove it")]
+    #[error("forms a loop, or a chain of more than {} links; correct or remove it", limits::LINK_HOPS_MAX)]
     Loop,
     #[error("leads to nothing; correct or remove it")]
     Dangling,

@@ -118,6 +118,7 @@ impl Fleet {
                 self.quarantine(cluster, *reason)?;
             }
             Command::Recount(reported) => self.apply_resync(reported, moved)?,
+            Command::Restore(finding) => self.record_finding(finding, moved)?,
             Command::Observe(observations) => self.observe(observations, moved)?,
             Command::Move(moves) => self.apply_moves(moves, moved)?,
             Command::Operator(request) => return self.apply_operator_request(request, moved),
@@ -208,6 +209,7 @@ impl Fleet {
             all().filter(|head| !head.sets_goal()).map(|head| (&head.bundle, (head, Column::new()))).collect();
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
+        staged.parts.iter().for_each(|part| self.welcome_back(part));
         let withdrawn: Vec<_> = all().map(|head| self.withdrawn_before_rename(head)).collect();
         all().for_each(|head| self.inherit_history(head, &publish.commit));
         let before: Vec<_> = names().map(|name| self.bundles.get(name).map(Arc::clone)).collect();
@@ -253,6 +255,7 @@ impl Fleet {
         bundle.goal.clear();
         bundle.declared = true;
         bundle.set_role(head);
+        bundle.has_late_checks |= head.has_late_checks;
         bundle.stale = false;
         bundle.path.clone_from(&head.path);
         bundle.goal_guard = head.guard.clone();
@@ -348,8 +351,12 @@ impl Fleet {
         if !self.pairs.wants_sweep() {
             return;
         }
-        let used = self
-            .bundles
+        self.pairs.sweep(&self.used_pairs());
+        self.drop_unused_charts();
+    }
+
+    pub(super) fn used_pairs(&self) -> RoaringBitmap {
+        self.bundles
             .values()
             .flat_map(|bundle| {
                 bundle
@@ -365,9 +372,7 @@ impl Fleet {
                     .copied()
                     .chain(bundle.approved.values().filter_map(|pair| *pair).collect::<Vec<_>>())
             })
-            .collect();
-        self.pairs.sweep(&used);
-        self.drop_unused_charts();
+            .collect()
     }
 
     /// Refuses a command about an earlier incarnation, from a replica that has not seen the replacement yet. 0 matches
@@ -402,6 +407,7 @@ impl Fleet {
             )));
         }
         known.session = session;
+        known.expired_unix_millis = None;
         known.spoke_backend = backend;
         known.presented = known.presented.max(presented);
         if known.uid.is_none() {

@@ -123,18 +123,25 @@ impl Fleet {
     fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
         let is_inherited = bundle.has_only_inherited_content();
         let installed = if is_inherited { self.proven_under_former_name(bundle)? } else { RoaringBitmap::new() };
-        let is_unfinished = is_inherited || bundle.rollout.as_ref()?.state != State::Done;
+        let has_rollout = is_inherited || bundle.rollout.is_some();
+        let is_unfinished = is_inherited || bundle.rollout.as_ref().is_some_and(|rollout| rollout.state != State::Done);
         let needs_proven = is_unfinished && bundle.revisions.completed().next().is_some();
-        if !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none() {
+        let is_at_head = !has_rollout || !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none();
+        let without_way_back = self.without_way_back(bundle);
+        if is_at_head && without_way_back.is_empty() {
             return None;
         }
         let is_waiting = |cluster: &u32| {
-            !bundle.assigned.contains_key(cluster)
+            !is_at_head
+                && !bundle.assigned.contains_key(cluster)
                 && !installed.contains(*cluster)
                 && (self.lacks(&bundle.goal, *cluster) || needs_proven && self.lacks(&bundle.proven, *cluster))
                 && self.by_number(*cluster).is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none())
         };
-        let waiting = bundle.latest_goal().iter().filter(|(cluster, _)| is_waiting(cluster));
+        let waiting = bundle
+            .latest_goal()
+            .iter()
+            .filter(|(cluster, _)| is_waiting(cluster) || without_way_back.contains(**cluster));
         let pairs = waiting.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
         let clusters: BTreeMap<u32, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
         if clusters.is_empty() {
@@ -158,6 +165,21 @@ impl Fleet {
         });
         let goals = revisions.chain(candidates.take(CANDIDATES_MAX)).collect();
         Some(BackfillRequest { bundle: name.to_owned(), clusters, goals })
+    }
+
+    /// The installed clusters that a rollback would leave out, because their late values are not checked for its release.
+    fn without_way_back(&self, bundle: &Bundle) -> RoaringBitmap {
+        let target = bundle.revisions.completed().nth(COMPLETED_MAX - 1).filter(|_| bundle.has_late_checks);
+        let Some(goal) = target.filter(|_| bundle.queued.is_none()).and_then(|target| self.goal_at(bundle, &target.id))
+        else {
+            return RoaringBitmap::new();
+        };
+        bundle
+            .assigned
+            .keys()
+            .copied()
+            .filter(|cluster| !goal.contains_key(cluster) && bundle.has_goal(*cluster))
+            .collect()
     }
 
     fn lacks(&self, goal: &Column<u32>, cluster: u32) -> bool {

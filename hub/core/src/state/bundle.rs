@@ -140,6 +140,10 @@ pub struct Bundle {
     /// The name and version of the chart that each variant was rendered from.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub charts: OrdMap<Digest, String>,
+    /// Whether a release was checked for each cluster's late values. Its pairs then say nothing about other clusters, so a
+    /// newcomer gets earlier content only from a backfill. From level 10.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub has_late_checks: bool,
     /// Set if the bundle is part of a pipeline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<Arc<Stage>>,
@@ -287,7 +291,7 @@ impl Bundle {
             rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
-            site_dependencies: _, charts: _,
+            site_dependencies: _, charts: _, has_late_checks: _,
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);

@@ -23,6 +23,7 @@ mod freeze;
 mod operator;
 mod provision;
 mod push;
+mod restore;
 
 pub use access::{AccessAction, Subject, SubjectKind};
 pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
@@ -30,6 +31,7 @@ pub use freeze::{FreezeAction, FreezeCommand, FreezePhase};
 pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
 pub use push::{Push, PushedCommit};
+pub use restore::RestoreFinding;
 
 pub const FORMAT: u8 = 1;
 
@@ -191,6 +193,8 @@ pub enum Command {
     },
     /// Raises the fleet level, once all voters support it.
     Level(u32),
+    /// From level 10.
+    Restore(RestoreFinding),
     /// Advances fleet time by this many milliseconds, measured on the leader's monotonic clock.
     Pass(u64),
     /// Stores the apply rules version of a spoke that connected with a different one.
@@ -372,6 +376,9 @@ pub struct BundleHead {
     /// The full names of the bundles that it takes over from. From level 10.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
+    /// Whether each cluster's late values are checked. From level 10.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_late_checks: bool,
 }
 
 /// A bundle's place in a pipeline.

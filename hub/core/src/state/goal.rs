@@ -1,6 +1,6 @@
 //! What a bundle asks of one cluster.
 //!
-//! The log stores every goal as a [`Pair`], with fixed variants for the two cases that have no content. This is the only
+//! The log stores every goal as a [`Pair`], with fixed variants for the cases that have no content. This is the only
 //! place that reads those variants.
 
 use proto_model::Digest;
@@ -21,6 +21,10 @@ pub enum Goal {
     Pending {
         promise: Digest,
     },
+    /// Likewise pending, until the cluster's late values are checked.
+    Unchecked {
+        promise: Digest,
+    },
 }
 
 impl From<Pair> for Goal {
@@ -29,6 +33,8 @@ impl From<Pair> for Goal {
             Self::Withheld { reason: pair.variables }
         } else if pair.variant == pending::digest() {
             Self::Pending { promise: pair.variables }
+        } else if pair.variant == pending::unchecked_digest() {
+            Self::Unchecked { promise: pair.variables }
         } else {
             Self::Run(pair)
         }
@@ -44,7 +50,7 @@ impl Pair {
 
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        matches!(Goal::from(*self), Goal::Pending { .. })
+        matches!(Goal::from(*self), Goal::Pending { .. } | Goal::Unchecked { .. })
     }
 }
 

@@ -6,6 +6,7 @@
 //! **Invariant:** those indices depend on the replica's history, so they are never stored or compared. A snapshot has
 //! both directions of the mapping with full digests.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use imbl::OrdMap;
@@ -101,6 +102,17 @@ impl Interner {
     #[must_use]
     pub fn pair(&self, number: u32) -> Option<Pair> {
         self.pairs.pair(self.pairs.by_number.get(&(number / PAGE_NUMBERS))?.get(&number)?)
+    }
+
+    pub(super) fn number(&self, pair: &Pair) -> Option<u32> {
+        let Pairs { variants, tables, by_indices, .. } = &self.pairs;
+        by_indices.get(variants.indices.get(&pair.variant)?)?.get(tables.indices.get(&pair.variables)?).copied()
+    }
+
+    pub(super) fn remove(&mut self, unused: &BTreeSet<Pair>) {
+        if !unused.is_empty() {
+            self.pairs = self.pairs.iter().filter(|(_, pair)| !unused.contains(pair)).collect();
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = Pair> {

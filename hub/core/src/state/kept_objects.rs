@@ -1,4 +1,4 @@
-//! The approval to delete what a rollback has left in a cluster. The cluster's permit is the only list of those objects.
+//! The approval to delete what a rollback or a restore has left in a cluster. The cluster's permit is the only list of those objects.
 
 use std::collections::BTreeSet;
 

@@ -52,6 +52,7 @@ mod recovery;
 mod relapses;
 mod rename;
 mod replica_tokens;
+mod restores;
 mod results;
 mod reverts;
 mod revisions;
@@ -295,6 +296,9 @@ pub struct Cluster {
     /// From level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<Arc<StoredProfile>>,
+    /// When its certificate expired, if the hub has refused to renew it since the last connection. From level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_unix_millis: Option<u64>,
 }
 
 /// Identifies a spoke's session. Later sessions compare greater.

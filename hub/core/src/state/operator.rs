@@ -108,6 +108,7 @@ impl Fleet {
         known.key = Some(key);
         // The cluster may still have assignments from before this enrollment.
         known.resynced_in = 0;
+        known.expired_unix_millis = None;
         known.token = Some(token_id.into());
         known.revoked = false;
         self.clusters.insert(cluster.into(), known);

@@ -53,7 +53,7 @@ impl Fleet {
         }
         let peers = std::cell::LazyCell::new(|| {
             let proven = bundle.proven.iter().filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
-            Peers::new(self, &bundle.goal, proven)
+            Peers::new(self, &bundle.goal, proven.filter(|_| !bundle.has_late_checks))
         });
         let completed = std::cell::LazyCell::new(|| self.completed_variants(bundle));
         let first_install = |cluster: u32| {

@@ -1,4 +1,5 @@
-//! The goal of a cluster whose generated values are not rendered yet. From level 9.
+//! The goal of a cluster whose generated values are not rendered yet, from level 9, or whose late values are not
+//! checked yet, from level 10.
 //!
 //! A *pending* goal is a [withheld](super::withheld) goal that promises certain content: its variables identify
 //! the chart's template and the cluster's variables. A `Fill` command replaces it in place, so the rollout, its approvals
@@ -32,6 +33,21 @@ pub fn digest() -> Digest {
     *DIGEST
 }
 
+/// The variant of a goal that awaits only the check of its late values.
+#[must_use]
+pub fn unchecked_variant() -> Variant {
+    let mut variant = withheld::variant();
+    variant.settings.namespace = Some("unchecked".into());
+    variant
+}
+
+/// The digest of [`unchecked_variant`].
+#[must_use]
+pub fn unchecked_digest() -> Digest {
+    static DIGEST: LazyLock<Digest> = LazyLock::new(|| unchecked_variant().digest());
+    *DIGEST
+}
+
 /// The promise of a template with these variables. `rendered` is the template as it is stored, without health checks.
 #[must_use]
 pub fn table(template: Digest, rendered: Digest, variables: &Variables) -> Variables {
@@ -52,9 +68,19 @@ impl Fleet {
         self.pair_of(pair.copied()).is_some_and(|pair| pair.is_pending())
     }
 
-    /// The clusters whose goal from Git is pending. The cost depends only on their number.
+    /// The clusters whose goal from Git awaits generated values.
     pub(crate) fn pending_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
-        let recorded = bundle.releases.back().and_then(|release| release.clusters.get(&digest()));
+        self.promised_clusters(bundle, &digest())
+    }
+
+    /// The clusters whose goal from Git awaits the check of their late values.
+    pub(crate) fn unchecked_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
+        self.promised_clusters(bundle, &unchecked_digest())
+    }
+
+    /// The cost depends only on their number.
+    fn promised_clusters(&self, bundle: &Bundle, variant: &Digest) -> RoaringBitmap {
+        let recorded = bundle.releases.back().and_then(|release| release.clusters.get(variant));
         let recorded = recorded.into_iter().flat_map(|clusters| &clusters.0);
         recorded.filter(|cluster| self.is_pending(bundle.wanted().0.get(cluster))).collect()
     }
@@ -62,17 +88,16 @@ impl Fleet {
     /// Leaves out clusters that are no longer pending, such as those that have left the fleet.
     pub(super) fn fill(&mut self, name: &str, pairs: &[(u32, Pair)]) {
         let Some(mut bundle) = self.bundles.get(name).map(|bundle| Bundle::clone(bundle)) else { return };
-        let (mut goal, chart) = (bundle.wanted().0.clone(), bundle.charts.get(&digest()).cloned());
+        let mut goal = bundle.wanted().0.clone();
         for (cluster, pair) in pairs {
-            if !self.is_pending(goal.get(cluster)) {
-                continue;
-            }
+            let Some(promise) = self.pair_of(goal.get(cluster).copied()).filter(Pair::is_pending) else { continue };
+            let chart = bundle.charts.get(&promise.variant).cloned();
             goal.insert(*cluster, self.pairs.intern(*pair));
             self.lost.remove(pair);
-            bundle.charts.extend(chart.clone().map(|chart| (pair.variant, chart)));
+            bundle.charts.extend(chart.map(|chart| (pair.variant, chart)));
             if let Some(release) = bundle.releases.back_mut() {
                 release.variants.insert(pair.variant);
-                release.clusters.entry(digest()).or_default().0.remove(*cluster);
+                release.clusters.entry(promise.variant).or_default().0.remove(*cluster);
                 release.clusters.entry(pair.variant).or_default().0.insert(*cluster);
             }
         }
@@ -81,9 +106,11 @@ impl Fleet {
         Arc::make_mut(&mut bundle.revisions).set_newest_release(release);
         if let Some(newest) = bundle.releases.back_mut() {
             newest.release = release;
-            if newest.clusters.get(&digest()).is_some_and(|clusters| clusters.is_empty()) {
-                newest.clusters.remove(&digest());
-                newest.variants.remove(&digest());
+            for variant in [digest(), unchecked_digest()] {
+                if newest.clusters.get(&variant).is_some_and(|clusters| clusters.is_empty()) {
+                    newest.clusters.remove(&variant);
+                    newest.variants.remove(&variant);
+                }
             }
         }
         match &mut bundle.queued {

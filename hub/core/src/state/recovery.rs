@@ -59,11 +59,34 @@ impl Fleet {
     /// Marks these variants and variable tables as lost. Lost variants are rendered again.
     #[must_use]
     pub fn with_lost_bodies(mut self, missing: &BTreeSet<Digest>) -> Self {
-        if missing.is_empty() {
-            return self;
+        self.mark_lost(missing);
+        self
+    }
+
+    /// Those of `missing` that the hub can do without. A cluster's assignment is not among them, because only a resync says
+    /// which objects it has.
+    #[must_use]
+    pub fn dispensable_bodies(&self, missing: &[Digest]) -> BTreeSet<Digest> {
+        let mut bodies = self.variants();
+        bodies.extend(self.pairs.iter().map(|pair| pair.variables).chain(self.revision_variables()));
+        let assigned = self.bundles.values().flat_map(|bundle| bundle.assigned.values());
+        for pair in assigned.filter_map(|number| self.pairs.pair(*number)) {
+            bodies.remove(&pair.variables);
+            if !self.lost.contains_key(&pair) {
+                bodies.remove(&pair.variant);
+            }
         }
-        let lost =
-            self.pairs.iter().filter(|pair| missing.contains(&pair.variant) || missing.contains(&pair.variables));
+        missing.iter().copied().filter(|digest| bodies.contains(digest)).collect()
+    }
+
+    pub(super) fn mark_lost(&mut self, missing: &BTreeSet<Digest>) {
+        if missing.is_empty() {
+            return;
+        }
+        // A pair that is lost already keeps the object list that its spokes reported.
+        let lost = self.pairs.iter().filter(|pair| {
+            missing.contains(&pair.variant) && !self.lost.contains_key(pair) || missing.contains(&pair.variables)
+        });
         self.lost.extend(lost.map(|pair| (pair, None)).collect::<Vec<_>>());
         self.renderings =
             self.renderings.iter().filter(|(_, variant)| !missing.contains(*variant)).map(|(a, b)| (*a, *b)).collect();
@@ -74,7 +97,6 @@ impl Fleet {
             Arc::new(bundle)
         };
         self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), forget(bundle))).collect();
-        self
     }
 
     fn source_of(&self, bundle: &str) -> Option<&Source> {
@@ -211,11 +233,27 @@ impl Fleet {
         })
     }
 
-    /// Drops lost pairs that no assignment, goal or applied content refers to.
+    /// Drops the lost pairs that nothing refers to. A pair goes together with its mark: without the mark, backups and new
+    /// replicas would wait for its variant.
     pub(super) fn forget_lost(&mut self) {
         if self.lost.is_empty() {
             return;
         }
+        if !self.supports(Feature::Restores) {
+            return self.forget_lost_marks();
+        }
+        let mut used = self.used_pairs();
+        used.extend(self.bundles.values().flat_map(|bundle| bundle.unrestored.values().flatten()));
+        let is_used = |pair: &Pair| self.pairs.number(pair).is_some_and(|number| used.contains(number));
+        let unused: BTreeSet<Pair> = self.lost.keys().filter(|pair| !is_used(pair)).copied().collect();
+        self.pairs.remove(&unused);
+        for pair in &unused {
+            self.lost.remove(pair);
+        }
+    }
+
+    /// Below level 10, the pair outlives its mark. The leader repairs that with `RestoreFinding::LostBodies`.
+    fn forget_lost_marks(&mut self) {
         let named = self
             .bundles
             .values()
@@ -246,7 +284,7 @@ impl Bundle {
     }
 
     /// Adopts a cluster's own assignment. All its reports refer to that assignment, whatever their generation.
-    fn adopt_assignment(&mut self, cluster: u32, run: Option<u32>, reported: &ResyncedBundle) {
+    pub(super) fn adopt_assignment(&mut self, cluster: u32, run: Option<u32>, reported: &ResyncedBundle) {
         self.mark_removed(cluster);
         match run {
             Some(pair) => {

@@ -29,9 +29,17 @@ impl Fleet {
         let mut emptied = Bundle { goal: Column::new(), release: proto_model::Digest::default(), ..Bundle::clone(old) };
         self.archive_rollout(&mut emptied);
         self.record_revision(&mut emptied, Some(old), commit);
-        let Bundle { revisions, history, proven, rejected, rejected_in, charts, .. } = emptied;
-        let renamed =
-            Bundle { revisions, history, proven, rejected, rejected_in, charts, ..self.bundle_or_new(&head.bundle) };
+        let Bundle { revisions, history, proven, rejected, rejected_in, charts, has_late_checks, .. } = emptied;
+        let renamed = Bundle {
+            revisions,
+            history,
+            proven,
+            rejected,
+            rejected_in,
+            charts,
+            has_late_checks,
+            ..self.bundle_or_new(&head.bundle)
+        };
         self.bundles.insert(head.bundle.clone(), Arc::new(renamed));
     }
 

@@ -217,7 +217,8 @@ impl Fleet {
             });
         };
         let goal = self.goal_at(bundle, to)?;
-        let peers = Peers::new(self, bundle.wanted().0, goal.iter().map(|(cluster, (pair, _))| (*cluster, *pair)));
+        let earlier = goal.iter().filter(|_| !bundle.has_late_checks).map(|(cluster, (pair, _))| (*cluster, *pair));
+        let peers = Peers::new(self, bundle.wanted().0, earlier);
         let cleared = self.cleared_for(bundle, revision, &goal);
         let mut unreached = RoaringBitmap::new();
         let (mut pairs, mut stranded) = (Vec::new(), RoaringBitmap::new());

@@ -111,7 +111,7 @@ impl Fleet {
     /// the clusters that share its queued pair. A cluster with its own variables waits, because it is unknown here
     /// whether the older content works with them.
     fn add_new_clusters(&self, bundle: &mut Bundle) {
-        let Some(next) = bundle.queued.clone() else { return };
+        let Some(next) = bundle.queued.clone().filter(|_| !bundle.has_late_checks) else { return };
         let mut current_pairs: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
         for (cluster, wanted) in &next.goal {
             current_pairs.entry(*wanted).or_default().extend(bundle.goal.get(cluster));

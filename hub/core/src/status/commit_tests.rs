@@ -137,6 +137,7 @@ fn pair(content: &str) -> Pair {
     let variant = match variant {
         "withheld" => crate::state::withheld::digest(),
         "pending" => crate::state::pending::digest(),
+        "unchecked" => crate::state::pending::unchecked_digest(),
         _ => Digest::of(variant.as_bytes()),
     };
     Pair { variant, variables }

@@ -95,7 +95,7 @@ pub enum HoldKind {
     Promotion,
     /// The cluster is pulling the release's images, or cannot.
     Images,
-    /// The cluster's generated values are not rendered yet, for this bundle or one that may take over its objects.
+    /// The cluster's generated or late values are not rendered yet, for this bundle or one that may take over its objects.
     Rendering,
     /// The cluster has the release, and cannot try it.
     NoEvidence,
@@ -169,7 +169,7 @@ pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> 
     if let Some(reason) = cluster.quarantine {
         let message = match reason {
             Quarantine::DuplicateIdentity => {
-                "duplicate identity: two spokes use this cluster name; run `drover cluster replace`"
+                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
             }
             Quarantine::OtherCluster => {
                 "reinstalled or cloned: a different Kubernetes cluster connected under this name; run \
@@ -201,6 +201,13 @@ pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> 
     }
     if !connection.is_some_and(|one| one.connected) {
         let since = connection.map(|one| one.seen_unix_millis).filter(|at| *at > 0);
+        if let Some(expired) = cluster.expired_unix_millis {
+            let message = format!(
+                "the spoke is not connected: its certificate expired at {}, too long ago for the hub to renew it; restart the spoke with a new token from `drover cluster join-token`",
+                time::utc(expired)
+            );
+            return Some(hold(HoldKind::Offline, since, message));
+        }
         return Some(hold(HoldKind::Offline, since, "the spoke is not connected"));
     }
     None
@@ -255,7 +262,7 @@ fn describe(
     match reason {
         Reason::Recovery => of_recovery(fleet, target),
         Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
-        Reason::Rendering | Reason::ClusterValue => of_withheld(fleet, replica, target),
+        Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
         Reason::SpokeTooOld => of_old_spoke(fleet, replica, target),
         Reason::Undeclared
@@ -403,6 +410,10 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
                 "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
             of_defect(target).unwrap_or_else(|| hold(HoldKind::Rendering, None, message))
         }
+        Goal::Unchecked { .. } => {
+            let message = "the hub has not checked this cluster's late values yet. The cluster keeps what it runs";
+            of_defect(target).unwrap_or_else(|| hold(HoldKind::Rendering, None, message))
+        }
         Goal::Withheld { reason } => {
             let table = replica.variable_table(&reason);
             lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
@@ -537,8 +548,12 @@ fn of_outgoing_transfer(
 
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
     if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
+        let awaited = match fleet.bundles.get(other).map(|other| fleet.goal_in(other.latest_goal(), number)) {
+            Some(Goal::Unchecked { .. }) => "check of the late values",
+            _ => "generated values",
+        };
         let message = format!(
-            "waiting for the generated values of bundle {other}, which may take over objects that this change removes"
+            "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
         );
         return Some(Hold { bundle: Some(other.to_owned()), ..hold(HoldKind::Rendering, None, message) });
     }
@@ -589,6 +604,8 @@ fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'
     let total = removals.objects.len() as u64;
     let all = if removals.objects.iter().any(|object| object.kind.group == proto_model::ansible::GROUP) {
         ", which runs the bundle's removal playbook"
+    } else if fleet.is_stray(bundle, number) {
+        ", which the spoke found although the bundle is not meant for this cluster, as after a restore"
     } else if removals.empties {
         ", which is everything the bundle has in this cluster"
     } else if removals.is_last_workload {

@@ -134,6 +134,7 @@ impl Obstacle {
             | Reason::Transfer
             | Reason::TransferLeftBehind => Self::Held,
             Reason::Rendering
+            | Reason::LateCheck
             | Reason::Observing
             | Reason::Approval
             | Reason::Impaired

@@ -88,6 +88,11 @@ pub fn describe_rendering(unrendered: u64, clusters: u64) -> String {
     format!("generated values are ready for {} of {}", clusters.saturating_sub(unrendered), count_clusters(clusters))
 }
 
+/// The progress of the check of a bundle's late values.
+pub(crate) fn describe_late_checks(unchecked: u64, clusters: u64) -> String {
+    format!("late values are checked for {} of {}", clusters.saturating_sub(unchecked), count_clusters(clusters))
+}
+
 /// One summary per bundle, sorted by name.
 #[must_use]
 pub fn rollout_summaries(fleet: &Fleet, replica: &impl StatusSource) -> Vec<RolloutSummary> {
@@ -128,9 +133,13 @@ impl<S: StatusSource> Summarizer<'_, S> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
         let (rollout, release) = (self.rollout, self.bundle.releases.back());
         let unrendered = self.fleet.pending_clusters(self.bundle).intersection_len(&self.progress.all);
+        let unchecked = self.fleet.unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
         let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
             (state, message) if unrendered > 0 => {
                 (state, format!("{}; {message}", describe_rendering(unrendered, self.progress.all.len())))
+            }
+            (state, message) if unchecked > 0 => {
+                (state, format!("{}; {message}", describe_late_checks(unchecked, self.progress.all.len())))
             }
             activity => activity,
         });

@@ -97,7 +97,7 @@ pub(super) fn notes(
     };
     let mut notes: Vec<String> = found.into_iter().take(proto_model::verdict::NOTES_MAX).map(line).collect();
     if verdicts.with_kept_objects.0.iter().any(|cluster| bundle.deletable_kept(cluster).is_some()) {
-        notes.push(format!("a fix can use what the rollback has left; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
+        notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
     }
     let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
     if let Some(cluster) = old.min().and_then(|number| fleet.names.get(&number)) {

@@ -213,6 +213,7 @@ mod tests {
             age_recipients: None,
             observing: false,
             resynced_in: 0,
+            expired_unix_millis: None,
             apply_rules: None,
             spoke_backend: Backend::Kubernetes,
             profile: None,

@@ -90,6 +90,7 @@ pub enum SessionEvent {
     /// The spoke has sent all its assignments.
     ResyncComplete,
     Report(Report),
+    Strays(proto_model::delta::Strays),
     Fields(proto_model::live_fields::FieldReport),
     Profile(Box<proto_model::profile::Profile>),
     /// A certificate signing request, PEM.
@@ -301,6 +302,7 @@ impl Session {
             ToHub::Ack { generation, root } => self.acked(generation, root),
             ToHub::Nack { generation, message } => self.nacked(generation, message),
             ToHub::Report(report) => Some(SessionEvent::Report(report)),
+            ToHub::Strays(strays) => Some(SessionEvent::Strays(strays)),
             ToHub::Fields(report) => Some(SessionEvent::Fields(report)),
             ToHub::Profile(profile) => Some(SessionEvent::Profile(profile)),
             ToHub::Renew(csr) => Some(SessionEvent::Renew(csr)),

@@ -102,6 +102,7 @@ impl Target {
         let mut claimed = BTreeSet::new();
         for (name, bundle) in &fleet.bundles {
             let pair = match bundle.assigned.contains_key(&known.number) {
+                true if fleet.is_stray(bundle, known.number) => continue,
                 true => Some(fleet.assigned(bundle, known.number)?),
                 false if bundle.removing.contains(known.number) => None,
                 false => continue,

@@ -33,7 +33,7 @@ const RULES: &[Rule] = &[
         Untranslated,
         "if that manager changes fields that Git sets, list them in `ignore`",
     ),
-    Rule(&["helm.skipCrds"], Disabled, "Drover applies a chart's CRDs; remove them with a `$patch: delete` patch"),
+    Rule(&["helm.skipCrds"], Disabled, "set `render.helm.skipCrds` to true or false"),
     Rule(
         &["helm.skipSchemaValidation"],
         Untranslated,

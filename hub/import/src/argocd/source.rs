@@ -171,6 +171,7 @@ fn capabilities(options: &Field<'_>, unit: &mut Unit) {
 fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Chart, unit: &mut Unit) {
     let release = options.get("releaseName").text().unwrap_or_else(|| unit.name.clone());
     unit.engine = Engine::Helm { chart, release };
+    unit.settings.skips_crds = options.get("skipCrds").is_true();
     capabilities(options, unit);
     let may_be_missing = options.get("ignoreMissingValueFiles").is_true();
     for field in options.get("valueFiles").items() {

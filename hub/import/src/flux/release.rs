@@ -29,11 +29,7 @@ const RULES: &[Rule] = &[
     Rule(&["verify"], Untranslated, "signatures are not checked; `drover lock` pins the chart's digest"),
     Rule(&["deletionPropagation", "disableSchemaValidation"], Untranslated, "it has no equivalent"),
     Rule(&["disableHooks"], Disabled, "Drover runs hooks; remove them with `$patch: delete` patches"),
-    Rule(
-        &["install.crds", "skipCRDs"],
-        Disabled,
-        "Drover applies a chart's CRDs; remove them with a `$patch: delete` patch",
-    ),
+    Rule(&["install.crds", "skipCRDs"], Disabled, "set `render.helm.skipCrds` to true or false"),
     Rule(&["preserveValues"], Disabled, "add the values from `helm get values` to the bundle"),
     Rule(
         &["kustomize.images", "patchesStrategicMerge", "patchesJson6902", "commonMetadata"],
@@ -78,14 +74,22 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
         target.get("version").text();
         unit.ignore(&target, target.get("group").text(), rule.get("paths").texts());
     }
-    if spec.get("install.crds").peek() != "Skip" {
-        spec.get("install.crds").text();
-    }
-    if spec.get("upgrade.crds").text().is_some_and(|policy| policy != "CreateReplace") {
-        context.note(&spec.get("upgrade.crds"), Untranslated, "Drover also updates a chart's CRDs; review upgrades");
-    }
+    unit.settings.skips_crds = skips_crds(context, &spec);
     context.add([unit], &context.unread(object, RULES));
     Ok(())
+}
+
+/// Flux has a policy for installs and one for upgrades, which skips by default.
+fn skips_crds(context: &Context<'_>, spec: &Field<'_>) -> bool {
+    let has_old_flag = spec.get("install.skipCRDs").is_true();
+    let skips_install = spec.get("install.crds").text().map_or(has_old_flag, |policy| policy == "Skip");
+    let upgrade = spec.get("upgrade.crds");
+    match upgrade.text().as_deref() {
+        None | Some("Skip") if skips_install => return true,
+        None | Some("CreateReplace") => {}
+        Some(_) => context.note(&upgrade, Untranslated, "Drover also updates a chart's CRDs; review upgrades"),
+    }
+    false
 }
 
 fn chart(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut Unit) -> Result<Chart, Finding> {

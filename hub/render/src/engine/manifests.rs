@@ -16,7 +16,7 @@ use crate::engine::input;
 use crate::error::{at_file, hold_bundle, truncate_defects};
 use crate::limits;
 use crate::manifest::document::{self, Manifest};
-use crate::manifest::{hooks, validate};
+use crate::manifest::{crds, hooks, validate};
 use crate::rendered::Rendered;
 
 /// Renders a bundle of plain manifests. `read` returns the content of a file.
@@ -84,6 +84,7 @@ pub(crate) fn read_manifests(
             Err(found) => defects.extend(found),
         }
     }
+    crds::drop_equal_copies(&mut documents);
     documents
 }
 
@@ -129,7 +130,11 @@ fn note_duplicate(
     if let Some((file, line)) = seen.insert(identity, (document.file.clone(), document.line)) {
         // Objects from Helm or Kustomize have a file but no line.
         let location = if line == 0 { file } else { format!("{file}:{line}") };
-        defects.push(document.defect([], format!("duplicate object: {name} is already defined in {location}")));
+        let advice = match manifest["kind"] == proto_model::crd::KIND {
+            true => ", and the copies differ; remove one, or leave out a chart's crds/ with `render.helm.skipCrds`",
+            false => "",
+        };
+        defects.push(document.defect([], format!("duplicate object: {name} is already defined in {location}{advice}")));
     }
 }
 

@@ -57,6 +57,9 @@ pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Re
     };
     let Output { mut objects, mut defects, notes, generated } =
         result.map_err(|error| RenderError { defects: hold_bundle(input, error.defects), ..error })?;
+    if input.is_late_check() {
+        return Ok(Rendered::default());
+    }
     super::encrypted_secrets::attach(input, read, &mut objects, &mut defects);
     Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? })
 }

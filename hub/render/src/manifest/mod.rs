@@ -1,6 +1,7 @@
 //! Parses and validates rendered manifests, whichever engine produced them.
 
 pub(crate) mod ciphertext;
+pub(crate) mod crds;
 pub mod document;
 pub(crate) mod hooks;
 pub(crate) mod list_keys;

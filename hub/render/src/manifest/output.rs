@@ -5,7 +5,7 @@ use hub_core::source::yaml::{self, Data, Node};
 
 use crate::error::at_file;
 use crate::manifest::document::{self, Manifest};
-use crate::manifest::list_keys;
+use crate::manifest::{crds, list_keys};
 
 /// Parses a program's output. `file_of` maps a line of the output to the source file that produced it.
 pub(crate) fn read(
@@ -42,6 +42,7 @@ pub(crate) fn read_chart(
                 note(object, format!("environment variable {name}"));
             }
         }
+        crds::drop_equal_copies(&mut manifests);
         Ok(manifests)
     });
     locate("helm", manifests, file_of)

@@ -8,7 +8,7 @@ use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::upgrade_path::{self, UpgradePath};
-use proto_model::{GroupKind, ObjectPolicy};
+use proto_model::{GroupKind, ObjectPolicy, crd};
 
 use crate::manifest::document::Manifest;
 use crate::manifest::hooks::{HOOK, ORDER, SYNC_WAVE};
@@ -76,6 +76,8 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         // Already validated when hooks were mapped.
         HOOK => None,
         CERTIFICATE_REVISION | upgrade_path::ANNOTATION => None,
+        crd::MAY_DROP => (manifest.node.get("kind").and_then(Node::text) != Some(crd::KIND))
+            .then(|| format!("{object}: annotation {name} applies only to a {}; remove it", crd::KIND)),
         GENERATED if value == TEMPLATE && manifest.line == 0 => None,
         annotations::WAIT_FOR_ENDPOINTS | annotations::ALLOW_EMPTY => (!matches!(value, "true" | "false"))
             .then(|| format!("{object}: annotation {name} must be \"true\" or \"false\"")),
@@ -88,7 +90,8 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         }),
         _ if name.starts_with("drover.dev/") => {
             let own = annotations::POLICY_ANNOTATIONS.into_iter().filter(|known| known.starts_with("drover.dev/"));
-            let known: Vec<&str> = own.chain([ORDER, HOOK, BIND_ANNOTATION, upgrade_path::ANNOTATION]).collect();
+            let known: Vec<&str> =
+                own.chain([ORDER, HOOK, BIND_ANNOTATION, upgrade_path::ANNOTATION, crd::MAY_DROP]).collect();
             Some(format!("{object}: {}", hub_core::source::yaml::unknown("annotation", name, &known)))
         }
         _ => None,

@@ -1,31 +1,36 @@
-//! Notes on files that look like manifests or declarations and are not read.
+//! Notes on what has no effect: unread manifests and declarations, unused patterns, and freezes that have ended.
 
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use hub_core::desired::{SourceRecipes, unread_files};
-use hub_core::source::catalog::{API_VERSION, Catalog, Defect};
+use hub_core::desired::{SourceRecipes, unread_files, unused_patterns};
+use hub_core::source::catalog::{Catalog, Defect};
 use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
 
 use crate::engine::manifests::is_fleet_config;
 use crate::error::at_file;
 use crate::limits;
 
+const DATA: [&str; 4] = [".yaml", ".yml", ".json", ".txt"];
 const DOCUMENTATION_AND_SCRIPTS: [&str; 4] = [".md", ".rst", ".adoc", ".sh"];
 
 pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> Vec<Defect> {
     let unlisted = unread_files(catalog, wanted, snapshot);
-    let mut notes = Vec::new();
+    let mut notes = unused_patterns(catalog, snapshot);
+    notes.extend(ended_freezes(catalog));
     for (path, file) in &snapshot.files {
         let name = path.rsplit('/').next().unwrap_or(path).to_lowercase();
-        let is_candidate = unlisted.contains_key(path) || name.contains("drover.y");
+        let is_candidate = unlisted.contains_key(path)
+            || name.contains("drover")
+            || !name.contains('.')
+            || DATA.iter().any(|extension| name.contains(extension));
         let is_prose = DOCUMENTATION_AND_SCRIPTS.iter().any(|end| name.ends_with(end));
         if !is_candidate || is_prose || !file.mode.is_file() || snapshot.declares(path) || is_vendored(path) {
             continue;
         }
         let Some(text) = head(&root.join(path)).filter(|text| looks_like_manifest(text)) else { continue };
-        let message = if text.contains(API_VERSION) && name != "drover.lock" {
+        let message = if has_declaration(&text) && name != "drover.lock" {
             let other = if is_declaration(path) { ", or add a drover.yml at the source's root" } else { "" };
             format!("has declarations but is ignored; rename it to drover.yaml or NAME.drover.yaml{other}")
         } else if let Some(advice) = unlisted.get(path).filter(|_| name != "drover.lock") {
@@ -45,10 +50,25 @@ pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snap
     notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::as_note).collect()
 }
 
+fn ended_freezes(catalog: &Catalog) -> impl Iterator<Item = Defect> {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1_000;
+    let ended = catalog.freezes.values().filter(move |item| item.spec.bounds().1.is_some_and(|until| until <= now));
+    ended.map(|item| item.defect("spec.until", format!("Freeze {} has ended; check its year, or remove it", item.name)))
+}
+
+/// Whether a document has Drover's API group, as opposed to quoting it in a comment or a ConfigMap.
+fn has_declaration(text: &str) -> bool {
+    let is_flow = text.trim_start().starts_with('{');
+    text.lines().filter_map(|line| line.split_once("apiVersion")).any(|(before, after)| {
+        (is_flow || before.is_empty())
+            && after.trim_start_matches([':', ' ', '\t', '"', '\'']).starts_with("drover.dev/")
+    })
+}
+
 fn head(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(limits::MANIFEST_SNIFF_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
 }
 
 fn looks_like_manifest(text: &str) -> bool {

@@ -20,6 +20,7 @@ use proto_model::{GroupKind, Identity, decrypted, restart};
 use serde_json::Value as Json;
 
 use super::Worktree;
+pub use super::shared_crds::{CrdDifference, CrdDifferences, CrdEffect};
 pub use encrypted::EncryptedChange;
 use fold::Folds;
 use owners::Owners;
@@ -30,6 +31,7 @@ pub struct Plan {
     pub changes: Vec<Change>,
     /// Changes to encrypted Helm values and generator inputs.
     pub encrypted: Vec<EncryptedChange>,
+    pub shared_crds: CrdDifferences,
     /// Deletions that the guard would hold.
     pub holds: Vec<GuardHold>,
     /// Bundles that would keep their goal because of a defect, with the reason.
@@ -100,6 +102,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
     let mut plan = Plan {
         defects: after.defects.iter().filter(|entry| !entry.note && !old.contains(entry)).cloned().collect(),
         held: after.goals.held.clone(),
+        shared_crds: super::shared_crds::changes(before, after),
         clusters_added: new_names.difference(&old_names).cloned().collect(),
         clusters_removed: old_names.difference(&new_names).cloned().collect(),
         ..Plan::default()
@@ -224,7 +227,7 @@ impl<'a> BundleComparison<'a> {
                     let [old, new] = [self.old_owners, self.new_owners]
                         .map(|owners| owners.other(&entry.object, cluster, self.bundle));
                     entry.also_in = new.filter(|_| !entry.object.kind.is_shared()).map(str::to_owned);
-                    entry.other_bundle = old.filter(|_| entry.also_in.is_none()).map(str::to_owned);
+                    entry.other_bundle = old.filter(|_| new.is_none()).map(str::to_owned);
                 }
                 ChangeKind::Removed => {
                     let to = loss.transferred.iter().find(|(_, objects)| objects.contains(&entry.object));

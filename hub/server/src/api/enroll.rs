@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use hub_core::feature::Feature;
 use hub_core::state::Fleet;
-use hub_core::state::command::Command;
+use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::sync::admission::check_identity;
 use proto_model::Digest;
 use proto_model::token::is_address;
@@ -14,7 +15,7 @@ use proto_wire::enroll::enroll_server::Enroll;
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
 use proto_wire::peer::{self, admission_server};
 use tonic::{Request, Response, Status};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::auth;
 use crate::identity::authority::Request as SigningRequest;
@@ -63,6 +64,21 @@ impl EnrollService {
         } else {
             Err(Status::resource_exhausted("too many join requests; try again in a moment"))
         }
+    }
+
+    /// Records the refusal, so that every replica's status has the reason.
+    async fn refuse_expired(&self, fleet: &Fleet, cluster: &str, expired: SystemTime) -> Status {
+        let reason = "the certificate expired too long ago to be renewed; join again with a new token";
+        warn!(cluster, reason, "refused to renew a certificate");
+        let is_new = fleet.clusters.get(cluster).is_some_and(|known| known.expired_unix_millis.is_none());
+        if is_new && fleet.supports(Feature::Restores) {
+            let expired_unix_millis =
+                expired.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() * 1_000;
+            let finding = RestoreFinding::RefusedRenewal { cluster: cluster.to_owned(), expired_unix_millis };
+            // After a failure, the spoke's next attempt records it.
+            let _ = self.leader.command(Command::Restore(finding)).await;
+        }
+        Status::permission_denied(reason)
     }
 
     async fn sign(&self, request: &SigningRequest, cluster: &str) -> Result<Response<JoinResponse>, Status> {
@@ -118,19 +134,17 @@ impl Enroll for EnrollService {
                      operator`",
             ));
         };
-        let grace = Duration::from_secs(limits::CERTIFICATE_GRACE_SECS);
-        if SystemTime::now() > peer.not_after + grace {
-            return Err(Status::permission_denied(
-                "the certificate expired too long ago to be renewed; join again with a new token",
-            ));
-        }
         let request = SigningRequest::parse(&csr).map_err(|error| Status::invalid_argument(error.to_string()))?;
         if request.key() != peer.key {
             return Err(Status::permission_denied("the signing request is not for the enrolled key"));
         }
         let state = self.log.state();
         check_identity(state.fleet(), cluster, peer.key)
+            .inspect_err(|refusal| warn!(cluster, reason = refusal.message(), "refused to renew a certificate"))
             .map_err(|refusal| Status::permission_denied(refusal.message()))?;
+        if SystemTime::now() > peer.not_after + Duration::from_secs(limits::CERTIFICATE_GRACE_SECS) {
+            return Err(self.refuse_expired(state.fleet(), cluster, peer.not_after).await);
+        }
         info!(cluster, "cluster renewed its certificate");
         self.sign(&request, cluster).await
     }

@@ -49,6 +49,7 @@ impl SyncService {
         let mut response = hyper::Response::new(Body::new(self.0.accept(peer, origin, inbound)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         response.headers_mut().insert(proto_wire::WANTS_PROFILE, HeaderValue::from_static("1"));
+        response.headers_mut().insert(proto_wire::WANTS_STRAYS, HeaderValue::from_static("1"));
         Ok(response)
     }
 }

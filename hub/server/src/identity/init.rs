@@ -49,7 +49,9 @@ pub fn begin(dir: &DataDir, advertise: &[String]) -> Result<String, Error> {
         State::Foreign => return Err(Error::Foreign(root)),
     }
     dir.create().map_err(|source| file(&root, source))?;
-    write(&dir.init_marker(), b"drover-hub init did not finish in this directory\n")?;
+    // In place, because a temporary file alone would make the directory look like someone else's.
+    let marked = std::fs::write(dir.init_marker(), b"drover-hub init did not finish in this directory\n");
+    marked.and_then(|()| sync_dir(&root)).map_err(|source| file(&dir.init_marker(), source))?;
     addresses(dir, advertise)?.into_iter().next().ok_or_else(|| Error::BadHost(String::new()))
 }
 

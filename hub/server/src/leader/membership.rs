@@ -9,14 +9,14 @@ use std::time::Duration;
 use hub_core::state::command::Command;
 use hub_core::state::{LEVEL, next_common_level};
 use hub_raft::{ChangeError, Member};
-use proto_wire::peer::ReadyRequest;
-use tonic::Response;
+
 use tracing::{debug, info, warn};
 
 use super::LeaderHandle;
+use super::lost_bodies::LostBodies;
 use crate::limits;
 use crate::metrics::Metrics;
-use crate::replicas::{ReplicaId, Replicas, with_timeout};
+use crate::replicas::{ReplicaId, Replicas};
 use crate::runtime::{StopSignal, stopping};
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, LogReader, Raft};
@@ -48,6 +48,7 @@ impl MembershipManager {
     pub(crate) async fn run(self) {
         let mut interval = tokio::time::interval(Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS));
         let mut stop = self.stop.clone();
+        let mut lost_bodies = LostBodies::default();
         loop {
             tokio::select! {
                 () = stopping(&mut stop) => return,
@@ -62,15 +63,21 @@ impl MembershipManager {
             }
             self.check_disk(&members);
             self.announce_address().await;
+            let mut waiting = Vec::new();
             if self.replicas.is_leader() {
                 if let Err(error) = self.raft.finish_change().await {
                     debug!(%error, "a membership change is still in progress");
                 }
                 self.raise_level().await;
+                lost_bodies.check(&self.replicas, &self.bodies, &self.leader).await;
                 for learner in members.iter().filter(|member| !member.votes) {
-                    self.promote(learner, &members).await;
+                    match self.replicas.obstacle_to_voting(learner.id).await {
+                        Some(obstacle) => waiting.push((ReplicaId(learner.id).to_string(), obstacle.label())),
+                        None => self.promote(learner).await,
+                    }
                 }
             }
+            self.metrics.waiting_learners(waiting);
         }
     }
 
@@ -117,21 +124,7 @@ impl MembershipManager {
         }
     }
 
-    /// Promotes a learner to voter once it has caught up on the log and has all bodies.
-    async fn promote(&self, learner: &Member, members: &[Member]) {
-        let own_id = self.replicas.own_id();
-        let last = members.iter().find(|member| member.id == own_id).and_then(|member| member.index);
-        let has_caught_up =
-            learner.index.zip(last).is_some_and(|(there, here)| there + limits::PROMOTE_BEHIND_MAX >= here);
-        if !has_caught_up {
-            return;
-        }
-        let Ok(mut client) = self.replicas.client(learner.id) else { return };
-        let Ok(ready) = with_timeout(client.ready(ReadyRequest {})).await.map(Response::into_inner) else { return };
-        let has_applied = learner.index.is_some_and(|index| ready.applied_index + limits::PROMOTE_BEHIND_MAX >= index);
-        if ready.missing > 0 || !has_applied {
-            return;
-        }
+    async fn promote(&self, learner: &Member) {
         match self.raft.promote(learner.id).await {
             Ok(()) => {
                 info!(replica = %ReplicaId(learner.id), "promoted a learner to voter")

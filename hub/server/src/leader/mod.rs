@@ -7,6 +7,7 @@ mod ca_rotation;
 mod cluster_changes;
 mod forward;
 mod handle;
+mod lost_bodies;
 mod membership;
 mod metric_gates;
 mod monitor;

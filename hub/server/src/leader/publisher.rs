@@ -186,8 +186,10 @@ impl Publisher {
         let is_reached =
             |source: &String| heads.get(source).is_none_or(|head| missing_feature(state.fleet(), head).is_none());
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
-        // At a higher level, a defect may hold only some clusters.
-        let outdated = self.last.extract_if(.., |_, last| last.error_count > 0 && last.level != state.fleet().level);
+        // At a higher level, a defect may hold only some clusters, and a note has its reason.
+        let outdated = self.last.extract_if(.., |_, last| {
+            (last.error_count > 0 || !last.sampled.is_empty()) && last.level != state.fleet().level
+        });
         self.dirty.extend(outdated.map(|(source, _)| source));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
@@ -409,6 +411,8 @@ struct GoalInputs {
     awaits_rendering: bool,
     /// The bundles that have goals, none of them pending or withheld for an error in Git.
     bundles: BTreeSet<String>,
+    /// The bundles whose late values are only sampled.
+    sampled: BTreeSet<String>,
     /// The number of defects, excluding notes.
     error_count: usize,
 }
@@ -446,6 +450,7 @@ fn plan(
         level: fleet.level,
         awaits_rendering: false,
         bundles: BTreeSet::new(),
+        sampled: BTreeSet::new(),
         error_count: 0,
     };
     let common = computed.common();
@@ -459,7 +464,9 @@ fn plan(
         let chart = computed.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart.as_deref());
         let (clusters, desired) = (std::mem::take(&mut goal.per_cluster), by_digest(goal, &mut new_bodies));
         per_cluster.add(name, &desired, &clusters);
-        BundleUpdate::new(per_cluster.fleet(), name, &desired).with_chart(fleet, chart)
+        BundleUpdate::new(per_cluster.fleet(), name, &desired)
+            .with_chart(fleet, chart)
+            .with_late_checks(fleet, clusters.has_late_checks)
     };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
     let (fills, incomplete) = per_cluster.finish(&mut goals);
@@ -469,25 +476,33 @@ fn plan(
     }
     let is_complete = |name: &&String| !incomplete.contains(*name) && !goals.partial.contains(*name);
     let bundles = goals.bundles.keys().filter(is_complete).chain(&goals.unchanged).cloned().collect();
-    let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
-    let before = known.and_then(|head| bodies.defects(&head.defects));
-    let mut defects = computed.head.defects.clone();
-    defects.append(&mut goals.defects);
-    defects.sort();
-    defects.dedup();
-    let error_count = defects.iter().filter(|defect| !defect.note).count();
-    let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(computed.head.notes.clone());
-    let earlier = before.map(|before| before.commits).unwrap_or_default();
-    let commits = commit_notes::retained(fleet, &computed.head.source, &computed.head.push, earlier);
-    let defects = Defects { commits, ..defects }.readable_by(fleet);
+    let still_sampled = before.iter().flat_map(|(last, _)| last.sampled.intersection(&goals.unchanged));
+    let sampled: BTreeSet<String> = still_sampled.chain(&goals.sampled).cloned().collect();
+    goals.defects.extend(sampled.iter().filter_map(|name| desired::sampled_note(&computed.head.catalog, name)));
+    let (defects, error_count) = all_defects(fleet, &computed.head, std::mem::take(&mut goals.defects), bodies);
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
     commands.extend(fills);
     commands.extend(desired::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
+    computed.sampled = sampled;
     (computed.bundles, computed.error_count, computed.awaits_rendering) = (bundles, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
+}
+
+/// Adds the commit's defects to those of its goals. Also returns the number of errors.
+fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, bodies: &BodyCache) -> (Defects, usize) {
+    let known = fleet.sources.get(&head.source).and_then(|source| source.head.as_ref());
+    let before = known.and_then(|known| bodies.defects(&known.defects));
+    defects.extend(head.defects.iter().cloned());
+    defects.sort();
+    defects.dedup();
+    let error_count = defects.iter().filter(|defect| !defect.note).count();
+    let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(head.notes.clone());
+    let earlier = before.map(|before| before.commits).unwrap_or_default();
+    let commits = commit_notes::retained(fleet, &head.source, &head.push, earlier);
+    (Defects { commits, ..defects }.readable_by(fleet), error_count)
 }
 
 /// The number of bundles that are in the fleet or in the catalog.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::{Instance, RenderInput};
+use hub_core::desired::{Instance, Purpose, RenderInput};
 use hub_core::state::Fleet;
 use hub_render::{RenderError, Rendered, instantiate};
 use proto_model::{Digest, Object};
@@ -42,7 +42,7 @@ pub(super) struct LatestVariants(BTreeMap<(String, String), Digest>);
 
 impl LatestVariants {
     pub(super) fn record(&mut self, input: &RenderInput, variant: Digest) {
-        if let Some(instance) = &input.instance {
+        if let Some(instance) = input.instance.as_ref().filter(|_| !input.is_late_check()) {
             self.0.insert((input.bundle.clone(), instance.cluster.clone()), variant);
         }
     }
@@ -50,7 +50,7 @@ impl LatestVariants {
     /// Prepends to [`Instance::previous`]: the newest goal first, then the running variant, including those of the bundles
     /// that this one replaces.
     pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
-        let Some(instance) = &mut input.instance else { return };
+        let Some(instance @ Instance { purpose: Purpose::GeneratedValues, .. }) = &mut input.instance else { return };
         let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
         let bundles =
             [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles.get(name));

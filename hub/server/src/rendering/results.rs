@@ -44,6 +44,12 @@ pub(crate) enum JobError {
     Transient(String),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    FirstWave,
+    Later,
+}
+
 pub(crate) struct RenderResults {
     service: Arc<RenderService>,
     source: String,
@@ -60,6 +66,10 @@ pub(crate) struct RenderResults {
     instances: BTreeSet<Digest>,
     /// Their slots, so that no other rendering waits for one of them.
     instance_slots: Arc<Scheduler>,
+    /// The slots of the checks of late values beyond a first wave.
+    background_slots: Arc<Scheduler>,
+    /// The jobs that check a first wave. Their results are submitted as soon as they end.
+    first_checks: Vec<u64>,
     /// By bundle.
     queues: BTreeMap<String, InstanceQueue>,
     /// Results that have not been returned to the caller yet.
@@ -101,6 +111,8 @@ impl RenderResults {
             latest: LatestVariants::default(),
             instances: BTreeSet::new(),
             instance_slots: Arc::default(),
+            background_slots: Arc::new(Scheduler::background()),
+            first_checks: Vec::new(),
             queues: BTreeMap::new(),
             fresh: Renderings::default(),
             submit_at: None,
@@ -189,7 +201,7 @@ impl RenderResults {
         transient.map_or(Ok(()), |defect| Err(JobError::Transient(defect.message.clone())))
     }
 
-    /// Starts per-cluster renderings, and waits for the first of each bundle and briefly for the others.
+    /// Starts per-cluster renderings, and waits for the first generated values of each bundle and briefly for the rest.
     pub(crate) async fn render_first_clusters(
         &mut self,
         inputs: Vec<RenderInput>,
@@ -197,9 +209,11 @@ impl RenderResults {
         renderings: &mut Renderings,
     ) -> Result<(), JobError> {
         let start = Instant::now();
-        let started = self.start_instances(inputs, snapshot).await?;
+        let checks: BTreeSet<Digest> =
+            inputs.iter().filter(|input| input.is_late_check()).map(|input| input.digest).collect();
+        let started = self.queue_instances(inputs, snapshot, Urgency::FirstWave).await?;
         while started.iter().any(|(job, _)| self.jobs.is_running(*job)) {
-            let awaits_first = started.iter().any(|(_, first)| self.jobs.has(first));
+            let awaits_first = started.iter().any(|(_, first)| self.jobs.has(first) && !checks.contains(first));
             let wait =
                 if awaits_first { SUBMIT_DEADLINE } else { Duration::from_millis(limits::GENERATED_WAIT_MILLIS) };
             tokio::select! {
@@ -210,12 +224,22 @@ impl RenderResults {
         self.take_fresh(renderings)
     }
 
-    /// Starts one job with the first inputs of each bundle; the leader requests the others again. Returns the id and the
-    /// first input of the jobs that do not queue behind another.
+    /// Starts the per-cluster renderings that the leader requests.
     pub(crate) async fn start_instances(
         &mut self,
         inputs: Vec<RenderInput>,
         snapshot: &Snapshot,
+    ) -> Result<(), JobError> {
+        self.queue_instances(inputs, snapshot, Urgency::Later).await.map(drop)
+    }
+
+    /// Starts one job with the first inputs of each bundle; the leader requests the others again. Returns the id and the
+    /// first input of the jobs that do not queue behind another.
+    async fn queue_instances(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+        urgency: Urgency,
     ) -> Result<Vec<(u64, Digest)>, JobError> {
         self.jobs.want_also(inputs.iter().map(|input| input.digest));
         let (mut known, mut bundles) = (Renderings::default(), BTreeMap::<String, Vec<RenderInput>>::new());
@@ -240,9 +264,12 @@ impl RenderResults {
             let InstanceQueue { turn, finished } = self.queues.entry(bundle).or_default();
             *finished = 0;
             let first = inputs.first().map(|input| input.digest).filter(|_| turn.available_permits() > 0);
-            let scheduler = Arc::clone(&self.instance_slots);
+            let checks = inputs.iter().all(RenderInput::is_late_check).then_some(urgency);
+            let scheduler =
+                Arc::clone(if checks == Some(Urgency::Later) { &self.background_slots } else { &self.instance_slots });
             let quotas = SourceQuotas { scheduler, batches: Arc::clone(turn), ..self.quotas.clone() };
             let job = self.start(inputs, snapshot, quotas).await?;
+            self.first_checks.extend((checks == Some(Urgency::FirstWave)).then_some(job));
             started.extend(first.map(|first| (job, first)));
         }
         Ok(started)
@@ -340,7 +367,9 @@ impl RenderResults {
             JobEvent::Skipped => return self.error = Some(JobError::Cancelled),
             JobEvent::Lost => return self.error = Some(JobError::Lost),
         };
-        let wait = if input.instance.is_some() {
+        let wait = if self.first_checks.extract_if(.., |job| !self.jobs.is_running(*job)).count() > 0 {
+            Duration::ZERO
+        } else if input.instance.is_some() {
             Duration::from_secs(limits::GENERATED_PUBLISH_SECS)
         } else {
             SUBMIT_DEADLINE

@@ -63,6 +63,12 @@ impl Default for Scheduler {
 }
 
 impl Scheduler {
+    /// Leaves a core to other work, unless there is only one.
+    pub(super) fn background() -> Self {
+        let Self { slots, slow_after, .. } = Self::default();
+        Self::new(slots.saturating_sub(1).max(1), limits::RENDERINGS_SLOW_MAX, slow_after)
+    }
+
     fn new(slots: usize, slow: usize, slow_after: Duration) -> Self {
         let (regular, slow) = (Arc::new(Semaphore::new(slots)), Arc::new(Semaphore::new(slow)));
         Self { slots, regular, slow, slow_bundles: Arc::default(), slow_after }

@@ -80,8 +80,8 @@ impl RenderSteps {
                 service.renderer.render(input, |path| files.read(path).cloned(), &is_wanted)
             };
             let rendered = match &input.instance {
-                None => Some(run()),
-                Some(instance) => super::instances::fill(&service, input, instance, run),
+                Some(instance) if !input.is_late_check() => super::instances::fill(&service, input, instance, run),
+                _ => Some(run()),
             };
             let Some(rendered) = rendered else {
                 let reason = "this replica is still fetching the cluster's generated values";
@@ -89,6 +89,7 @@ impl RenderSteps {
             };
             service.metrics.helm_runs.inc_by(service.renderer.programs.take_helm_runs());
             let outcome = match rendered {
+                Ok(_) if input.is_late_check() => passed_check(input, &service.bodies),
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
                     let stored = store(rendered, &service.bodies);
@@ -156,6 +157,15 @@ async fn render_one(batch: &Arc<BatchRun>, input: RenderInput) {
             let outcome = internal_failure(&input, panicked("rendering"));
             batch.report(input, outcome);
         }
+    }
+}
+
+/// The result is the shared rendering, so that the log keeps it for later commits and leaders.
+fn passed_check(input: &RenderInput, bodies: &BodyCache) -> RenderOutcome {
+    let variant = input.instance.as_ref().map(|instance| instance.template).unwrap_or_default();
+    match bodies.meta(&variant) {
+        Some(meta) => RenderOutcome::Rendered(Rendering { variant, meta }, Vec::new()),
+        None => internal_failure(input, "this replica is still fetching the shared rendering".into()),
     }
 }
 

@@ -86,6 +86,15 @@ impl Replicas {
         Ok(())
     }
 
+    /// Those of `digests` that every other voter lacks too. Fails unless all of them answer.
+    pub(crate) async fn missing_on_voters(&self, mut digests: Vec<Digest>) -> Result<Vec<Digest>, Status> {
+        for voter in self.others().into_iter().filter(|member| member.votes) {
+            let mut client = self.client_for(voter.id, Traffic::Bodies)?;
+            digests = decode_digests(&with_timeout(client.lacks(encode_digests(&digests))).await?.into_inner())?;
+        }
+        Ok(digests)
+    }
+
     /// Fetches and stores bodies from one replica. Returns the digests received.
     async fn fetch(&self, from: u64, bodies: &Arc<BodyCache>, digests: &[Digest]) -> Result<BTreeSet<Digest>, Status> {
         let mut client = self.client_for(from, Traffic::Bodies)?;

@@ -8,6 +8,7 @@ mod connections;
 pub(crate) mod consistency;
 mod history_sync;
 mod join;
+mod learners;
 mod legacy_query;
 pub(crate) mod report_codec;
 mod status_sync;
@@ -35,6 +36,7 @@ pub(crate) use bodies::{BodySync, ReplicaId};
 pub(crate) use connections::{PeerConnections, REMOVED};
 pub(crate) use history_sync::HistorySync;
 pub use join::join;
+pub(crate) use learners::Obstacle;
 pub(crate) use status_sync::StatusSync;
 
 /// This replica's view of the replica set. Clones share their state.

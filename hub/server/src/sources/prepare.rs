@@ -144,7 +144,8 @@ impl Preparer {
         needed.extend(digests_with_bundles(&shared));
         // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
         let running = plan.per_cluster(clusters, earlier.unwrap_or(&renderings));
-        let running = running.into_iter().flat_map(|part| part.clusters).map(|(_, input)| input);
+        let running =
+            running.into_iter().flat_map(|part| part.clusters).map(|(_, input)| input).chain(plan.late_checks());
         let current: BTreeSet<Digest> = needed.iter().map(|(input, _)| *input).chain(running).collect();
         self.results.switch_commit(&current, before.map(|before| &*before.notes));
         self.results.render(shared, snapshot, earlier, &mut renderings).await?;
@@ -201,7 +202,7 @@ impl Preparer {
         let started = self.results.start_instances(instances, &snapshot).await;
         if only_starts || started.is_err() {
             self.head = Some(Head { prepared: last, snapshot, defects, inputs });
-            return Ok(started.map(|_| None)?);
+            return Ok(started.map(|()| None)?);
         }
         let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
         // Each join would otherwise leave a result behind, and a removed cluster its defect.
@@ -289,6 +290,9 @@ impl Preparer {
         let plan = RenderPlan::of(Inputs { source_recipes: &rest, ..inputs }, has_providers);
         let mut shared = kept.clone();
         shared.extend(digests_with_bundles(&plan.inputs()));
+        // The results of their checks must be looked up for each commit.
+        let checked: BTreeSet<&String> = plan.fully_checked().map(|input| &input.bundle).collect();
+        shared.retain(|(_, bundle)| !checked.contains(bundle));
         shared.sort_by(|one, other| one.1.cmp(&other.1));
         let (catalog, recipes) = (Arc::clone(catalog), Arc::clone(recipes));
         self.planned = PreviousPlan { catalog, recipes, clusters, tools: tools.clone(), shared };

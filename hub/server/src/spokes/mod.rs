@@ -17,6 +17,7 @@ mod query_queue;
 mod rebalance;
 mod registry;
 mod resync;
+mod strays;
 mod stream;
 
 use std::sync::Arc;

@@ -26,6 +26,7 @@ use super::outgoing::{Batch, Sender as Out};
 use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
 use super::resync::Resync;
+use super::strays::StrayWriter;
 use super::{SpokeServer, addresses};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
@@ -193,6 +194,7 @@ struct SpokeStream<'a> {
     is_observing: bool,
     profile: ProfileWriter,
     resync: Resync,
+    strays: StrayWriter,
     fields: FieldRequests,
     opened_at: Instant,
     /// The apply rules from the spoke's Hello.
@@ -285,6 +287,7 @@ impl<'a> SpokeStream<'a> {
             is_observing: hello.is_observing,
             profile: ProfileWriter::default(),
             resync: Resync::default(),
+            strays: StrayWriter::default(),
             fields,
             opened_at: Instant::now(),
             apply_rules: hello.apply_rules,
@@ -390,6 +393,9 @@ impl<'a> SpokeStream<'a> {
             }
         }
         self.profile.write(self.server, self.cluster, self.id).await;
+        if !self.strays.is_empty() {
+            Box::pin(self.strays.write(self.server, self.cluster)).await;
+        }
         if self.is_leaving {
             Box::pin(self.complete_removal()).await;
         }
@@ -503,6 +509,10 @@ impl<'a> SpokeStream<'a> {
                 if self.server.status.record_report(self.cluster, &report) && is_known {
                     self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }
+            }
+            Some(SessionEvent::Strays(strays)) => {
+                self.strays.receive(strays);
+                self.must_update_fleet = true;
             }
             Some(SessionEvent::Profile(profile)) => self.profile.receive(profile),
             Some(SessionEvent::Renew(csr)) => self.renew(&csr)?,

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use redb::StorageBackend;
+use redb::{Builder, StorageBackend};
 use tempfile::TempDir;
 
 use super::*;

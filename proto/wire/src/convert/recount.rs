@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::delta::Recount;
+use proto_model::annotations::Prune;
+use proto_model::delta::{Recount, Strays};
 use proto_model::limits;
 
 use super::delta::{read_entry, write_entry};
@@ -11,15 +12,57 @@ use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, required};
 use crate::sync as msg;
 
-impl From<&Recount> for msg::Recount {
-    fn from(recount: &Recount) -> Self {
-        let objects = recount.objects.iter().map(|(identity, prune)| msg::HeldObject {
+fn write_objects(objects: &BTreeMap<proto_model::Identity, Prune>) -> Vec<msg::HeldObject> {
+    objects
+        .iter()
+        .map(|(identity, prune)| msg::HeldObject {
             identity: Some(write_identity(identity)),
             prune: write_prune(*prune),
-        });
+        })
+        .collect()
+}
+
+fn read_objects(
+    field: &'static str,
+    held: Vec<msg::HeldObject>,
+) -> Result<BTreeMap<proto_model::Identity, Prune>, WireError> {
+    // During an update, the inventory lists both the old objects and the ones about to be created.
+    at_most(field, held.len(), 2 * limits::VARIANT_OBJECTS_MAX)?;
+    let mut objects = BTreeMap::new();
+    for object in held {
+        let identity = read_identity(required("recount.identity", object.identity)?)?;
+        let name = identity.to_string();
+        if objects.insert(identity, read_prune(object.prune)?).is_some() {
+            return Err(WireError::Duplicate { field, name });
+        }
+    }
+    Ok(objects)
+}
+
+impl From<&Strays> for msg::Strays {
+    fn from(strays: &Strays) -> Self {
+        Self { bundle: strays.bundle.clone(), generation: strays.generation, objects: write_objects(&strays.objects) }
+    }
+}
+
+impl TryFrom<msg::Strays> for Strays {
+    type Error = WireError;
+
+    fn try_from(strays: msg::Strays) -> Result<Self, WireError> {
+        proto_model::name::check_full_bundle(&strays.bundle)?;
+        Ok(Self {
+            bundle: strays.bundle,
+            generation: strays.generation,
+            objects: read_objects("strays.objects", strays.objects)?,
+        })
+    }
+}
+
+impl From<&Recount> for msg::Recount {
+    fn from(recount: &Recount) -> Self {
         Self {
             entry: Some(write_entry(&recount.bundle, &recount.entry)),
-            objects: objects.collect(),
+            objects: write_objects(&recount.objects),
             orphans: recount.orphans,
         }
     }
@@ -29,18 +72,8 @@ impl TryFrom<msg::Recount> for Recount {
     type Error = WireError;
 
     fn try_from(recount: msg::Recount) -> Result<Self, WireError> {
-        let field = "recount.objects";
-        // During an update, the inventory lists both the old objects and the ones about to be created.
-        at_most(field, recount.objects.len(), 2 * limits::VARIANT_OBJECTS_MAX)?;
+        let objects = read_objects("recount.objects", recount.objects)?;
         let (bundle, entry) = read_entry(required("recount.entry", recount.entry)?)?;
-        let mut objects = BTreeMap::new();
-        for object in recount.objects {
-            let identity = read_identity(required("recount.identity", object.identity)?)?;
-            let name = identity.to_string();
-            if objects.insert(identity, read_prune(object.prune)?).is_some() {
-                return Err(WireError::Duplicate { field, name });
-            }
-        }
         Ok(Self { bundle, entry, objects, orphans: recount.orphans })
     }
 }

@@ -43,14 +43,8 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
 
 /// Whether the hub rejected the TLS handshake because our certificate has expired by the hub's clock.
 pub(crate) fn is_expired(error: &(dyn StdError + 'static)) -> bool {
-    causes(error).any(|cause| {
-        let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        let tls = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        matches!(
-            tls.or_else(|| cause.downcast_ref::<rustls::Error>()),
-            Some(rustls::Error::AlertReceived(AlertDescription::CertificateExpired))
-        )
-    })
+    // TLS 1.3 sends this alert after the handshake, so it arrives through h2, which keeps only the text of an I/O error.
+    chain(error).contains(&rustls::Error::AlertReceived(AlertDescription::CertificateExpired).to_string())
 }
 
 fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {

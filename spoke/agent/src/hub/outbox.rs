@@ -26,11 +26,19 @@ struct Queue {
     report_order: VecDeque<String>,
     /// Sent last, so that they never delay a rollout.
     fields: VecDeque<FieldReport>,
+    /// By bundle. `None` unless the hub accepts them.
+    strays: Option<BTreeMap<String, proto_model::delta::Strays>>,
 }
 
 impl Queue {
     /// Returns false if the queue has overflowed.
     fn push(&mut self, message: ToHub) -> bool {
+        if let ToHub::Strays(strays) = message {
+            if let Some(queued) = &mut self.strays {
+                queued.insert(strays.bundle.clone(), strays);
+            }
+            return true;
+        }
         if let ToHub::Fields(report) = message {
             match self.fields.iter_mut().find(|queued| queued.bundle == report.bundle) {
                 Some(queued) => *queued = report,
@@ -55,6 +63,9 @@ impl Queue {
         if let Some(message) = self.messages.pop_front() {
             return Some(message);
         }
+        if let Some((_, strays)) = self.strays.as_mut().and_then(BTreeMap::pop_first) {
+            return Some(ToHub::Strays(strays));
+        }
         let Some(bundle) = self.report_order.pop_front() else { return self.fields.pop_front().map(ToHub::Fields) };
         self.reports.remove(&bundle).map(ToHub::Report)
     }
@@ -78,6 +89,11 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    /// An older hub would end the stream at a message that it does not know.
+    pub(crate) fn allow_strays(&self) {
+        self.state.lock().queue.strays = Some(BTreeMap::new());
+    }
+
     /// `partial` is added to the Hello, because the agent sees only complete messages.
     pub(crate) fn new(partial: Option<PartialPart>) -> Self {
         Self { partial: partial.map(Box::new), ..Self::default() }

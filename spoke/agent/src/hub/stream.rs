@@ -114,6 +114,9 @@ impl SyncStream<'_> {
         let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
         let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
         let wants_profile = response.metadata().contains_key(proto_wire::WANTS_PROFILE);
+        if response.metadata().contains_key(proto_wire::WANTS_STRAYS) {
+            self.outbox.allow_strays();
+        }
         self.profile.mark_changed();
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };

@@ -50,6 +50,8 @@ pub struct LiveSummary {
     pub is_kept: bool,
     /// Whether it lacks the owner label, which watches select on.
     pub is_unlabelled: bool,
+    /// The storage that a PersistentVolumeClaim requests.
+    pub claim_size: Option<Box<str>>,
     pub signal: Option<Box<Signal>>,
     pub assessment: Assessment,
     /// Set if its Pods can explain its health.
@@ -64,6 +66,11 @@ fn redacted(mut assessment: Assessment, object: &serde_json::Value) -> Assessmen
         assessment.message = redactor.redact(&assessment.message);
     }
     assessment
+}
+
+fn claim_size(live: &Live) -> Option<&str> {
+    let claim = live.object.as_ref().filter(|_| live.identity.kind.is("", "PersistentVolumeClaim"))?;
+    claim["spec"]["resources"]["requests"]["storage"].as_str()
 }
 
 impl LiveSummary {
@@ -97,6 +104,7 @@ impl LiveSummary {
         };
         Self {
             signal,
+            claim_size: claim_size(live).map(Box::from),
             uid: live.uid.clone(),
             resource_version,
             is_kept: live.prune == Prune::Keep,
@@ -188,6 +196,7 @@ mod tests {
     fn live() -> LiveSummary {
         LiveSummary {
             signal: None,
+            claim_size: None,
             uid: "u".into(),
             resource_version: 1,
             managed: Some(Digest::of(b"m")),

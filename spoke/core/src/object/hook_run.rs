@@ -19,7 +19,7 @@ pub enum Role {
     /// An ordinary object, or a hook that is applied like one.
     #[default]
     Ordinary,
-    /// A hook that does not run now. It is neither created, changed nor pruned.
+    /// A hook that does not run now. It is neither changed nor pruned, and created only if it is lasting and was deleted.
     Idle,
     /// A hook of the run with this annotation.
     Active(String),
@@ -68,7 +68,11 @@ impl HookRun {
             }
             match role {
                 Role::Ordinary => {}
-                Role::Idle => target.policy.create_only = true,
+                Role::Idle => {
+                    target.policy.create_only = true;
+                    target.is_lasting_hook =
+                        self.event != Some(Event::Delete) && is_lasting(identity, target, manifest);
+                }
                 Role::Active(_) if may_recreate(identity, target) => {
                     target.policy.replace.get_or_insert(Replace::Recreate);
                 }
@@ -140,6 +144,13 @@ pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> 
 
 pub(crate) fn runs_to_completion(kind: &GroupKind) -> bool {
     kind.is("batch", "Job") || kind.is("", "Pod")
+}
+
+/// Whether a hook is state that workloads may need, such as a Secret, rather than a task that its creation would run again.
+fn is_lasting(identity: &Identity, target: &Target, manifest: &Json) -> bool {
+    const TASKS: [&str; 6] = ["Job", "Run", "Workflow", "Backup", "Restore", "Migration"];
+    let is_task = runs_to_completion(&identity.kind) || TASKS.iter().any(|task| identity.kind.kind.ends_with(task));
+    !is_task && !target.policy.delete_succeeded && !hook_of(manifest).is_some_and(Hook::is_dormant)
 }
 
 /// Hooks that hold data are updated in place: volumes, kept objects, and objects with ignored fields such as generated passwords.

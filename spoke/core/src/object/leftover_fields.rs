@@ -8,7 +8,7 @@
 use serde_json::Value as Json;
 
 use crate::object::live::{Failure, FieldPath, Reason};
-use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, item_index, value_at};
+use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, item_index, names_dropped_version, value_at};
 
 /// Validation errors that a leftover field can cause.
 const CONFLICTS: [&str; 6] = [
@@ -22,7 +22,7 @@ const CONFLICTS: [&str; 6] = [
 /// Each round removes the fields that one message names, and a message may be truncated.
 const ROUNDS_MAX: u8 = 3;
 
-/// A rejected apply that is retried without its leftover fields.
+/// A rejected apply that is retried without its leftover fields, or without `managedFields` at a dropped version.
 #[derive(Debug, Default)]
 pub(crate) struct Rejection {
     /// The API server's message, until the retry has used it.
@@ -31,10 +31,15 @@ pub(crate) struct Rejection {
 }
 
 impl Rejection {
+    pub(crate) fn take_dropped_version(&mut self) -> bool {
+        self.message.take_if(|message| names_dropped_version(message)).is_some()
+    }
+
     /// Records a failure. Returns whether to retry immediately instead of reporting it.
     pub(crate) fn retry(&mut self, failure: &Failure) -> bool {
-        let is_conflict =
-            failure.reason == Reason::Invalid && CONFLICTS.iter().any(|text| failure.message.contains(text));
+        let is_conflict = failure.reason == Reason::Invalid
+            && CONFLICTS.iter().any(|text| failure.message.contains(text))
+            || names_dropped_version(&failure.message);
         self.message = is_conflict.then(|| failure.message.clone());
         self.rounds = self.rounds.saturating_add(u8::from(is_conflict));
         is_conflict && self.rounds <= ROUNDS_MAX

@@ -98,6 +98,30 @@ pub(crate) fn after_takeover(
     Some(list.into())
 }
 
+/// Whether an apply failed for an entry at a version that the CRD no longer has (kubernetes#111937).
+pub(crate) fn names_dropped_version(message: &str) -> bool {
+    message.contains("request to convert CR to an invalid group/version")
+}
+
+/// The list with every entry at the version at which the object was read; `None` if nothing changes. The API server names only
+/// one dropped version, and ignores a new list that still has another.
+pub(crate) fn at_current_version(object: &Json) -> Option<Json> {
+    let version = object["apiVersion"].as_str()?;
+    entries(object).find(|entry| entry.text("apiVersion") != version)?;
+    let mut list: Vec<Json> = Vec::new();
+    for entry in entries(object) {
+        let is_same =
+            |other: &&mut Json| ["manager", "operation", "subresource"].iter().all(|key| other[key] == entry.0[key]);
+        match list.iter_mut().find(is_same) {
+            // The API server would keep only the last of them.
+            Some(other) => merge_fields(&mut other["fieldsV1"], &entry.0["fieldsV1"]),
+            None => list.push(entry.0.clone()),
+        }
+    }
+    list.iter_mut().for_each(|entry| entry["apiVersion"] = version.into());
+    Some(list.into())
+}
+
 /// The list without our entries. For a shared kind, removes the entries of all bundles.
 pub(crate) fn after_release(object: &Json, ours: &str, is_shared: bool) -> Json {
     let is_ours = |manager: &str| manager == ours || is_shared && manager.starts_with("drover/");

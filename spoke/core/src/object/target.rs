@@ -47,6 +47,8 @@ pub struct Target {
     pub endpoint_wait_millis: u64,
     /// Its role in the current hook run.
     pub role: Role,
+    /// An idle hook that is meant to stay in the cluster, and is recreated if it disappears.
+    pub is_lasting_hook: bool,
     /// JSON pointers of the fields that its bundle ignores.
     pub ignored: Vec<String>,
     /// Whether manually added fields are removed (`drift: strict`).
@@ -210,6 +212,7 @@ impl Target {
             index,
             endpoint_wait_millis: order::endpoint_wait_millis(manifest),
             role: Role::Ordinary,
+            is_lasting_hook: false,
             ignored: Vec::new(),
             is_strict: false,
             delegation: None,

@@ -51,6 +51,12 @@ pub(super) struct Bundle {
     pub(super) unsaved_since: Option<u64>,
     /// The permit was checked and covers the pending deletions.
     pub(super) may_prune: bool,
+    /// The last pass found more to delete than the permit allows.
+    pub(super) exceeds_permit: bool,
+    /// Objects with its owner marks that are in no inventory; see [`super::strays`].
+    pub(super) strays: BTreeMap<Identity, crate::ledger::inventory::Tracked>,
+    /// It had no entry at the last pass.
+    pub(super) was_unassigned: bool,
     pub(super) is_pruning: bool,
     /// A later stage waits only for earlier ones to be Healthy.
     pub(super) waits_for_health: bool,
@@ -275,6 +281,7 @@ impl Bundle {
     pub(super) fn invalidate_plan(&mut self) {
         self.plan = Plan::None;
         self.may_prune = false;
+        self.exceeds_permit = false;
         self.users = Users::default();
         self.objects.values_mut().for_each(|object| object.leftover = None);
     }

@@ -1,4 +1,4 @@
-//! Obsolete objects that stay for now: a rollback's permit keeps them, or a running Pod needs them.
+//! Obsolete objects that stay for now: the permit keeps them, or a running Pod needs them.
 //!
 //! A leftover remains in the inventory and does not hold up the release. The report tells the hub to keep its permit.
 
@@ -14,7 +14,8 @@ use crate::port::{Op, Outcome, Pod};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Leftover {
-    KeptByRollback,
+    /// Left by a rollback, or brought back by a restore.
+    Kept,
     /// By this, such as `Pod web-0`.
     InUse(String),
 }
@@ -65,7 +66,7 @@ impl Bundle {
             let is_present = object.exists() && object.observed != LiveState::Unknown && !object.requests.needs_get;
             object.leftover = match self.users.found.get(identity) {
                 _ if object.target.is_some() || !is_present || permit.orphan || is_transferred() => None,
-                _ if permit.keep.contains(identity) => Some(Leftover::KeptByRollback),
+                _ if permit.keep.contains(identity) => Some(Leftover::Kept),
                 Some(Usage::Used { by, since, .. }) if since + limits::IN_USE_WAIT_MILLIS <= now => {
                     Some(Leftover::InUse(by.clone()))
                 }

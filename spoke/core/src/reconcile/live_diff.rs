@@ -91,18 +91,27 @@ impl LiveDiff {
         if !env.lifecycle.may_act() {
             return Err("the spoke does not hold the cluster's Lease".into());
         }
-        let Some((entry, bundle)) = env.store.ledger().entries.get(&name).zip(bundles.get(&name)) else {
+        let entry = env.store.ledger().entries.get(&name);
+        let strays = super::strays::lists(bundles, env.store.ledger()).remove(&name).unwrap_or_default();
+        let Some(bundle) = bundles.get(&name).filter(|_| entry.is_some() || !strays.is_empty()) else {
             return Err(format!("the spoke has not received an assignment for bundle {name} yet"));
         };
-        let result =
-            BundleDiff { generation: bundle.generation, variant: ledger::variant(entry), ..BundleDiff::default() };
+        let result = BundleDiff {
+            generation: bundle.generation,
+            variant: entry.and_then(ledger::variant),
+            ..BundleDiff::default()
+        };
         let (token, deadline) = (env.cx.next_id(), env.cx.now() + limits::LIVE_DIFF_MILLIS_MAX);
         let mut diff =
             ActiveDiff { id, token, bundle: name, deadline, remaining: VecDeque::new(), result, result_bytes: 0 };
         if diff.result.variant.is_some() {
             diff.queue_desired(bundle)?;
         }
-        for (identity, _) in bundle.objects.iter().filter(|(_, object)| object.target.is_none() && object.exists()) {
+        let obsolete = bundle
+            .objects
+            .iter()
+            .filter(|(identity, object)| object.target.is_none() && object.exists() && !strays.contains_key(identity));
+        for identity in obsolete.map(|(identity, _)| identity).chain(strays.keys()) {
             if diff.result.objects.len() + diff.remaining.len() < limits::LIVE_DIFF_OBJECTS_MAX {
                 diff.push(identity.clone(), Change::Unwanted);
             } else {
@@ -223,7 +232,8 @@ impl ActiveDiff {
         }
         // A hook that is not due, or that ran and was cleaned up, is not missing.
         let is_inactive_hook = |object: &ObjectState| {
-            object.is_idle_hook() || object.tracked.finished.is_some() && !object.exists() && object.is_applied()
+            object.is_idle_hook() && !object.is_missing_hook()
+                || object.tracked.finished.is_some() && !object.exists() && object.is_applied()
         };
         let mut targets =
             desired.order.iter().filter(|identity| !bundle.objects.get(*identity).is_some_and(is_inactive_hook));

@@ -26,6 +26,7 @@ mod release;
 mod report;
 mod request;
 mod scheduler;
+mod strays;
 mod verdict;
 mod watches;
 
@@ -64,6 +65,8 @@ use queue::WorkQueue;
 use recovery::InventoryRecovery;
 use request::Request;
 use scheduler::RequestScheduler;
+use strays::StrayFinder;
+pub(crate) use strays::StrayLists;
 use watches::Watches;
 
 #[derive(Default)]
@@ -74,6 +77,7 @@ pub(crate) struct Reconciler {
     discovery: Discovery,
     watches: Watches,
     recovery: InventoryRecovery,
+    strays: StrayFinder,
     inventories: InventoryWriter,
     live_diff: LiveDiff,
     /// By bundle. A request can arrive before its bundle, and outlasts its stream so that a reconnect restarts no watch.
@@ -115,7 +119,10 @@ impl Backend for Reconciler {
         for name in &commit.forgotten {
             match self.bundles.get_mut(name) {
                 // The hub never knew about these objects: the cluster left the fleet and rejoined.
-                Some(bundle) if !bundle.objects.is_empty() => bundle.unassign(),
+                Some(bundle) if !bundle.objects.is_empty() || !bundle.strays.is_empty() => {
+                    bundle.unassign();
+                    bundle.was_unassigned = true;
+                }
                 _ => drop(self.bundles.remove(name)),
             }
             self.requests.forget_bundle(name);
@@ -189,7 +196,10 @@ impl Backend for Reconciler {
         while let Some((id, outcome)) = self.requests.next_withheld() {
             self.on_response(env, id, outcome);
         }
-        self.recovery.poll(env);
+        if !self.strays.is_scanning() {
+            self.recovery.poll(env);
+        }
+        self.strays.poll(env, &self.bundles);
         for (name, bundle) in self.bundles.iter_mut() {
             if bundle.timer.fire(env.cx.now()) {
                 self.queue.push(name);
@@ -245,14 +255,20 @@ impl Backend for Reconciler {
     }
 
     fn on_watch_event(&mut self, env: &mut Env<'_>, event: Observation) {
-        if env.lifecycle.is_ready()
-            && let Some(healthy) = self.watches.on_event(env, &mut self.bundles, &mut self.queue, event)
-        {
+        if !env.lifecycle.is_ready() {
+            return;
+        }
+        self.strays.on_event(env, &mut self.bundles, &mut self.queue, &event);
+        if let Some(healthy) = self.watches.on_event(env, &mut self.bundles, &mut self.queue, event) {
             self.discovery.on_became_healthy(&mut self.bundles, &mut self.queue, &healthy, env.cx.now());
         }
     }
 
     fn on_scan_result(&mut self, env: &mut Env<'_>, result: Result<Marked, Failure>) -> bool {
+        if self.strays.is_scanning() {
+            self.strays.on_result(env, &mut self.bundles, &mut self.queue, result);
+            return false;
+        }
         let Some(is_complete) = self.recovery.on_result(env, &mut self.bundles, &mut self.queue, result) else {
             return false;
         };
@@ -270,7 +286,11 @@ impl Backend for Reconciler {
 
     fn next_wake(&self, ledger: &Ledger) -> Option<u64> {
         let bundles = self.bundles.values().filter_map(|bundle| bundle.timer.deadline());
-        bundles.chain(self.live_diff.deadline()).chain(self.recovery.next_wake(ledger)).min()
+        bundles
+            .chain(self.live_diff.deadline())
+            .chain(self.recovery.next_wake(ledger))
+            .chain(self.strays.next_wake())
+            .min()
     }
 
     /// Whether a change may be written now. It may assign an object again that a request in flight deletes or takes from its bundle.
@@ -336,6 +356,14 @@ impl Backend for Reconciler {
     fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
         let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
         objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
+    }
+
+    fn strays(&self, ledger: &Ledger) -> StrayLists {
+        if self.recovery.is_first_scan_pending(ledger) {
+            StrayLists::new()
+        } else {
+            strays::lists(&self.bundles, ledger)
+        }
     }
 
     fn bundle_names(&self, ledger: &Ledger) -> Vec<String> {
@@ -413,14 +441,22 @@ impl Reconciler {
             // All claimants of a shared object apply the same owner annotation.
             let claimants: Vec<String> =
                 Owners::new(&self.bundles, env.store).claimants(&identity).map(str::to_owned).collect();
+            let mut copies = ownership::CrdCopies::new();
             for name in claimants {
-                self.bundle(env, &name).update_desired_digest(&identity);
+                let mut bundle = self.bundle(env, &name);
+                bundle.update_desired_digest(&identity);
+                if let Some(copy) = bundle.contested_copy(&identity) {
+                    copies.insert(name, copy);
+                }
             }
-            ownership::choose_writer(&mut self.bundles, &mut self.queue, env.store, &identity, env.cx.now());
+            ownership::choose_writer(&mut self.bundles, &mut self.queue, env.store, &identity, &copies, env.cx.now());
         }
     }
 
     fn reconcile_bundle(&mut self, env: &mut Env<'_>, name: &str) {
+        if strays::admit(&mut self.bundles, env.store.ledger(), name, env.cx.now()) {
+            self.watches.invalidate();
+        }
         if let Some((fields, bundle)) = self.live_fields.get_mut(name).zip(self.bundles.get_mut(name)) {
             fields.select(bundle, &mut self.watches, self.live_diff.policy());
         }

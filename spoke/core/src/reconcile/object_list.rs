@@ -13,6 +13,7 @@ use super::watches::Watches;
 use crate::backend::DiffPolicy;
 use crate::ledger::pack::Content;
 use crate::ledger_store::LedgerStore;
+use crate::object::diff::LiveState;
 use crate::tree::{Root, Scope};
 
 pub(super) fn list(
@@ -68,6 +69,12 @@ fn assess<'a>(identity: &'a Identity, object: &'a ObjectState, watches: &'a Watc
         Some((message, _)) => (Health::Progressing, message),
         None if object.target.is_none() => (Health::Progressing, "is no longer desired and has not been removed yet"),
         None if !summary.is_applied => (Health::Progressing, "is not applied yet"),
+        None if summary.health == Health::Healthy && object.observed == LiveState::Absent => {
+            match object.tracked.finished {
+                Some(true) => (Health::Healthy, "succeeded and was deleted"),
+                _ => (Health::Unknown, "is not in the cluster, because this hook is not due"),
+            }
+        }
         None if summary.is_drifted && summary.message.is_empty() => (summary.health, "was changed outside Drover"),
         None => (summary.health, summary.message),
     }

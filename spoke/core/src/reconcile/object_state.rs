@@ -21,7 +21,7 @@ use crate::object::{kept_values, manual_fields};
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
 use preflight::Preflight;
-pub(super) use preflight::SingleWrite;
+pub(super) use preflight::{Deferral, SingleWrite, SkippedCopy};
 use readiness::Readiness;
 pub(super) use readiness::StorageClassCheck;
 use requests::Requests;
@@ -152,12 +152,29 @@ impl ObjectState {
     }
 
     fn is_overridden(&self) -> bool {
-        self.overridden != Override::None && self.live().is_some() && self.tracked.uid.is_some()
+        let is_skipped = self.preflight.skipped_copy.as_ref().is_some_and(|copy| !copy.holds_release);
+        (is_skipped || self.overridden != Override::None) && self.live().is_some() && self.tracked.uid.is_some()
     }
 
-    /// The reason to report the bundle as Waiting: its manifest was never applied, and the other bundle's is not known yet.
+    /// The reason that the release waits for this copy of a CRD.
+    pub(super) fn held_copy(&self) -> Option<&str> {
+        let copy = self.preflight.skipped_copy.as_ref()?;
+        (self.live().is_some() && !self.is_overridden()).then_some(&copy.message)
+    }
+
+    /// Explains why another bundle's manifest is in force.
+    pub(super) fn override_note(&self) -> Option<&str> {
+        match (&self.preflight.skipped_copy, &self.overridden) {
+            (Some(SkippedCopy { message, .. }), _)
+            | (_, Override::Confirmed(message) | Override::Possible(message)) => Some(message),
+            (None, Override::None) => None,
+        }
+    }
+
+    /// The reason to report the bundle as Waiting: its manifest was never applied, and the other bundle's is not known yet
+    /// or conflicts with it.
     pub(super) fn unconfirmed_override(&self) -> Option<&str> {
-        let Override::Possible(message) = &self.overridden else { return None };
+        let Override::Possible(message) = &self.overridden else { return self.held_copy() };
         (self.is_overridden() && self.tracked.applied != Some(self.desired_digest)).then_some(message)
     }
 
@@ -190,6 +207,15 @@ impl ObjectState {
         self.target.as_ref().is_some_and(|target| target.role == Role::Idle)
     }
 
+    fn is_lasting_hook(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.is_lasting_hook) && self.tracked.finished.is_none()
+    }
+
+    /// Whether an object that an earlier run left for the workloads is gone. One that never existed here is not missing.
+    pub(super) fn is_missing_hook(&self) -> bool {
+        self.is_lasting_hook() && self.observed == LiveState::Absent && self.tracked.managed.is_some()
+    }
+
     /// Whether the live object is from an earlier run, and must be deleted before this run creates it again.
     pub(super) fn is_stale_hook(&self) -> bool {
         let (Some(target), Some(live)) = (&self.target, self.live()) else { return false };
@@ -214,10 +240,11 @@ impl ObjectState {
             SyncAction::Get if self.is_preexisting && !needs_get => SyncAction::InSync,
             SyncAction::Apply(ApplyReason::Content) if self.has_completed_and_vanished() => SyncAction::InSync,
             SyncAction::Apply(ApplyReason::Content | ApplyReason::Drifted)
-                if self.is_created_once() || self.is_overridden() =>
+                if self.is_created_once() || self.is_overridden() || self.held_copy().is_some() =>
             {
                 SyncAction::InSync
             }
+            SyncAction::Apply(_) if self.is_missing_hook() => SyncAction::Apply(ApplyReason::Missing),
             SyncAction::Apply(_) if self.is_idle_hook() && self.observed == LiveState::Absent => SyncAction::InSync,
             SyncAction::InSync if self.is_strict() && self.manual_fields().next().is_some() => {
                 SyncAction::Apply(ApplyReason::Drifted)
@@ -310,6 +337,25 @@ impl ObjectState {
         self.tracked.uid = Some(uid.to_owned());
         self.clear_completion();
         true
+    }
+
+    pub(super) fn observe_absence(&mut self) {
+        // A hook that was found rather than applied has no record that would outlast its UID.
+        if self.is_lasting_hook() && (self.is_preexisting || self.tracked.uid.is_some()) {
+            self.tracked.managed.get_or_insert_default();
+        }
+        self.observed = LiveState::Absent;
+        self.is_preexisting = false;
+        self.preflight.skipped_copy = None;
+    }
+
+    /// Call when the live CRD or another bundle's copy has changed. Returns whether the object must be read again.
+    pub(super) fn recheck_skipped_copy(&mut self) -> bool {
+        let is_skipped = self.preflight.skipped_copy.is_some();
+        if is_skipped {
+            self.requests.on_changed();
+        }
+        is_skipped
     }
 
     /// Drops the UID of a deleted object before it is recreated. If the response to the creation is lost, the new object can then be

@@ -5,8 +5,11 @@
 //!
 //! Namespaces and CRDs can be shared by several bundles. If their manifests differ, only one of them is applied.
 
-use proto_model::Identity;
+use std::collections::BTreeMap;
+
 use proto_model::assign::Entry;
+use proto_model::{Identity, crd};
+use serde_json::Value as Json;
 
 use super::bundle_state::{Bundle, Bundles, Plan};
 use super::object_state::{ObjectState, Override};
@@ -184,29 +187,51 @@ fn wants(bundle: &Bundle, identity: &Identity) -> bool {
     bundle.objects.get(identity).is_some_and(|object| object.target.is_some())
 }
 
+/// The manifests of one CRD by bundle; empty unless they differ.
+pub(super) type CrdCopies = BTreeMap<String, Json>;
+
+/// The first bundle by name prevails. A copy of a CRD that lacks fields of the other prevails exactly if it may drop them.
+fn prevails(copies: &CrdCopies, writer: &str, other: &str) -> bool {
+    // `None` if the copy lacks nothing.
+    let may_drop = |copy: &str, full: &str| {
+        let copy = copies.get(copy)?;
+        let missing = crd::missing(copies.get(full)?, copy);
+        (!missing.is_empty()).then(|| missing.iter().all(|path| crd::may_drop(copy, path)))
+    };
+    match (may_drop(writer, other), may_drop(other, writer)) {
+        (Some(false), _) | (None, Some(true)) => false,
+        (Some(true), None | Some(false)) => true,
+        (Some(true), Some(true)) | (None, None | Some(false)) => writer < other,
+    }
+}
+
 /// Picks the bundle whose manifest for a shared object is applied, so that claimants do not overwrite each other forever.
 ///
-/// The first claimant by name wins, but only once it has applied the object. Until then the others proceed, because it may depend
-/// on them.
+/// A claimant wins only once it has applied the object. Until then the others proceed, because it may depend on them.
 pub(super) fn choose_writer(
     bundles: &mut Bundles,
     queue: &mut WorkQueue,
     store: &LedgerStore,
     identity: &Identity,
+    copies: &CrdCopies,
     now: u64,
 ) {
     let content = |object: &ObjectState| object.target.as_ref().map(|target| target.content);
-    let writer = Owners::new(bundles, store).claimants(identity).find_map(|name| {
-        let object = bundles.object(name, identity)?;
+    let writers = Owners::new(bundles, store).claimants(identity).filter_map(|name| {
+        let object = bundles.object(name, identity).filter(|object| object.preflight.skipped_copy.is_none())?;
         // After a restart the writer's content may not be known yet.
         (store.ledger().is_assigned(name) && object.tracked.managed.is_some())
             .then(|| (name.to_owned(), content(object)))
     });
+    let writers: Vec<_> = writers.collect();
     for (name, bundle) in bundles.iter_mut() {
         let Some(object) = bundle.objects.get_mut(identity) else { continue };
+        if object.recheck_skipped_copy() {
+            queue.push(name);
+        }
         let own = content(object);
-        let overridden = match writer.as_ref().filter(|(first, theirs)| first < name && own.is_some() && own != *theirs)
-        {
+        let writer = writers.iter().find(|(writer, _)| prevails(copies, writer, name));
+        let overridden = match writer.filter(|(_, theirs)| own.is_some() && own != *theirs) {
             None => Override::None,
             Some((first, Some(_))) => Override::Confirmed(format!(
                 "uses the manifest of bundle {first}; this bundle's manifest differs and will be applied when {first} no longer \
@@ -224,6 +249,7 @@ pub(super) fn choose_writer(
         if matches!(object.overridden, Override::Confirmed(_)) {
             // The writer has overwritten this bundle's apply.
             object.tracked.applied = None;
+            object.requests.cancel_apply_retry();
             bundle.mark_unsaved(now);
         }
         queue.push(name);

@@ -108,6 +108,8 @@ pub(super) enum Action {
     },
     Apply(AppliedState),
     PatchManagedFields(UpdateMode),
+    /// Moves `managedFields` off API versions that the CRD has dropped.
+    MigrateManagedFields,
     AddOwnerMarks,
     RemoveOwnerMarks,
     Delete,

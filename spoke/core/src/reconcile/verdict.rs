@@ -38,7 +38,8 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
         };
         Some((identity, missing_permission(object, nodes).or_else(|| untried().map(str::to_owned))?))
     });
-    let notes = serving.into_iter().chain(causes).chain(leftovers).chain(gaps).take(NOTES_MAX);
+    let strays = bundle.strays.keys().map(|identity| (identity, STRAY.to_owned()));
+    let notes = serving.into_iter().chain(causes).chain(leftovers).chain(strays).chain(gaps).take(NOTES_MAX);
 
     // Without its Pods, an eviction looks like a crash.
     let is_blind = troubled.iter().any(|(_, object, _)| {
@@ -54,9 +55,11 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
             .objects
             .values()
             .any(|object| matches!(object.leftover, Some(Leftover::InUse(_)))),
-        has_kept_objects: bundle.objects.values().any(|object| object.leftover == Some(Leftover::KeptByRollback)),
+        has_kept_objects: bundle.objects.values().any(|object| object.leftover == Some(Leftover::Kept)),
     }
 }
+
+const STRAY: &str = "is no longer declared, and is back in the cluster, as after a restore";
 
 /// `troubled` has the standings of the applied objects that are not both Healthy and working.
 fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict {
@@ -137,20 +140,20 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
 
 /// The undone release still answers requests, so the cluster runs neither release.
 fn serving_leftover(bundle: &Bundle) -> Option<(&Identity, String)> {
-    bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::KeptByRollback)).find_map(|(identity, object)| {
+    bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::Kept)).find_map(|(identity, object)| {
 let labels = &object.workload().filter(|workload| workload.pods.desired > 0 && !workload.is_job())?.template.labels;
 let selects = |other: &ObjectState| other.target.as_ref().and_then(|target| target.service.as_ref()).is_some_and(|service| service.selects(labels));
 let (service, _) = bundle.targets().find(|(service, other)| service.namespace == identity.namespace && selects(other))?;
-Some((identity, format!("is from the undone release, and Service {} still sends requests to it; approve its deletion, or scale it to zero", service.name)))
+Some((identity, format!("is no longer declared, and Service {} still sends requests to it; approve its deletion, or scale it to zero", service.name)))
 })
 }
 
 fn describe_leftover(object: &ObjectState) -> Option<String> {
     match &object.leftover {
-        Some(Leftover::KeptByRollback) => {
+        Some(Leftover::Kept) => {
 let images = object.workload().filter(|workload| workload.pods.desired > 0).map(|workload| Vec::from_iter(workload.template.images.clone()).join(", "));
 let running = images.map(|images| format!("; its Pods still have {images}")).unwrap_or_default();
-Some(format!("stays after the rollback, because deleting it needs an approval{running}")) },
+Some(format!("is no longer declared, and stays because deleting it needs an approval{running}")) },
         Some(Leftover::InUse(user)) => Some(format!("is no longer declared, and stays until {user} stops using it")),
         None => object.baseline.is_unreverted.then(|| {
             "stays as the undone release left it, because the API server refuses its earlier size or fields; keep the newer values in Git".into()

@@ -142,6 +142,9 @@ impl Watches {
             let owner = Owner { hub_id: &env.store.ledger().fence.hub_id, bundle: name };
             object.requests.needs_get |=
                 object.tracked.uid.is_some() && matches!(owner::ownership(live, owner), Ownership::OtherBundle(_));
+            if previous != object.observed {
+                object.recheck_skipped_copy();
+            }
             if object.is_drifted() {
                 object.drift.changed_by.clone_from(&live.changed_by);
             }

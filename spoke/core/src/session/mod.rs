@@ -56,6 +56,9 @@ struct Stream {
     /// When the first rate-limited report may be sent.
     reports_due_at: Option<u64>,
     fields: FieldSender,
+    /// The hub's copy, which holds for one generation.
+    sent_strays: crate::reconcile::StrayLists,
+    strays_generation: u64,
     /// The change being received.
     inbox: Option<Inbox>,
     /// Change messages that wait for a ledger write to finish.
@@ -210,6 +213,20 @@ impl HubSession {
             cx.emit(Effect::Send(ToHub::Holding(ledger.holding())));
         }
         stream.process_backlog(cx, store);
+    }
+
+    pub(crate) fn send_strays(&mut self, cx: &mut Context, store: &LedgerStore, backend: &dyn Backend) {
+        let Some(stream) = self.ready_stream(store) else { return };
+        let (lists, generation) = (backend.strays(store.ledger()), store.ledger().fence.generation);
+        if std::mem::replace(&mut stream.strays_generation, generation) != generation {
+            stream.sent_strays.clear();
+        }
+        let names: BTreeSet<&String> = lists.keys().chain(stream.sent_strays.keys()).collect();
+        for name in names.into_iter().filter(|name| lists.get(*name) != stream.sent_strays.get(*name)) {
+            let objects = lists.get(name).cloned().unwrap_or_default();
+            cx.emit(Effect::Send(ToHub::Strays(delta::Strays { bundle: name.clone(), generation, objects })));
+        }
+        stream.sent_strays = lists;
     }
 
     /// Receives a delta, or a variant or body that belongs to one.

@@ -11,6 +11,7 @@
 pub mod annotations;
 pub mod apply;
 pub mod contents;
+pub mod crds;
 pub mod day_two;
 pub mod driver;
 pub mod helm_hooks;
@@ -79,6 +80,9 @@ macro_rules! conformance_cases {
             contents: missing_namespace_is_empty
             contents: unlistable_kinds_count_as_contents
             contents: crd_contents_list_foreign_objects
+            crds: an_older_copy_takes_no_field
+            crds: a_conflicting_copy_waits_for_approval
+            crds: a_field_goes_once_all_copies_drop_it
             spoke: failed_preflight_changes_nothing
             spoke: job_is_kept_when_its_replacement_is_invalid
             spoke: a_namespace_with_foreign_objects_stays

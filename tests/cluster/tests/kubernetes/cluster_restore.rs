@@ -49,6 +49,93 @@ fn restored_cluster_converges_to_git() -> Result<()> {
     Ok(())
 }
 
+fn approve(site: &Site, bundle: &str) -> Result<()> {
+    tests_tools::fleet::wait_for("deletions to approve", || {
+        Ok(site.fleet.drover(&["rollout", "approve", bundle, "--deletions", "--yes"]).is_ok())
+    })
+}
+
+/// Deploys `web` and `mailer`, calls `back_up`, and then removes `mailer` and the only ServiceAccount of `web`.
+fn remove_after(site: &mut Site, back_up: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
+    for name in ["web", "mailer"] {
+        site.bundle(name, "  namespace: web\n")?;
+        site.write(&format!("{name}/config.yaml"), &config_map(name, "1"))?;
+    }
+    site.write("web/worker.yaml", "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: worker}\n")?;
+    site.settle("as in the backup")?;
+    back_up(site)?;
+    site.remove("web/worker.yaml")?;
+    site.remove("mailer")?;
+    let commit = site.fleet.repo.commit("remove both")?;
+    approve(site, "mailer")?;
+    site.fleet.wait_settled(&commit)?;
+    site.write("web/config.yaml", &config_map("web", "2"))?;
+    site.settle("a change that permits no deletion")?;
+    ensure!(
+        site.get("configmap", "mailer", "web")?.is_none() && site.get("serviceaccount", "worker", "web")?.is_none()
+    );
+    Ok(())
+}
+
+fn strays_are_shown_and_need_an_approval(site: &Site) -> Result<()> {
+    for (bundle, kind, name) in [("web", "ServiceAccount", "worker"), ("mailer", "ConfigMap", "mailer")] {
+        let object = format!("{kind} web/{name}");
+        site.wait_explained(&format!("main/{bundle}"), &[&object, "approv"])?;
+        tests_tools::fleet::wait_for("the status to name it", || Ok(site.fleet.drover(&["status"])?.contains(name)))?;
+        let mut diff = site.fleet.command("drover");
+        diff.args(["diff", site.name(), bundle]).env("DROVER_CONTEXT", site.fleet.context());
+        let diff = tests_tools::process::output(diff)?;
+        ensure!(String::from_utf8_lossy(&diff.stdout).contains(&object), "{diff:?}");
+        ensure!(site.get(kind, name, "web")?.is_some(), "{object} was deleted without an approval");
+        approve(site, bundle)?;
+        site.wait_object("its deletion", (kind, name, "web"), |found| found.is_none())?;
+    }
+    site.fleet
+        .wait("mailer is gone", |status| tests_tools::fleet::bundle(status, site.name(), "main/mailer").is_none())?;
+    wait_value(site, "web", "2")
+}
+
+#[test]
+fn what_an_etcd_restore_brings_back_goes_through_the_guard() -> Result<()> {
+    let mut site = Site::joined(Options::bare("etcd"))?;
+    let backup = site.fleet.dir().join("backup");
+    remove_after(&mut site, |site| site.cluster.back_up(&backup))?;
+    site.kill_spoke()?;
+    site.cluster.restore(Some(&backup))?;
+    site.start_spoke()?;
+    strays_are_shown_and_need_an_approval(&site)
+}
+
+/// Velero creates each missing object with a new uid, and then puts its `managedFields` back.
+#[test]
+fn what_a_velero_restore_brings_back_goes_through_the_guard() -> Result<()> {
+    let (mut site, mut backup) = (Site::joined(Options::bare("velero"))?, Vec::<serde_json::Value>::new());
+    remove_after(&mut site, |site| {
+        for object in ["serviceaccount/worker", "configmap/mailer"] {
+            backup.push(serde_json::from_str(&site.kubectl(&[
+                "get",
+                object,
+                "-n",
+                "web",
+                "-o",
+                "json",
+                "--show-managed-fields",
+            ])?)?);
+        }
+        Ok(())
+    })?;
+    for mut object in backup {
+        let patch = serde_json::json!({"metadata": {"managedFields": object["metadata"]["managedFields"].take()}});
+        object["metadata"]["uid"].take();
+        object["metadata"]["resourceVersion"].take();
+        let name = site
+            .cluster
+            .kubectl_text(["create", "--field-manager=velero-server", "-o", "name", "-f", "-"], &object.to_string())?;
+        site.kubectl(&["patch", name.trim(), "-n", "web", "--type=merge", "-p", &patch.to_string()])?;
+    }
+    strays_are_shown_and_need_an_approval(&site)
+}
+
 /// The spoke's writes outside its own namespace after `audit_offset` in the audit log.
 fn written(site: &Site, audit_offset: usize) -> Result<Vec<String>> {
     let all = site.cluster.audit()?;

@@ -1,6 +1,7 @@
 //! `make test-upgrade`: a fleet of each earlier release is upgraded in the middle of a rollout.
 
 mod new_features;
+mod restored_hub;
 
 use std::path::PathBuf;
 

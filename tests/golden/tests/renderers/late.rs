@@ -1,8 +1,8 @@
 //! Variables marked `late: true` give the objects of early binding from one rendering, or are refused.
 
 use anyhow::{Context as _, Result, ensure};
-use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree};
+use hub_render::{LateScope, Renderer};
 use proto_model::bind::STAMP_ANNOTATION;
 use serde_json::Value as Json;
 use tempfile::TempDir;
@@ -45,6 +45,12 @@ impl Source {
             spec,
             &[("Chart.yaml", "apiVersion: v2\nname: app\nversion: 1.0.0"), ("templates/config.yaml", template)],
         )
+    }
+
+    /// Keeps the full check from hiding a gap in the samples.
+    fn only_sampled(mut self) -> Self {
+        self.1.late_scope = LateScope::Cluster("none".into());
+        self
     }
 
     fn write(&self, path: &str, text: &str) -> Result<()> {
@@ -140,7 +146,7 @@ pub(crate) fn refuses_computed_values() -> Result<()> {
 
 pub(crate) fn finds_one_cluster_among_many() -> Result<()> {
     let template = config_map("web", "{{ has .Values.site .Values.special }} {{ .Values.site | trunc 20 }}");
-    let source = Source::chart(SITE, &(template + "  b: {{ .Values.site }}\n"))?;
+    let source = Source::chart(SITE, &(template + "  b: {{ .Values.site }}\n"))?.only_sampled();
     source.write("values.yaml", "special: [s-1501]")?;
     let sites: Vec<String> = (0..1_100).map(|n| format!("s-{}", 1_000 + 2 * n)).collect();
     let sites: Vec<&str> = sites.iter().map(String::as_str).collect();
@@ -200,7 +206,7 @@ pub(crate) fn binds_hooks_and_leaves_booleans_early() -> Result<()> {
 pub(crate) fn samples_file_names_and_lengths() -> Result<()> {
     let sites = |odd| ["q", "qa", "qb", "qc", "qd", "qqqqqqqqqqqq", odd, "zx", "zy", "zz", "zzz"];
     let refusal = "/data/a cannot be bound late for cluster c6";
-    let source = Source::chart(SITE, &config_map("web", "{{ eq (len .Values.site) 5 }}"))?;
+    let source = Source::chart(SITE, &config_map("web", "{{ eq (len .Values.site) 5 }}"))?.only_sampled();
     source.refuses(&sites("rrrrr"), refusal)?;
     source
         .write("templates/config.yaml", &config_map("web", "{{ .Files.Get (printf `sites/%s.txt` .Values.site) }}"))?;
@@ -216,7 +222,7 @@ pub(crate) fn samples_file_names_and_lengths() -> Result<()> {
     let mut tar = std::process::Command::new("tar");
     tar.arg("-C").arg(inner.0.path()).arg("-czf").arg(outer.0.path().join("app/charts/app.tgz")).arg("app");
     ensure!(tar.status()?.success());
-    outer.refuses(&sites("rome"), refusal)
+    outer.only_sampled().refuses(&sites("rome"), refusal)
 }
 
 /// A Deployment that reads the Secret `login`, with a checksum over all values.
@@ -277,5 +283,43 @@ pub(crate) fn explains_refusals_without_values() -> Result<()> {
 pub(crate) fn binds_the_output_of_early_values_again() -> Result<()> {
     let source = Source::chart(&SITE.replace("late: true", ""), &config_map("web", "{{ .Values.site }}"))?;
     assert_eq!(object(&source.load(&["m${site}"])?, "c0", "ConfigMap")?["data"]["a"], "mm${site}");
+    Ok(())
+}
+
+/// Each field singles out a store in a way that no sample foresees.
+pub(crate) fn checks_every_store() -> Result<()> {
+    let conditions = [
+        ("c6", "regexMatch .Values.pilot .Values.site"),
+        ("c3", "has (trimPrefix `store-` .Values.site) .Values.pilots"),
+        ("c4", "hasKey .Values.byName (replace `-` `_` .Values.site)"),
+        ("c5", "hasKey .Values.byName (printf `x%sx` .Values.site)"),
+        ("c7", "eq (mod (trimPrefix `store-` .Values.site | atoi) 13) 8"),
+    ];
+    let fields =
+        conditions.map(|(cluster, condition)| format!("  {cluster}: {{{{ ternary `new` `old` ({condition}) }}}}\n"));
+    let source = Source::chart(SITE, &(config_map("web", "a") + &fields.concat()))?;
+    source.write("values.yaml", "{pilot: '^store-0[7]$', pilots: ['04'], byName: {store_05: a, xstore-06x: a}}")?;
+    let sites = Vec::from_iter((1..=12).map(|number| format!("store-{number:02}")));
+    let found = lint(&source.load(&Vec::from_iter(sites.iter().map(String::as_str)))?);
+    for (cluster, _) in conditions {
+        ensure!(found.contains(&format!("/data/{cluster} cannot be bound late for cluster {cluster}:")), "{found}");
+    }
+    assert_eq!(found.matches("cannot be bound late").count(), conditions.len());
+    Ok(())
+}
+
+pub(crate) fn checks_large_bundles_on_request() -> Result<()> {
+    let mut source = Source::chart(SITE, &config_map("web", "{{ regexMatch .Values.pilot .Values.site }}"))?;
+    source.write("values.yaml", "pilot: '^s-1[5]7$'")?;
+    let sites = Vec::from_iter((100..=200).map(|number| format!("s-{number}")));
+    let sites = Vec::from_iter(sites.iter().map(String::as_str));
+    let found = lint(&source.load(&sites)?);
+    ensure!(found.contains("the 101 sets of late values were only sampled") && !found.contains("c57"), "{found}");
+    for (scope, count) in
+        [(LateScope::Cluster("c57".into()), 101), (LateScope::All, 101), (LateScope::SmallBundles, 100)]
+    {
+        source.1.late_scope = scope;
+        source.refuses(&sites[..count], "cannot be bound late for cluster c57")?;
+    }
     Ok(())
 }

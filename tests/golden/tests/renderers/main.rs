@@ -68,7 +68,7 @@ fn main() -> ExitCode {
             equals_early_binding, refuses_computed_values, finds_one_cluster_among_many, binds_generators,
             samples_file_names_and_lengths, follows_checksums_over_values, keeps_secrets_out_of_checksums,
             explains_refusals_without_values, binds_the_output_of_early_values_again,
-            binds_hooks_and_leaves_booleans_early;
+            binds_hooks_and_leaves_booleans_early, checks_every_store, checks_large_bundles_on_request;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
         sandbox:

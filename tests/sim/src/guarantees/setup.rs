@@ -19,6 +19,8 @@ pub struct Setup {
     pub rolls_back: bool,
     /// Whether workloads use a variable without a default, for which each cluster has its own value.
     pub has_store_ids: bool,
+    /// Whether the applications are charts that get the cluster's name as a late variable.
+    pub has_late_values: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -23,6 +23,9 @@ pub enum Action {
     /// Runs `kubectl rollout pause` for the Deployment of `web`.
     PauseWorkload(Cluster),
     ResumeWorkload(Cluster),
+    /// Keeps the hub from finishing any further check of this cluster's late values.
+    DelayLateChecks(Cluster),
+    FinishLateChecks,
     /// A commit in the verb counts back from the head, so that it keeps its meaning when earlier actions are removed.
     Steer(App, Env, Verb),
     Freeze(Scope),

@@ -40,6 +40,9 @@ pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
             add(format!("values/{name}.drover.yaml"), declaration("VariableSet", &name, spec));
         }
         add(format!("{folder}/deployment.yaml"), deployment(setup, tree, *app));
+        if setup.has_late_values {
+            add(format!("{folder}/Chart.yaml"), json!({"name": folder}));
+        }
         if tree.content(*app).has_config_map {
             let metadata = json!({"name": "settings", "namespace": "default"});
             add(
@@ -93,6 +96,10 @@ fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     });
     if setup.has_store_ids {
         spec["variables"]["id"] = json!({});
+    }
+    if setup.has_late_values {
+        spec["variables"]["cluster"] = json!({"late": true});
+        spec["render"] = json!({"helm": {"values": {"name": "${cluster.name}"}}});
     }
     if let Some(stage) = bundle.previous_stage() {
         spec["promotedFrom"] = tree.name(stage).into();

@@ -79,6 +79,7 @@ fn setup(rng: &mut Rng) -> Setup {
         approves_rest: rng.chance(200),
         rolls_back: rng.chance(500),
         has_store_ids: rng.chance(600),
+        has_late_values: false,
     }
 }
 

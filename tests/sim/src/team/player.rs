@@ -86,6 +86,8 @@ impl Player {
             Action::ResumeOnSite(cluster) => self.world.resume_on_site(cluster)?,
             Action::PauseWorkload(cluster) => self.world.set_paused(cluster, true)?,
             Action::ResumeWorkload(cluster) => self.world.set_paused(cluster, false)?,
+            Action::DelayLateChecks(cluster) => self.world.delay_late_checks(Some(cluster))?,
+            Action::FinishLateChecks => self.world.delay_late_checks(None)?,
             Action::Steer(app, env, verb) => {
                 let bundle = self.head.tree.name(self.setup.bundle(app, env));
                 self.run(Command::Steer { verb: self.with_commit_number(verb), bundle })?;
@@ -202,6 +204,7 @@ impl Player {
 
     /// Undoes the obstacles that no command of the hub can remove, and ends the freezes.
     fn repair(&mut self) {
+        self.play(Action::FinishLateChecks);
         for cluster in self.joined.clone() {
             self.play(Action::Reconnect(cluster));
             self.play(Action::ResumeOnSite(cluster));

@@ -107,6 +107,7 @@ impl World {
             Some(
                 SessionEvent::Acked(_)
                 | SessionEvent::Fields(_)
+                | SessionEvent::Strays(_)
                 | SessionEvent::Profile(_)
                 | SessionEvent::Renew(_)
                 | SessionEvent::Answer(..),

@@ -176,3 +176,65 @@ fn defective_cluster_does_not_make_the_root_look_like_a_team_source() -> Result<
     ensure!(output.status.code() == Some(1) && !errors.contains("--root"), "{errors}");
     Ok(())
 }
+
+fn app_repo(dir: &Path) -> Result<Repo> {
+    let repo = Repo::new(dir.join("source"))?;
+    repo.write("drover.yaml", &format!("{ROOT}---\n{APP}"))?;
+    repo.write("app/web.yaml", &config_map("web", "1"))?;
+    Ok(repo)
+}
+
+#[test]
+fn lint_names_what_has_no_effect() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let repo = app_repo(dir.path())?;
+    let freeze = "apiVersion: drover.dev/v1alpha1\nkind: Freeze\nmetadata: {name: sale}\nspec: {selector: {}, reason: sale, until: 2020-01-01T00:00:00Z}\n";
+    let ignored = ["freeze.yaml", "ops/Sale.YML", "ops/freeze", "sale.drover"];
+    ignored.iter().chain(&["old.drover.yaml"]).try_for_each(|name| repo.write(name, freeze))?;
+    repo.write(
+        "drover.yaml",
+        &format!("{ROOT}---\n{}", APP.replace("path: app,", "path: app, exclude: [drafts, 'tests/**'],")),
+    )?;
+    repo.write("app/tests/a.yaml", "")?;
+    let output = drover(&repo, &["lint"])?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    for name in ignored {
+        ensure!(text.contains(&format!("{name}: note: has declarations but is ignored")), "{text}");
+    }
+    ensure!(
+        text.contains("Freeze sale has ended")
+            && text.contains("\"drafts\" in exclude matches no file")
+            && !text.contains("tests/**"),
+        "{text}"
+    );
+    Ok(())
+}
+
+#[test]
+fn plan_names_a_partial_clone_and_a_sha256_repository() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let repo = app_repo(dir.path())?;
+    repo.commit("first")?;
+    repo.write("app/web.yaml", &config_map("web", "2"))?;
+    repo.commit("second")?;
+    repo.git(&["config", "uploadpack.allowFilter", "true"])?;
+    repo.git(&["clone", "--filter=blob:none", &format!("file://{}", repo.dir().display()), "../partial"])?;
+    let plan = |source: &str| {
+        drover(&repo, &["plan", "--against", "HEAD^", "--source", source])
+            .map(|output| String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let error = plan("../partial")?;
+    ensure!(error.contains("is a partial clone") && !error.contains("remove"), "{error}");
+    repo.git(&["-C", "../partial", "fetch", "--refetch", "--no-filter"])?;
+    ensure!(!plan("../partial")?.contains("partial clone"), "the advice does not help");
+
+    std::fs::remove_dir_all(repo.dir().join(".git"))?;
+    repo.git(&["init", "--object-format=sha256", "--initial-branch=main"])?;
+    repo.commit("first")?;
+    let error = plan(".")?;
+    ensure!(error.contains("has SHA-256 object ids"), "{error}");
+    let mut fleet = tests_tools::fleet::Fleet::new()?;
+    fleet.follow(&repo.dir().display().to_string());
+    fleet.start_hub()?;
+    fleet.wait("the hub's error", |status| status.to_string().contains("has SHA-256 object ids")).map(drop)
+}

@@ -3,6 +3,7 @@
 mod causes;
 mod gates;
 mod isolation;
+mod late_values;
 mod newcomers;
 mod rollbacks;
 mod shop;

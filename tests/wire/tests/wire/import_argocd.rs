@@ -413,3 +413,11 @@ fn an_image_override_that_an_overlay_cannot_repeat_is_disabled() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn skipped_crds_stay_skipped() -> Result<()> {
+    let checkout = checkout(&[CHART, &app("web.yaml", "web", json!({"path": "chart", "helm": {"skipCrds": true}}))])?;
+    import(&checkout, "", &["web@in-cluster"])?;
+    ensure!(checkout.new_files()?.values().any(|text| text.contains("skipCrds: true")));
+    Ok(())
+}

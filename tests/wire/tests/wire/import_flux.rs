@@ -391,3 +391,21 @@ fn renovate_comments_move_for_each_tool() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn skipped_crds_stay_skipped() -> Result<()> {
+    let cases = [
+        ("flag", "install: {skipCRDs: true}", true),
+        ("later", "install: {crds: Skip}\nupgrade: {crds: CreateReplace}", false),
+        ("policy", "install: {crds: Skip}\nupgrade: {crds: Skip}", true),
+    ];
+    let releases = cases.map(|(name, policies, _)| release(name, policies)).concat();
+    let checkout =
+        checkout(&[("clusters/prod/apps.yaml", &kustomization("apps", "./apps", "")), ("apps/all.yaml", &releases)])?;
+    let states = import(&checkout, "")?;
+    for (name, _, skips) in cases {
+        ensure!(states.contains(&format!("{name} prod imported")), "{states:?}");
+        assert_eq!(checkout.read(&format!("drover/bundles/{name}.drover.yaml"))?.contains("skipCrds: true"), skips);
+    }
+    Ok(())
+}

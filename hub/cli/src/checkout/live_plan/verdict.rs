@@ -14,6 +14,8 @@ const ACCOUNT: &str = "the dry-run used the merged service account, not that of 
 pub(super) struct Circumstances<'a> {
     /// All objects that the plan adds or changes in the cluster.
     pub(super) changed: Vec<&'a Identity>,
+    /// One of them that the bundle orders before this object.
+    pub(super) follows: Option<&'a Identity>,
     /// Whether placeholders may have decided the answer.
     pub(super) has_placeholders: bool,
     pub(super) changes_account: bool,
@@ -35,6 +37,7 @@ impl Circumstances<'_> {
             Answer::UnknownKind if is_custom => (Unchecked, Some(message.into())),
             Answer::Forbidden if self.changes_account => doubtful(ACCOUNT),
             _ if self.has_placeholders && depends_on_values(answer) => doubtful(PLACEHOLDERS),
+            Answer::Denied if let Some(earlier) = self.follows => doubtful(&format!("{earlier} is applied first")),
             _ => match self.changed.iter().find(|other| may_resolve(other, object, answer)) {
                 Some(other) => doubtful(&format!("the change to {other} may resolve that")),
                 None => (Rejected, Some(message.into())),
@@ -73,6 +76,7 @@ mod tests {
         let prerequisites = Circumstances { changed: vec![&namespace, &crd], ..Circumstances::default() };
         let placeholders = Circumstances { has_placeholders: true, ..Circumstances::default() };
         let account = Circumstances { changes_account: true, ..Circumstances::default() };
+        let ordered = Circumstances { follows: Some(&widget), ..Circumstances::default() };
         for (circumstances, object, answer, expected) in [
             (&plain, &web, Answer::Unspecified, Unchecked),
             (&plain, &web, Answer::UnknownKind, Rejected),
@@ -86,6 +90,8 @@ mod tests {
             (&placeholders, &web, Answer::UnknownField, Rejected),
             (&account, &web, Answer::Forbidden, Unchecked),
             (&account, &web, Answer::Denied, Rejected),
+            (&ordered, &web, Answer::Denied, Unchecked),
+            (&ordered, &web, Answer::Invalid, Rejected),
         ] {
             assert_eq!(circumstances.judge(object, answer, "").0, expected, "{object} {answer:?}");
         }

@@ -140,10 +140,25 @@ impl Serialize for DurationSpec {
 
 impl<'de> Deserialize<'de> for DurationSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        Self::parse(&text).ok_or_else(|| {
-            de::Error::invalid_value(de::Unexpected::Str(&text), &"a duration such as \"10m\" or \"1h30m\"")
-        })
+        struct Visitor;
+
+        impl de::Visitor<'_> for Visitor {
+            type Value = DurationSpec;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a duration such as \"10m\" or \"1h30m\"")
+            }
+
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<DurationSpec, E> {
+                DurationSpec::parse(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
+            }
+
+            fn visit_u64<E: de::Error>(self, number: u64) -> Result<DurationSpec, E> {
+                Err(E::custom(format!("{number} needs a unit; write {number}s, {number}m or {number}h")))
+            }
+        }
+
+        deserializer.deserialize_string(Visitor)
     }
 }
 

@@ -56,6 +56,8 @@ pub(super) struct ParsedDocument {
     pub(super) findings: Vec<Finding>,
     /// `None` if the document has a defect.
     pub(super) item: Option<Item>,
+    /// What can be read of a Freeze with a defect.
+    pub(super) partial_freeze: Option<Box<super::spec::FreezeSpec>>,
     /// Set for a Bundle with `folders`. Its item is validated only for each folder.
     pub(super) template: Option<Arc<Node>>,
 }
@@ -109,6 +111,7 @@ pub(super) fn read_with(document: &Document, template: Option<Arc<Node>>) -> Par
         path: root.at(["spec", "path"]).and_then(Node::text).map(str::to_owned),
         findings: Vec::new(),
         item: None,
+        partial_freeze: None,
         template,
     };
     if let Err(finding) = header(root, kind_text, &mut parsed) {
@@ -116,6 +119,8 @@ pub(super) fn read_with(document: &Document, template: Option<Arc<Node>>) -> Par
     }
     if parsed.findings.iter().any(|finding| finding.is_defect()) {
         parsed.item = None;
+        let spec = root.get("spec").filter(|_| parsed.kind == Some(Kind::Freeze));
+        parsed.partial_freeze = spec.and_then(super::freeze::readable_part).map(Box::new);
     }
     parsed
 }
@@ -147,6 +152,7 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Resul
         }
     }
     let metadata = metadata(root, found)?;
+    root.get("spec").map_or(Ok(()), |spec| super::blank_keys::check(found, spec, ""))?;
     parsed.item = Some(item(root, found, metadata, parsed)?);
     Ok(())
 }

@@ -79,7 +79,11 @@ impl<'a> Expansion<'a> {
             self.candidates = candidates(snapshot);
         }
         let mut by_name: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (folder, is_link) in self.matches(file, &spec).map_err(defect)? {
+        let Matches { folders, unused_patterns } = self.matches(file, &spec).map_err(defect)?;
+        if !folders.is_empty() {
+            self.defects.extend(unused_patterns.into_iter().map(|message| defect(message).as_note()));
+        }
+        for (folder, is_link) in folders {
             if !is_link {
                 let name = placeholders::fill(spec.name.as_deref().unwrap_or(DEFAULT_NAME), folder).map_err(defect)?;
                 by_name.entry(name).or_default().push(folder);
@@ -125,13 +129,13 @@ impl<'a> Expansion<'a> {
         Ok(())
     }
 
-    fn matches(&mut self, file: &str, spec: &FoldersSpec) -> Result<BTreeMap<&'a str, bool>, String> {
+    fn matches(&mut self, file: &str, spec: &FoldersSpec) -> Result<Matches<'a>, String> {
         if spec.include.is_empty() || spec.include.len() + spec.exclude.len() > limits::FOLDER_GLOBS_MAX {
             return Err(format!("folders needs a pattern in include, and at most {} in all", limits::FOLDER_GLOBS_MAX));
         }
-        let mut found = BTreeMap::new();
+        let (mut found, mut excluded, mut unused_patterns) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for (index, pattern) in spec.include.iter().chain(&spec.exclude).enumerate() {
-            let glob = compile(file, pattern)?;
+            let (glob, mut is_used) = (compile(file, pattern)?, false);
             let prefix = glob.glob().glob().split(['*', '?', '[', '{', '\\']).next().unwrap_or_default();
             let from = (std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded);
             for (path, is_link) in
@@ -147,15 +151,34 @@ impl<'a> Expansion<'a> {
                 if index < spec.include.len() {
                     found.insert(*path, *is_link);
                 } else {
-                    found.remove(path);
+                    excluded.insert(*path);
                 }
+                is_used |= found.contains_key(path);
+            }
+            if !is_used {
+                let (field, what) =
+                    if index < spec.include.len() { ("include", "folder") } else { ("exclude", "included folder") };
+                unused_patterns.push(format!("{pattern:?} in folders.{field} matches no {what}; give the folder's own path, relative to this file"));
             }
         }
-        Ok(found)
+        found.retain(|path, _| !excluded.contains(path));
+        Ok(Matches { folders: found, unused_patterns })
     }
 }
 
+struct Matches<'a> {
+    /// With `true` for a link.
+    folders: BTreeMap<&'a str, bool>,
+    /// A note for each.
+    unused_patterns: Vec<String>,
+}
+
 fn compile(file: &str, pattern: &str) -> Result<GlobMatcher, String> {
+    if let Some(rest) = pattern.strip_prefix('!') {
+        return Err(format!(
+            "pattern {pattern:?} starts with \"!\", which negates nothing here; to leave folders out, list {rest:?} in folders.exclude"
+        ));
+    }
     let full = directory(&globset::escape(file), pattern);
     let full =
         full.ok_or_else(|| format!("pattern {pattern:?} is outside the source; give it relative to this file"))?;

@@ -1,7 +1,7 @@
 //! The spec of a Freeze, and its validation. Its doc comments are the schema descriptions.
 //!
 //! **Invariant:** a mistake never ends a freeze. An invalid Freeze keeps its last valid version, and none is removed while
-//! an invalid document could be its successor.
+//! an invalid document could be its successor. One that was never valid holds the clusters of its selector.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,7 @@ use super::{Catalog, Declared, Defect, full_name};
 use crate::limits;
 use crate::source::selector::Selector;
 use crate::source::window;
+use crate::source::yaml::{Node, from_node};
 
 /// Keeps the changes of all sources from some clusters. Only the root source can declare one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -57,8 +58,11 @@ impl FreezeSpec {
         add("reason", is_invalid.then(|| format!("a freeze needs a reason of 1 to {max} bytes")));
         let (from, until) = self.bounds();
         for (field, text, millis) in [("from", &self.from, from), ("until", &self.until, until)] {
-            let message = format!("{field} is not a time with a UTC offset; write it like 2026-11-27T00:00:00+01:00");
-            add(field, (text.is_some() && millis.is_none()).then_some(message));
+            let unreadable = text.as_deref().filter(|_| millis.is_none());
+            add(
+                field,
+                unreadable.map(|text| format!("{field} {}; write it like 2026-11-27T00:00:00+01:00", time_error(text))),
+            );
         }
         let is_reversed = from.zip(until).is_some_and(|(from, until)| until <= from);
         add("until", is_reversed.then(|| "until must be later than from".into()));
@@ -88,6 +92,67 @@ impl FreezeSpec {
             ..self.clone()
         }
     }
+}
+
+/// Names the wrong part of a time.
+fn time_error(text: &str) -> &'static str {
+    let has_shape = |part: &str, shape: &str| part.replace(|c: char| c.is_ascii_digit(), "0") == shape;
+    let exists = |time: String| time::parse_unix_secs(&time).is_some();
+    let (date, clock) = (text.get(..10).unwrap_or_default(), text.get(11..16).unwrap_or_default());
+    if has_shape(date, "0000-00-00") && !exists(format!("{date}T00:00:00Z")) {
+        "has a month or day that does not exist"
+    } else if has_shape(clock, "00:00") && !exists(format!("2000-01-01T{clock}:00Z")) {
+        "has a time of day after 23:59"
+    } else {
+        "is not a time with a UTC offset"
+    }
+}
+
+/// An invalid spec without the fields that are at fault. Each of them only narrows a freeze. `None` if the selector is
+/// unreadable.
+pub(super) fn readable_part(node: &Node) -> Option<FreezeSpec> {
+    fn field<T: serde::de::DeserializeOwned>(node: &Node, name: &str) -> Option<T> {
+        from_node(node.get(name)?).ok()
+    }
+    let mut spec = FreezeSpec {
+        selector: field(node, "selector")?,
+        reason: "its declaration has a defect; see `drover get sources`".into(),
+        from: field(node, "from"),
+        until: field(node, "until"),
+        recurring: field(node, "recurring").unwrap_or_default(),
+        except_bundles: field(node, "exceptBundles").unwrap_or_default(),
+    };
+    // Either time may be the wrong one.
+    if matches!(spec.bounds(), (Some(from), Some(until)) if until <= from) {
+        spec.from = None;
+        spec.until = None;
+    }
+    for (field, _) in spec.errors() {
+        match field.split('.').next()? {
+            "from" => spec.from = None,
+            "until" => spec.until = None,
+            "recurring" => spec.recurring.clear(),
+            "exceptBundles" => spec.except_bundles.clear(),
+            _ => return None,
+        }
+    }
+    Some(spec)
+}
+
+/// What stays in force for an invalid Freeze, with a note that says so. `None` if that is its last valid version.
+pub(super) fn stand_in(partial: Declared<FreezeSpec>, last: &Catalog) -> Option<(Declared<FreezeSpec>, Defect)> {
+    let note = |effect: &str| {
+        partial.defect("spec", format!("Freeze {} {effect} until this document is fixed", partial.name)).as_note()
+    };
+    let Some(valid) = last.freezes.get(&partial.name).filter(|last| last.spec.reason != partial.spec.reason) else {
+        return Some((partial.clone(), note("holds its clusters, without the fields that are invalid,")));
+    };
+    // The edit may have been meant to extend it.
+    let ((_, end), (_, new_end)) = (valid.spec.bounds(), partial.spec.bounds());
+    let spec = FreezeSpec { until: partial.spec.until.clone(), ..valid.spec.clone() };
+    (new_end.unwrap_or(u64::MAX) > end?).then(|| {
+        (Declared { spec, ..valid.clone() }, note("keeps its last valid version, also past that version's end,"))
+    })
 }
 
 pub(super) fn validate(item: &Declared<FreezeSpec>, out: &mut Vec<Finding>) {

@@ -8,7 +8,7 @@ use super::document::{self, Item, Kind, ParsedDocument};
 use super::folders::Expansion;
 use super::spec::May;
 use super::validate::{Finding, Severity};
-use super::{Catalog, Declared, Defect, full_name, notifications, references, sanitize};
+use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, notifications, references, sanitize};
 use crate::limits;
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
@@ -62,6 +62,7 @@ pub fn parse_within(
         defects: BTreeSet::new(),
         unreadable: BTreeMap::new(),
         invalid_freeze: None,
+        invalid_default_policy: None,
     };
     let mut used = BTreeMap::new();
     for (path, file) in snapshot.files.iter().filter(|(path, _)| is_declaration(path)) {
@@ -97,6 +98,7 @@ pub fn parse_within(
     builder.keep_freezes();
     builder.keep_unreadable();
     builder.keep_generated(&expansion);
+    builder.hold_without_default_policy();
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     builder.defects.extend(super::freeze::notes(&builder.catalog));
@@ -157,6 +159,7 @@ struct CatalogBuilder<'a> {
     unreadable: BTreeMap<&'a str, Defect>,
     /// The file and line of a rejected Freeze.
     invalid_freeze: Option<(String, u32)>,
+    invalid_default_policy: Option<(String, u32)>,
 }
 
 impl<'a> CatalogBuilder<'a> {
@@ -209,6 +212,9 @@ impl<'a> CatalogBuilder<'a> {
                 _ => self.reject_document(file, read),
             }
         }
+        // New declarations go last, so that they are the ones to exceed a limit.
+        let mut candidates = Vec::from_iter(candidates);
+        candidates.sort_by_cached_key(|((kind, name), _)| self.last_file(*kind, name).is_none());
         for ((kind, name), candidates) in candidates {
             self.resolve(kind, name, candidates);
         }
@@ -278,7 +284,12 @@ impl<'a> CatalogBuilder<'a> {
                 self.keep_last_valid(kind, name, first, Some(message));
             }
             (Some(item), None) => self.accept(first, item),
-            (None, _) => self.keep_last_valid(kind, name, first, None),
+            (None, limit) => {
+                self.keep_last_valid(kind, name, first, None);
+                if limit.is_none() {
+                    self.freeze_despite_defect(name, first);
+                }
+            }
         }
     }
 
@@ -398,7 +409,12 @@ impl<'a> CatalogBuilder<'a> {
                 notifications::keep(&mut self.catalog.notifications, &self.last.notifications, |item| item.name == name)
             }
             Kind::Freeze => self.invalid_freeze = Some((candidate.file.to_owned(), candidate.read.line)),
-            Kind::RolloutPolicy => self.keep_policy(&qualified),
+            Kind::RolloutPolicy => {
+                self.keep_policy(&qualified);
+                if name == DEFAULT_POLICY {
+                    self.invalid_default_policy = Some((candidate.file.to_owned(), candidate.read.line));
+                }
+            }
             Kind::Bundle => {
                 let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
                 let found = found.filter(|_| reason.is_none());
@@ -416,6 +432,43 @@ impl<'a> CatalogBuilder<'a> {
                 let last = self.last.sources.get(name).cloned();
                 self.catalog.sources.extend(last.map(|item| (name.to_owned(), item)));
             }
+        }
+    }
+
+    fn freeze_despite_defect(&mut self, name: &str, candidate: &Candidate<'_>) {
+        let Some(spec) = candidate.read.partial_freeze.as_deref().cloned() else { return };
+        let partial = Declared {
+            source: self.source.into(),
+            name: name.into(),
+            file: candidate.file.into(),
+            line: candidate.read.line,
+            labels: BTreeMap::new(),
+            lines: BTreeMap::new(),
+            spec,
+            group: None,
+        };
+        if let Some((freeze, note)) = super::freeze::stand_in(partial, self.last) {
+            self.catalog.freezes.insert(name.into(), freeze);
+            self.defects.insert(note);
+        }
+    }
+
+    /// If the `default` policy has never been valid, its bundles would be updated everywhere at once.
+    fn hold_without_default_policy(&mut self) {
+        let is_missing = !self.catalog.policies.contains_key(&self.qualify(DEFAULT_POLICY));
+        let Some((file, line)) = self.invalid_default_policy.take().filter(|_| is_missing) else { return };
+        let message = "the bundle's rollout policy, `default`, is invalid; correct it";
+        let affected = self
+            .catalog
+            .bundles
+            .iter()
+            .filter(|(name, item)| item.spec.rollout.is_none() && !self.catalog.held.contains_key(*name));
+        for name in affected.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            if let Some(item) = self.catalog.bundles.remove(&name) {
+                self.add_boundary(&item.file, Some(&item.spec.path));
+            }
+            self.defects.insert(Defect::new(&file, line, message).with_held_bundle(&name));
+            self.hold(name, format!("{file}:{line}: {message}"));
         }
     }
 

@@ -108,15 +108,14 @@ pub(super) fn validate(item: &Declared<RoleBindingSpec>, out: &mut Vec<Finding>)
             defect(&format!("spec.subjects.{index}"), message);
         }
     }
-    // A key without a value is parsed like an absent one, which would mean "all".
-    if item.lines.contains_key("spec.sources") && spec.sources.as_ref().is_none_or(BTreeSet::is_empty) {
+    if spec.sources.as_ref().is_some_and(BTreeSet::is_empty) {
         defect("spec.sources", "sources is empty; list sources, or remove the field to cover all of them".into());
     }
     for error in spec.sources.iter().flatten().filter_map(|source| name::check_source(source).err()) {
         defect("spec.sources", error.to_string());
     }
     let selector = spec.clusters.as_ref().map(|limit| &limit.selector);
-    if item.lines.contains_key("spec.clusters") && selector.is_none_or(|one| *one == Selector::default()) {
+    if selector.is_some_and(|one| *one == Selector::default()) {
         defect("spec.clusters", "clusters is empty; give a selector, or remove the field to cover all of them".into());
     }
     if let Some(Err(error)) = selector.map(Selector::check_without_facts) {

@@ -202,6 +202,9 @@ pub struct RenderSpec {
     /// Names of credentials by repository URL, for chart dependencies and Kustomize's `helmCharts`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub chart_credentials: BTreeMap<String, String>,
+    /// Check every set of late values, even if the bundle has more than 1,000. Each costs a rendering.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_all_values: bool,
 }
 
 /// An empty object: `{}`.
@@ -247,6 +250,9 @@ pub struct HelmSpec {
     /// With `oci`, the digest of the chart's manifest (`sha256:…`), instead of `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// Leaves out the `crds/` folders of the chart and its subcharts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_crds: bool,
 }
 
 /// How to handle `lookup` calls in templates.

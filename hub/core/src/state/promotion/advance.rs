@@ -180,7 +180,7 @@ impl Fleet {
             candidate.zip(newest).is_some_and(|(candidate, newest)| candidate.has_commit(newest.commit()));
         let is_content = |pair: &u32| !self.is_withheld(Some(pair));
         let mut peers: BTreeMap<u32, Option<u32>> = BTreeMap::new();
-        for (cluster, now) in latest.iter().filter(|(_, now)| is_content(now)) {
+        for (cluster, now) in latest.iter().filter(|(_, now)| is_content(now) && !bundle.has_late_checks) {
             if let Some(then) = old.get(cluster).copied().filter(is_content) {
                 peers.entry(*now).or_insert(Some(then)).take_if(|other| *other != then);
             }

@@ -71,6 +71,7 @@ impl Fleet {
         }
         let mut bundle = self.bundle_or_new(&head.bundle);
         bundle.set_role(head);
+        bundle.has_late_checks |= head.has_late_checks;
         bundle.declared = true;
         if bundle.releases.is_empty() {
             (bundle.guard, bundle.goal_guard) = (head.guard.clone(), head.guard.clone());

@@ -27,6 +27,7 @@ fn case(reason: Reason) -> Case {
         Reason::Recovery => case(restore_without_a, GOES_ON, HoldKind::Recovery),
         Reason::Guard => case(delete_everything, WAITS, HoldKind::Guard),
         Reason::Rendering => case(|hub| release_for_a(hub, "pending/two"), WAITS, HoldKind::Rendering),
+        Reason::LateCheck => case(|hub| release_for_a(hub, "unchecked/two"), WAITS, HoldKind::Rendering),
         Reason::ClusterValue => case(|hub| release_for_a(hub, "withheld"), GOES_ON, HoldKind::ClusterValue),
         Reason::WrongBackend => case(release_playbook, GOES_ON, HoldKind::WrongBackend),
         Reason::SpokeTooOld => case(release_new_feature, GOES_ON, HoldKind::SpokeTooOld),

@@ -88,6 +88,9 @@ impl Job<'_> {
 
     fn preview(&self) -> Result<Rendered, RenderError> {
         let (mut rendered, style) = self.with_placeholders()?;
+        if self.input.is_late_check() {
+            return Ok(rendered);
+        }
         let control = self.control(&[style], &[], false)?;
         marks::check_names(&rendered, control.as_ref(), &[]).map_err(|message| self.defect(message))?;
         marks::mark(self.input, &mut rendered, control.as_slice()).map_err(|message| self.defect(message))?;

@@ -2,6 +2,7 @@
 //!
 //! The program gets a placeholder for each variable, and each placeholder in its output becomes a reference for the spoke.
 //! It also runs with the values of some clusters, the *samples*. Binding the shared rendering must give the same objects.
+//! The other clusters follow one by one, as inputs of their own.
 //!
 //! | Template | With a placeholder | Shared | Sample `edge-1` |
 //! |---|---|---|---|
@@ -20,7 +21,7 @@ mod samples;
 use std::collections::BTreeSet;
 use std::{panic, thread};
 
-use hub_core::desired::{LateValues, RefusedValues, RenderInput, listed_name};
+use hub_core::desired::{LateValues, Purpose, RefusedValues, RenderInput, listed_name};
 use hub_core::source::catalog::Defect;
 use proto_model::Digest;
 
@@ -42,10 +43,16 @@ pub(super) fn output(
     read: Read<'_>,
 ) -> Result<Output, RenderError> {
     let job = Job { runner, input, late, read };
-    // A generated value can hide its input, as a certificate does, so it must come from the real one.
     if let Some(instance) = &input.instance {
         let unknown = || vec![at_file(&input.path, format!("cluster {} has no late values", instance.cluster))];
-        return job.run(runner, late.clusters.get(&instance.cluster).ok_or_else(unknown)?);
+        let values = late.clusters.get(&instance.cluster).ok_or_else(unknown)?;
+        return match instance.purpose {
+            // A generated value can hide its input, as a certificate does, so it must come from the real one.
+            Purpose::GeneratedValues => job.run(runner, values),
+            Purpose::LateCheck => {
+                job.check_cluster(Sample { cluster: &instance.cluster, values }).map(|()| Output::default())
+            }
+        };
     }
     let literals = Literals::of(input, read);
     let (cache, key) = (&runner.programs.late_cache, job.cache_key());
@@ -54,7 +61,7 @@ pub(super) fn output(
         match key.and_then(|key| cache.get(&key)).map(|shared| job.check(shared, &samples::choose(late, &literals))) {
             Some(Ok(shared)) => shared,
             Some(Err(error)) if error.is_transient => return Err(error),
-            _ => job.share(&literals)?,
+            _ => job.share(&literals, || samples::choose(late, &literals))?,
         };
     if let Some(key) = key {
         cache.insert(key, &shared);
@@ -90,11 +97,11 @@ impl Job<'_> {
     }
 
     /// Builds and checks the shared rendering. The first samples run meanwhile, and show which checksums follow late values.
-    fn share(&self, literals: &Literals) -> Result<Shared, RenderError> {
+    fn share<'s>(&self, literals: &Literals, choose: impl FnOnce() -> Vec<Sample<'s>>) -> Result<Shared, RenderError> {
         let (own, others) = placeholders::choose(self.late, literals);
         let (all, outputs, with_placeholders) = thread::scope(|scope| {
             let running = scope.spawn(|| self.run_placeholders(&own));
-            let all = samples::choose(self.late, literals);
+            let all = choose();
             let outputs = in_parallel(all.len().min(limits::CONCURRENT_RENDERINGS_MAX), |at| self.run_sample(&all[at]));
             (all, outputs, running.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
         });
@@ -121,14 +128,35 @@ impl Job<'_> {
         self.check(shared, &all)
     }
 
+    /// Costs one run while the shared rendering is cached.
+    fn check_cluster(&self, sample: Sample<'_>) -> Result<(), RenderError> {
+        let cache = &self.runner.programs.late_cache;
+        let key = self.cache_key();
+        let check_key = key.map(|key| Digest::of_parts([&key.0[..], &self.input.digest.0]));
+        if check_key.is_some_and(|key| cache.has_passed(&key)) {
+            return Ok(());
+        }
+        // A rendering from one sample may follow other checksums, so it must never become the one that clusters get.
+        let rebuilt_key = key.map(|key| Digest::of(&key.0));
+        let cached = [key, rebuilt_key].into_iter().flatten().find_map(|key| cache.get(&key));
+        match cached.map(|shared| self.check(shared, &[sample])) {
+            Some(Ok(_)) => {}
+            Some(Err(error)) if error.is_transient => return Err(error),
+            _ => {
+                let rebuilt = self.share(&Literals::of(self.input, self.read), || vec![sample]);
+                let rebuilt = rebuilt.map_err(|error| RenderError { refused: Some(refusal(&sample)), ..error })?;
+                rebuilt_key.into_iter().for_each(|key| cache.insert(key, &rebuilt));
+            }
+        }
+        check_key.into_iter().for_each(|key| cache.record_pass(key));
+        Ok(())
+    }
+
     /// Checks the samples that have not passed yet.
     fn check(&self, mut shared: Shared, samples: &[Sample<'_>]) -> Result<Shared, RenderError> {
         const MAX: usize = limits::LATE_SAMPLES_MAX;
         if samples.len() > MAX {
-            let cause = match self.late.checks_all {
-                true => "the values of another cluster cannot be bound late",
-                false => "the bundle's files mention their values",
-            };
+            let cause = "the bundle's files mention their values";
             let message =
                 format!("more than {MAX} clusters need a check of their own, because {cause}; {}", self.advice());
             return Err(vec![at_file(&self.input.path, message)].into());

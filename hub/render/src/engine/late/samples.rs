@@ -69,8 +69,7 @@ pub(super) fn choose<'a>(late: &'a LateValues, literals: &Literals) -> Vec<Sampl
             let own = if few[variable] { vec![Trait::Is(value)] } else { traits(value, literals) };
             seen.extend(own.into_iter().chain(equal).map(|one| (variable, one)));
         }
-        let is_unchecked = || chosen.iter().all(|known: &Sample<'_>| known.values != sample.values);
-        if position < extremes.len() || seen.len() > before || late.checks_all && is_unchecked() {
+        if position < extremes.len() || seen.len() > before {
             chosen.push(*sample);
         }
         if chosen.len() > limits::LATE_SAMPLES_MAX {

@@ -6,7 +6,7 @@ use hub_core::desired::{PairContent, layers};
 use hub_core::source::selector::Index;
 use proto_model::difference::MASK;
 use proto_model::generated::GENERATED;
-use proto_model::{Identity, Settings, Variables, decrypted, object};
+use proto_model::{Identity, Settings, Variables, apply_order, decrypted, object};
 use serde_json::Value as Json;
 
 use super::{contents, identity_in_namespace};
@@ -28,6 +28,8 @@ pub struct Candidate {
     pub has_placeholders: bool,
     /// The object before the change, if it had the same stand-ins. If that passes, they do not cause a rejection.
     pub control: Option<Json>,
+    /// Another candidate with a lower `drover.dev/order`, which admission may ask for.
+    pub follows: Option<Identity>,
 }
 
 #[must_use]
@@ -84,9 +86,11 @@ impl<'a> Rendering<'a> {
                     manifest,
                     has_placeholders: is_assumed || !places.is_empty(),
                     control,
+                    follows: None,
                 });
             }
         }
+        link_by_order(&mut found);
         Ok(found)
     }
 
@@ -120,6 +124,18 @@ impl<'a> Rendering<'a> {
         let (common, index) = (tree.common(), [(cluster.number, &cluster.labels)].into_iter().collect::<Index>());
         let layers = layers(&common, item, &index);
         item.spec.variables.keys().any(|name| layers.is_assumed(name, cluster))
+    }
+}
+
+fn link_by_order(candidates: &mut [Candidate]) {
+    let with_order =
+        |candidate: &Candidate| (candidate.identity.clone(), apply_order::position_of(&candidate.manifest).order);
+    let all: Vec<(Identity, i32)> = candidates.iter().map(with_order).collect();
+    for (candidate, (identity, own)) in candidates.iter_mut().zip(&all) {
+        let mut lower = all.iter().filter(|(_, order)| order < own);
+        let earlier =
+            lower.find(|(other, order)| apply_order::is_declared_before((&other.kind, *order), (&identity.kind, *own)));
+        candidate.follows = earlier.map(|(other, _)| other.clone());
     }
 }
 

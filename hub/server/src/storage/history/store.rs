@@ -4,15 +4,13 @@
 //! baseline is stored like any other record, at the span's first revision.
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use hub_core::history::{
     self, Assigned, ClusterChanges, DecodeError, Event, Record, Segment, Span, Spans, decode, encode,
 };
 use hub_core::state::command::Bits;
-use redb::{Builder, Database, Key, ReadableDatabase as _, ReadableTable, Table, TableDefinition, WriteTransaction};
+use redb::{Database, Key, ReadableDatabase as _, ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -140,9 +138,7 @@ pub(crate) struct Store(Database);
 impl Store {
     /// Opens or creates the file. A file of another format or another hub keeps its content.
     pub(super) fn open(path: &Path, hub_id: &str) -> Result<Self> {
-        // redb would create the file readable for everyone.
-        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        let store = Self(Builder::new().set_cache_size(limits::HISTORY_CACHE_BYTES).create(path)?);
+        let store = Self(hub_store::open_or_create(path, limits::HISTORY_CACHE_BYTES)?);
         let write = store.0.begin_write()?;
         {
             let mut meta = write.open_table(META)?;

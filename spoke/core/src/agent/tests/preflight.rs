@@ -341,3 +341,54 @@ fn unrecorded_recreation_does_not_block_preflight_after_a_restart() {
     world.advance(60_000);
     assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
+
+/// Adds `earlier`, a ConfigMap that admission denies, and a bystander.
+fn denied_after(mut earlier: Json, annotations: Json) -> World {
+    let mut world = World::new();
+    let mut denial = failure(Reason::Invalid, "no grant");
+    denial.is_admission_denial = true;
+    world.failures.insert("dry-run ConfigMap shop/bucket".into(), denial);
+    earlier["metadata"]["annotations"] = annotations;
+    world.assign("main/web", in_shop(), &[earlier, config("bucket", "1"), config("other", "1")]);
+    world
+}
+
+#[test]
+fn a_denial_is_checked_again_after_the_objects_with_a_lower_order() {
+    for is_granted in [true, false] {
+        let mut world = denied_after(config("grant", "1"), json!({"drover.dev/order": "-1"}));
+        assert_eq!(written(&mut world, "apply"), ["apply ConfigMap shop/grant"]);
+        assert_eq!(world.summary("main/web"), "Waiting Progressing [ConfigMap shop/bucket no grant]");
+        world.failures.retain(|_, _| !is_granted);
+        world.advance(10_000);
+        let (summary, objects) = if is_granted { ("Applied Healthy", 3) } else { ("Failed", 1) };
+        assert!(world.summary("main/web").starts_with(summary), "{}", world.summary("main/web"));
+        assert_eq!(world.objects.len(), objects);
+    }
+}
+
+#[test]
+fn a_denial_stands_without_a_declared_order() {
+    for (earlier, annotations, ending) in [
+        (manifest("example.com/v1", "Grant", "grant"), json!({}), "give that a lower drover.dev/order]"),
+        (config("grant", "1"), json!({"drover.dev/order": "1"}), "no grant]"),
+        (manifest("batch/v1", "Job", "migrate"), json!({"helm.sh/hook": "pre-install"}), "no grant]"),
+    ] {
+        let world = denied_after(earlier, annotations);
+        let summary = world.summary("main/web");
+        assert!(world.objects.is_empty() && summary.starts_with("Failed") && summary.ends_with(ending), "{summary}");
+    }
+}
+
+#[test]
+fn a_claim_that_was_expanded_by_hand_is_reported_with_its_size() {
+    let mut world = World::new();
+    let mut claim = manifest("v1", "PersistentVolumeClaim", "data");
+    claim["spec"] = json!({"resources": {"requests": {"storage": "1Gi"}}});
+    world.assign("main/web", in_shop(), &[claim]);
+    world.failures.insert("apply".into(), failure(Reason::Invalid, "field can not be less than status.capacity"));
+    world.object_mut("data").manifest["spec"]["resources"]["requests"]["storage"] = "5Gi".into();
+    world.drift("data");
+    let summary = world.summary("main/web");
+    assert!(summary.contains("raise it to 5Gi in Git, or `ignore` /spec/resources/requests/storage"), "{summary}");
+}

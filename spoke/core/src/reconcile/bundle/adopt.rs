@@ -1,6 +1,6 @@
 //! Takes ownership of desired objects that already exist: by transfer from another bundle, or by adoption under the `adopt` policy.
 //!
-//! The checks here change nothing in the cluster. They end by adding the object to the inventory; the first apply then marks it.
+//! The checks here change no object's content. They end by adding the object to the inventory; the first apply then marks it.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,7 @@ use crate::ledger::inventory::PreviousOwner;
 use crate::ledger::trial::Provenance;
 use crate::object::diff::LiveState;
 use crate::object::foreign_owner::{self, ForeignOwner};
+use crate::object::managed_fields;
 use crate::object::owner::{self, Ownership};
 use crate::port::{Live, Op, Outcome, Reason};
 use crate::reconcile::drift::list_pointers;
@@ -128,7 +129,13 @@ impl BundleReconciler<'_> {
         let result = match outcome {
             _ if !self.confirm_desired(identity) => return,
             Outcome::Applied(result) => result,
-            other => return self.fail(identity, Operation::Get, &into_failure(other)),
+            other => {
+                let failure = into_failure(other);
+                if managed_fields::names_dropped_version(&failure.message) && self.may_act() {
+                    self.migrate_managed_fields(live);
+                }
+                return self.fail(identity, Operation::Get, &failure);
+            }
         };
         // Another bundle may have run the same comparison at the same time.
         if self.yield_to_earlier_adopter(identity, live) {

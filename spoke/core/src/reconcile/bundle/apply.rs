@@ -50,6 +50,8 @@ impl BundleReconciler<'_> {
             self.yield_to_bundle(identity, other);
             // The next pass sets the retry timer.
             self.queue.push(self.name);
+        } else if self.await_rival_creation(identity) {
+            self.queue.push(self.name);
         } else if self.prepare_apply(identity, reason) && !self.defer_transfer(identity) {
             self.begin_update(identity, UpdateMode::Apply(reason));
         }
@@ -138,6 +140,12 @@ impl BundleReconciler<'_> {
             (_, None) => "had drifted and has been restored".to_owned(),
         };
         report::record_object_event(&mut self.env, self.name, identity, object, EventReason::DRIFT_CORRECTED, &message);
+        if reason == ApplyReason::Missing
+            && let Some(bundle) = self.bundle_mut()
+        {
+            // No watch covers them, and they may have gone with the same namespace.
+            bundle.objects.values_mut().for_each(|object| object.requests.needs_get |= object.is_preexisting);
+        }
     }
 
     fn on_apply_succeeded(&mut self, identity: &Identity, applied: AppliedState, live: &Live) {

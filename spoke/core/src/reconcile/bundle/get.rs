@@ -41,6 +41,7 @@ impl BundleReconciler<'_> {
         }
         if is_ours {
             self.on_own_object(identity, &live);
+            self.check_crd_copy(identity, &live);
             return Some(live);
         }
         object.requests.needs_get = false;
@@ -124,7 +125,7 @@ impl BundleReconciler<'_> {
         }
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         object.assume_completion_if_expired(self.watches.run(&identity.kind));
-        (object.observed, object.is_preexisting) = (LiveState::Absent, false);
+        object.observe_absence();
         object.requests.on_absent(self.now);
         // Cleared now rather than after the creation, whose response may be lost.
         object.preflight.recreate = false;

@@ -16,6 +16,7 @@ mod preflight;
 mod prune;
 mod readiness;
 mod revert;
+mod shared_crds;
 mod single_write;
 mod steps;
 mod update;
@@ -159,6 +160,7 @@ impl<'a> BundleReconciler<'a> {
             Action::DryRun { desired_digest, purpose } => self.on_dry_run(identity, desired_digest, purpose, outcome),
             Action::Apply(applied) => self.on_apply(identity, applied, outcome),
             Action::PatchManagedFields(mode) => self.on_managed_fields_patched(identity, mode, outcome),
+            Action::MigrateManagedFields => self.on_managed_fields_migrated(identity, outcome),
             Action::AddOwnerMarks => self.on_owner_marks_added(identity, outcome),
             Action::RemoveOwnerMarks => self.on_owner_marks_removed(identity, outcome),
             Action::Delete => self.on_deleted(identity, outcome),
@@ -409,6 +411,7 @@ impl BundleReconciler<'_> {
 
 fn begin_pass(bundle: &mut Bundle, now: u64) {
     bundle.may_prune = false;
+    bundle.exceeds_permit = false;
     bundle.is_pruning = bundle.has_obsolete_objects();
     bundle.refresh_objects(now);
     bundle.observe_release(now);

@@ -4,23 +4,26 @@
 //! change in the bundle may resolve it. After the first write, only the real applies report errors. A change that is a
 //! [single write](super::single_write) is first tried without a dry-run.
 //!
+//! A denial is inconclusive while an object with a lower `drover.dev/order` is pending. The dry-run is repeated once that is Healthy,
+//! before anything else is written.
+//!
 //! A bundle with `preflight: false` still reads its unknown objects first, because their owners decide between install and upgrade
 //! hooks. It keeps only the dry-runs that precede a deletion, so that rejected content deletes nothing.
 
 use std::collections::BTreeMap;
 
 use proto_model::annotations::Replace;
-use proto_model::{Digest, GroupKind, Identity, assign};
+use proto_model::{Digest, GroupKind, Identity, apply_order, assign};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
 use super::steps::StepInputs;
 use crate::limits;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
-use crate::object::{order, recreation};
+use crate::object::{health, order, recreation};
 use crate::port::{Failure, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
-use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::object_state::{Deferral, ObjectState};
 use crate::reconcile::request::{Action, DryRunPurpose, UpdateMode, into_failure};
 use crate::retry_state::Operation;
 
@@ -71,6 +74,40 @@ pub(super) fn steps(
     (steps, all_passed)
 }
 
+/// Repeats the deferred dry-runs whose turn has come. Returns whether one of them has yet to pass.
+pub(super) fn resume_deferred(bundle: &mut Bundle) -> bool {
+    let is_due = |(identity, object): &(&Identity, &ObjectState)| {
+        object.preflight.deferral == Deferral::Waiting && pending_before(bundle, identity).next().is_none()
+    };
+    for identity in bundle.targets().filter(is_due).map(|(identity, _)| identity.clone()).collect::<Vec<_>>() {
+        if let Some(object) = bundle.objects.get_mut(&identity) {
+            object.preflight.deferral = Deferral::Repeating;
+            object.preflight.has_passed = false;
+        }
+    }
+    bundle.targets().any(|(_, object)| object.preflight.deferral == Deferral::Repeating && !object.preflight.has_passed)
+}
+
+/// The objects with a lower order whose change has not taken effect yet.
+fn pending_before<'a>(bundle: &'a Bundle, identity: &'a Identity) -> impl Iterator<Item = &'a Identity> {
+    let order_of = |object: &ObjectState| object.target.as_ref().map_or(0, |target| target.order);
+    let own = bundle.objects.get(identity).map_or(0, order_of);
+    bundle.targets().filter_map(move |(other, object)| {
+        let is_pending = !object.is_applied() || object.baseline.is_changed && !object.is_healthy();
+        let is_earlier = apply_order::is_declared_before((&other.kind, order_of(object)), (&identity.kind, own));
+        (is_pending && is_earlier && !object.is_idle_hook() && !object.is_reconcile_disabled()).then_some(other)
+    })
+}
+
+/// Whether an earlier stage may lift a denial. Content that may yet be rejected must not prune anything first.
+fn may_defer(bundle: &Bundle, identity: &Identity, failure: &Failure) -> bool {
+    let may_lift = |other: &Identity| {
+        failure.is_admission_denial
+            || failure.reason == Reason::Forbidden && other.kind.group == "rbac.authorization.k8s.io"
+    };
+    pending_before(bundle, identity).any(may_lift) && !bundle.objects.values().any(ObjectState::is_pruned_first)
+}
+
 pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {
     matches!(progress(object, now, true), Progress::NeedsGet | Progress::NeedsDryRun)
 }
@@ -108,6 +145,7 @@ fn progress(object: &ObjectState, now: u64, needs_dry_run: bool) -> Progress {
             when_due(Progress::NeedsDryRun)
         }
         (SyncAction::Apply(ApplyReason::Content), _) => Progress::NeedsDryRun,
+        _ if object.held_copy().is_some() => Progress::Blocked,
         _ => Progress::Passed,
     }
 }
@@ -190,6 +228,18 @@ impl BundleReconciler<'_> {
             && object.policy().replace_policy(&identity.kind) != Replace::Never;
         let attempts = object.requests.retry.as_ref().map_or(0, |retry| retry.attempts) + 1;
         match failure.reason {
+            Reason::Invalid | Reason::Forbidden if may_defer(bundle, identity, &failure) => {
+                self.update_object(identity, |object| {
+                    pass(object);
+                    object.preflight.deferral = Deferral::Waiting;
+                });
+            }
+            // Admission and RBAC read from caches, which may not have the earlier stage yet.
+            Reason::Invalid | Reason::Forbidden
+                if object.preflight.deferral == Deferral::Repeating && attempts <= limits::DRY_RUNS_MAX =>
+            {
+                self.block(identity, Operation::Preflight, failure.message, false);
+            }
             Reason::Invalid if may_recreate => drop(self.dry_run_recreate(identity, DryRunPurpose::PreflightRecreate)),
             Reason::Invalid | Reason::Forbidden if may_be_resolved_by_bundle(bundle, identity) => {
                 self.update_object(identity, pass)
@@ -206,6 +256,7 @@ impl BundleReconciler<'_> {
             Reason::Invalid | Reason::Forbidden => {
                 failure.message =
                     format!("was rejected in the preflight dry-run: {}", with_remedy(bundle, identity, &failure));
+                add_order_hint(bundle, identity, &mut failure);
                 self.fail(identity, Operation::Preflight, &failure);
             }
             // All other objects in the namespace would get the same response.
@@ -250,8 +301,27 @@ fn may_be_resolved_by_bundle(bundle: &Bundle, identity: &Identity) -> bool {
     bundle.targets().any(is_pending_prerequisite) || bundle.objects.iter().any(frees_resource)
 }
 
+/// A custom resource in the same change may be the grant that admission looks for. The hint never displaces the denial.
+fn add_order_hint(bundle: &Bundle, identity: &Identity, failure: &mut Failure) {
+    const HINT: &str = "; if it needs another object first, give that a lower drover.dev/order";
+    let may_grant = |(other, object): (&Identity, &ObjectState)| {
+        other != identity && !object.is_applied() && !health::is_built_in(&other.kind.group)
+    };
+    let has_room = failure.message.len() + HINT.len() <= proto_model::limits::PROBLEM_BYTES_MAX;
+    if failure.is_admission_denial && has_room && bundle.targets().any(may_grant) {
+        failure.message.push_str(HINT);
+    }
+}
+
 /// The message of a rejection, with the annotation that may resolve it.
 pub(super) fn with_remedy(bundle: &Bundle, identity: &Identity, failure: &Failure) -> String {
+    let claim_size = bundle.objects.get(identity).and_then(|object| object.live()?.claim_size.as_ref());
+    if let Some(size) = claim_size.filter(|_| failure.message.contains("can not be less than")) {
+        return format!(
+            "the claim has {size} in the cluster and cannot shrink; raise it to {size} in Git, or `ignore` \
+             /spec/resources/requests/storage"
+        );
+    }
     let is_new = bundle.objects.get(identity).is_some_and(|object| !object.exists());
     let may_conflict = is_new && (failure.is_admission_denial || failure.message.contains("already allocated"));
     let is_replaced = |(other, object): &(&Identity, &ObjectState)| {

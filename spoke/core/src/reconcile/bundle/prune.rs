@@ -324,6 +324,7 @@ pub(super) fn check_permit(
     is_selected: impl Fn(&ObjectState) -> bool,
 ) -> bool {
     let Err(message) = permit::check(bundle, permit, used, new_owners, is_selected) else { return true };
+    bundle.exceeds_permit = true;
     bundle.problems.push(ObjectProblem::new(None, true, message));
     false
 }

@@ -27,9 +27,10 @@ pub(super) struct StepInputs {
 
 /// Returns the steps in order, and whether objects annotated `prune: first` must be pruned before new content is applied.
 pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, bool) {
+    let repeats_preflight = preflight::resume_deferred(bundle);
     let Plan::Ready(desired) = &bundle.plan else { return (Vec::new(), false) };
     let (mut steps, mut may_apply) = (Vec::new(), inputs.may_apply);
-    if may_apply && !bundle.has_started_writing {
+    if may_apply && (!bundle.has_started_writing || repeats_preflight) {
         (steps, may_apply) = preflight::steps(desired, &bundle.objects, &mut bundle.timer, inputs);
     }
     // Such an object holds a port or a volume that its successor needs.

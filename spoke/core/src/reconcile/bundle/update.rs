@@ -12,7 +12,7 @@ use crate::ledger::inventory::PreviousOwner;
 use crate::object::diff::ApplyReason;
 use crate::object::managed_fields::{self, Entry, TakeoverScope};
 use crate::object::owner::Ownership;
-use crate::object::{kept_values, leftover_fields, lost_fields, recreation};
+use crate::object::{kept_values, leftover_fields, lost_fields, order, recreation};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::drift;
 use crate::reconcile::object_state::ObjectState;
@@ -41,6 +41,7 @@ impl BundleReconciler<'_> {
         object.tracked.uid.is_some()
             && (object.tracked.previous_owner.is_some()
                 || object.drift.has_conflict()
+                || order::is_crd(&identity.kind)
                 || settings.is_some_and(|settings| settings.ignore.iter().any(|rule| rule.may_select(identity)))
                 || self.bundles.has_autoscaler_for(identity)
                 || object.preflight.rejection.message.is_some()
@@ -63,10 +64,30 @@ impl BundleReconciler<'_> {
         if self.observe(identity, &live).is_none_or(|object| object.is_reconcile_disabled()) || !self.may_act() {
             return;
         }
+        let has_dropped_version =
+            self.object_mut(identity).is_some_and(|object| object.preflight.rejection.take_dropped_version());
+        if self.check_crd_copy(identity, &live) || has_dropped_version && self.migrate_managed_fields(&live) {
+            return;
+        }
         if self.needs_autoscaler_check(identity, &live) {
             self.find_autoscaler(identity, AfterAutoscalerCheck::Update(mode, Box::new(live)));
         } else {
             self.resolve_field_owners(identity, mode, live);
+        }
+    }
+
+    /// Returns whether a request was sent. The next pass then starts the update again.
+    pub(super) fn migrate_managed_fields(&mut self, live: &Live) -> bool {
+        let Some(entries) = live.object.as_deref().and_then(managed_fields::at_current_version) else { return false };
+        let op = patch_op(&live.identity, live, json!({"metadata": {"managedFields": entries}}));
+        self.send(&live.identity, Action::MigrateManagedFields, op);
+        true
+    }
+
+    pub(super) fn on_managed_fields_migrated(&mut self, identity: &Identity, outcome: Outcome) {
+        if let Outcome::Failed(failure) = outcome {
+            self.fail(identity, Operation::Get, &failure);
+            self.update_object(identity, |object| object.requests.needs_get = true);
         }
     }
 
@@ -191,7 +212,11 @@ impl BundleReconciler<'_> {
     }
 
     fn finish_update(&mut self, identity: &Identity, mode: UpdateMode, live: &Live) {
-        let Some(manifest) = self.manifest_for_update(identity, live) else { return };
+        let Some(mut manifest) = self.manifest_for_update(identity, live) else { return };
+        if mode != UpdateMode::Preflight && !self.rivals(identity).is_empty() {
+            // The copy was compared with this version of the CRD.
+            manifest["metadata"]["resourceVersion"] = live.resource_version.as_str().into();
+        }
         let kept =
             self.object(identity).and_then(|object| object.kept_field(&manifest, live)).map(kept_values::failure);
         let UpdateMode::Apply(reason) = mode else {

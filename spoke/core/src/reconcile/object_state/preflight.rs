@@ -17,6 +17,25 @@ pub(crate) struct Preflight {
     pub(crate) single_write: Option<Box<SingleWrite>>,
     /// Such an apply has failed.
     pub(crate) is_required: bool,
+    pub(crate) deferral: Deferral,
+    pub(crate) skipped_copy: Option<SkippedCopy>,
+}
+
+/// The progress of a dry-run that was denied while an object with a lower order was pending.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Deferral {
+    #[default]
+    None,
+    Waiting,
+    Repeating,
+}
+
+/// This bundle's copy of a CRD is not applied, because it would take fields from another bundle's.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct SkippedCopy {
+    pub(crate) message: String,
+    /// The copy also adds fields, which the rest of the release may need.
+    pub(crate) holds_release: bool,
 }
 
 /// The inventory entry before an apply without a dry-run.
@@ -29,5 +48,7 @@ pub(crate) struct SingleWrite {
 impl Preflight {
     pub(crate) fn on_applied(&mut self) {
         (self.recreate, self.rejection, self.single_write) = (false, Rejection::default(), None);
+        self.deferral = Deferral::None;
+        self.skipped_copy = None;
     }
 }

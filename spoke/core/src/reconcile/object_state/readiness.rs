@@ -2,7 +2,7 @@
 
 use proto_model::{Health, Identity, ProblemReason};
 
-use super::{Loss, ObjectState, Override};
+use super::{Loss, ObjectState};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
@@ -80,20 +80,16 @@ impl ObjectState {
             return (diagnosis.health, &diagnosis.message);
         }
         match &self.observed {
-            _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
+            _ if self.is_preexisting || self.is_idle_hook() && !self.is_missing_hook() => (Health::Healthy, ""),
             LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
             LiveState::Foreign => (Health::Degraded, ""),
             LiveState::Live(_) if let Some(found) = self.cross_checked() => (found.health, &found.message),
             LiveState::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
                 (Health::Progressing, "is waiting for its controller to write a status")
             }
-            LiveState::Live(live) => match (&self.readiness.storage_class.message, &self.overridden) {
+            LiveState::Live(live) => match (&self.readiness.storage_class.message, self.override_note()) {
                 (Some(message), _) if self.pending_storage_class().is_some() => (Health::Progressing, message),
-                (_, Override::Confirmed(message) | Override::Possible(message))
-                    if live.assessment.message.is_empty() =>
-                {
-                    (live.assessment.health, message)
-                }
+                (_, Some(message)) if live.assessment.message.is_empty() => (live.assessment.health, message),
                 _ => (live.assessment.health, &live.assessment.message),
             },
             LiveState::Absent => match self.tracked.finished {
@@ -169,6 +165,7 @@ impl ObjectState {
     }
 
     pub(crate) fn on_new_release(&mut self) {
+        self.preflight.skipped_copy = None;
         let is_healthy = self.is_healthy();
         let is_working = is_healthy && self.workload().is_some_and(|workload| !workload.is_idle);
         if let Some(monitor) = &mut self.readiness.pods {

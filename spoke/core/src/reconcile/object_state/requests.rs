@@ -59,6 +59,11 @@ impl Requests {
         (self.apply_sent, self.retry) = (false, None);
     }
 
+    /// For an object that no longer needs the apply that failed.
+    pub(crate) fn cancel_apply_retry(&mut self) {
+        self.retry.take_if(|retry| matches!(retry.operation, Operation::Apply | Operation::Preflight));
+    }
+
     pub(crate) fn on_found(&mut self) {
         (self.needs_get, self.read_since_apply) = (std::mem::take(&mut self.changed_in_flight), true);
     }

@@ -38,7 +38,9 @@ impl World {
         let mut newcomers = self.assignable_clusters();
         newcomers.retain(|cluster| request.clusters.contains_key(&cluster.number));
         let compute = |world: &Self| earlier.goals(&newcomers, &world.script.source.renderings, &Tools::default());
-        if let Progress::Missing(inputs) = compute(self) {
+        // The shared renderings, and then the checks of late values.
+        for _ in 0..2 {
+            let Progress::Missing(inputs) = compute(self) else { break };
             self.render_manifests(&parsed.snapshot, &inputs);
         }
         let Progress::Done(goals) = compute(self) else { return None };

@@ -3,20 +3,21 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hub_core::desired::publish::{self, DesiredBundle, Head};
+use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, RenderPlan, Renderings, SharedDeclarations,
     SourceRecipes, Tools,
 };
 use hub_core::leader::freezes;
+use hub_core::per_cluster::PerClusterPlan;
 use hub_core::source::catalog::{self, Catalog, Defect, Guard};
-use hub_core::source::tree::{File, Mode, Snapshot};
+use hub_core::source::tree::{File, Mode, Snapshot, is_declaration};
 use hub_core::state::backfill::BackfillRequest;
 use hub_core::state::command::{Command, OperatorAction, Pair};
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
-use crate::guarantees::git::{Commit, commit_id, commit_number};
+use crate::guarantees::git::{Cluster, Commit, commit_id, commit_number};
 use crate::repo::SOURCE;
 use crate::team::files::files;
 use crate::world::World;
@@ -33,6 +34,8 @@ pub(super) struct Source {
     pub(super) backfills: Vec<BackfillRequest>,
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
+    /// The cluster whose late values are not checked for now.
+    delayed: Option<Cluster>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +85,26 @@ impl World {
         let labels = declared.map(|(name, cluster)| (name.clone(), cluster.labels.clone())).collect();
         self.commit_commands(publish::declare(&self.hub.committed, SOURCE, &labels));
         self.script.source.clusters = self.assignable_clusters();
-        let goals = self.compute_goals(&parsed);
+        // Half of the checks at a time, so that goals are published unchecked and filled.
+        while self.violation.is_none() {
+            let mut checks = self.publish_goals(&parsed);
+            let delayed = self.script.source.delayed;
+            checks.retain(|input| input.instance.as_ref().is_some_and(|instance| Some(&*instance.cluster) != delayed));
+            if checks.is_empty() {
+                break;
+            }
+            self.render_manifests(&parsed.snapshot, &checks[..checks.len().div_ceil(2)]);
+        }
+        self.commit_commands(freezes::removals(&self.hub.committed, &parsed.catalog));
+    }
+
+    pub(crate) fn delay_late_checks(&mut self, cluster: Option<Cluster>) -> Option<()> {
+        (std::mem::replace(&mut self.script.source.delayed, cluster) != cluster).then(|| self.publish_head())
+    }
+
+    /// Returns the renderings that are missing.
+    fn publish_goals(&mut self, parsed: &ParsedCommit) -> Vec<RenderInput> {
+        let (goals, mut commands) = self.compute_goals(parsed);
         let source = &self.script.source;
         let head = Head {
             source: SOURCE.into(),
@@ -91,12 +113,13 @@ impl World {
             defects: Digest::of(format!("{:?}", goals.defects).as_bytes()),
             gap: goals.gap(&parsed.catalog, &source.clusters),
             held: goals.held.into_keys().chain(goals.awaited.into_keys()).collect(),
-            bundles: goals.bundles.into_iter().map(|(name, goal)| (name, self.store_goal(goal))).collect(),
-            ..Head::default()
+            bundles: goals.bundles,
+            unchanged: goals.unchanged,
         };
         self.script.source.defects = goals.defects;
-        self.commit_commands(publish::publish(&self.hub.committed, &head));
-        self.commit_commands(freezes::removals(&self.hub.committed, &parsed.catalog));
+        commands.extend(publish::publish_updates(&self.hub.committed, head));
+        self.commit_commands(commands);
+        goals.missing
     }
 
     fn approve_force_push(&mut self) {
@@ -117,7 +140,8 @@ impl World {
         assignable.map(|(name, cluster)| ClusterFacts::of(name, cluster)).collect()
     }
 
-    fn compute_goals(&mut self, parsed: &ParsedCommit) -> Goals {
+    /// With the fills that precede their publish.
+    fn compute_goals(&mut self, parsed: &ParsedCommit) -> (Goals<BundleUpdate>, Vec<Command>) {
         let inputs = Inputs {
             catalog: &parsed.catalog,
             common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level),
@@ -128,13 +152,23 @@ impl World {
         };
         let plan = RenderPlan::of(inputs, |input| !self.script.source.renderings.done.contains_key(&input.digest));
         self.render_manifests(&parsed.snapshot, &plan.inputs());
-        desired::goals(Inputs { renderings: &self.script.source.renderings, ..inputs }, &Guard::default())
+        let inputs = Inputs { renderings: &self.script.source.renderings.clone(), ..inputs };
+        let mut plan = PerClusterPlan::new(&self.hub.committed, inputs);
+        let mut goals = desired::goals_after(inputs, &Guard::default(), None, |name, mut goal| {
+            let per_cluster = std::mem::take(&mut goal.per_cluster);
+            let desired = self.store_goal(goal);
+            plan.add(name, &desired, &per_cluster);
+            BundleUpdate::new(plan.fleet(), name, &desired).with_late_checks(plan.fleet(), per_cluster.has_late_checks)
+        });
+        let (fills, _) = plan.finish(&mut goals);
+        (goals, fills)
     }
 
     pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
         for input in inputs {
-            let manifests =
-                input.files.iter().filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
+            let files =
+                input.files.iter().filter(|file| !file.path.ends_with("Chart.yaml") && !is_declaration(&file.path));
+            let manifests = files.filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
             let rendering = self.bodies.add_rendering(&input.settings, manifests);
             self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
         }

@@ -22,7 +22,7 @@ use super::{Reply, names};
 use crate::api::auth::{Authenticator, Caller};
 use crate::api::read::read;
 use crate::limits;
-use crate::replicas::Replicas;
+use crate::replicas::{Obstacle, Replicas};
 use crate::runtime::StopSignal;
 use crate::status::{Indexer, StatusStore};
 use crate::storage::BodyCache;
@@ -49,6 +49,16 @@ impl DetailQueries {
     ) -> Self {
         let watches = Arc::new(Semaphore::new(limits::WATCHES_MAX));
         Self { auth, views: Arc::new(Views { status, bodies, replicas }), indexer, watches, stop }
+    }
+
+    pub(in crate::api) async fn check_learners(&self, replicas: &mut [wire::Replica]) {
+        for learner in replicas.iter_mut().filter(|replica| !replica.voter) {
+            let obstacle = match learner.reachable {
+                true => self.views.replicas.obstacle_to_voting(learner.id).await,
+                false => Some(Obstacle::Unreachable),
+            };
+            learner.not_voting_reason = obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();
+        }
     }
 
     pub(in crate::api) async fn read<T: Send + 'static>(

@@ -121,6 +121,7 @@ impl Views {
                 address: advertised.to_owned(),
                 peer_address: peer_address.unwrap_or_default().to_owned(),
                 voter: member.votes,
+                not_voting_reason: String::new(),
                 leader: leader == Leader::Other(member.id) || (is_own && self.replicas.is_leader()),
                 reachable: is_own || progress.is_some(),
                 applied_index,

@@ -1,0 +1,165 @@
+//! Tests which late values are checked, and what is published meanwhile.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeMap;
+
+use proto_model::Digest;
+use serde_json::json;
+
+use super::PerClusterPlan;
+use crate::desired::publish::{BundleUpdate, DesiredBundle, Head};
+use crate::desired::tests::{bundle, catalog, snapshot};
+use crate::desired::*;
+use crate::limits::LATE_CHECKED_SETS_MAX;
+use crate::source::catalog::Defect;
+use crate::state::command::{Command, Pair};
+use crate::state::{Fleet, Goal};
+
+/// A hub with one chart, whose samples all pass.
+struct Hub {
+    fleet: Fleet,
+    renderings: Renderings,
+    requested: Vec<RenderInput>,
+    checks_all: bool,
+    is_sampled: bool,
+}
+
+impl Hub {
+    fn new(level: u32) -> Self {
+        let mut fleet = Fleet { level, ..Fleet::new("h") };
+        let source = Command::Source {
+            source: "main".into(),
+            url: "/r".into(),
+            reference: "main".into(),
+            path: String::new(),
+            verified: false,
+        };
+        assert!(fleet.try_command(&source));
+        Self { fleet, renderings: Renderings::default(), requested: Vec::new(), checks_all: false, is_sampled: false }
+    }
+
+    /// One cluster for each id.
+    fn declare<T: ToString>(&mut self, ids: impl IntoIterator<Item = T>) -> &mut Self {
+        let cluster = |(number, id): (usize, T)| (format!("c{number}"), [("id".to_owned(), id.to_string())].into());
+        let declared: BTreeMap<_, _> = ids.into_iter().enumerate().map(cluster).collect();
+        while let Some(command) = publish::declare(&self.fleet, "main", &declared) {
+            assert!(self.fleet.try_command(&command));
+        }
+        self
+    }
+
+    /// Finishes the requested check of an id. `pilot` differs.
+    fn check(&mut self, id: &str) -> &mut Self {
+        let cluster = |input: &RenderInput| input.instance.clone().unwrap().cluster;
+        let input =
+            self.requested.iter().find(|input| input.late.as_ref().unwrap().clusters[&cluster(input)] == [id]).unwrap();
+        if id == "pilot" {
+            let failure = RenderFailure { defects: vec![Defect::new("a", 1, "differs")], refused: None };
+            self.renderings.failed.insert(input.digest);
+            self.renderings.causes.insert(input.digest, failure.into());
+        } else {
+            self.renderings.done.insert(input.digest, rendering());
+        }
+        self
+    }
+
+    /// Returns each cluster's goal.
+    fn publish(&mut self) -> String {
+        let render = json!({"helm": {"values": {"id": "${cluster.labels.id}"}}, "checkAllValues": self.checks_all});
+        let spec = json!({"path": "b", "targets": [{"selector": {}}], "variables": {"cluster": {"late": true}}, "render": render});
+        let snapshot = snapshot(&[("drover.yaml", &bundle("b", &spec.to_string())), ("b/Chart.yaml", "name: b")]);
+        let catalog = &catalog(&snapshot);
+        let inputs = Inputs {
+            catalog,
+            common: &SharedDeclarations::of([catalog]),
+            source_recipes: &source_recipes(catalog, &snapshot, "1.33".into()),
+            clusters: &Vec::from_iter(self.fleet.clusters.iter().map(|(name, known)| ClusterFacts::of(name, known))),
+            renderings: &Renderings::default(),
+            tools: &Tools::default(),
+        };
+        self.renderings.done.insert(RenderPlan::of(inputs, |_| true).inputs()[0].digest, rendering());
+        let inputs = Inputs { renderings: &self.renderings, ..inputs };
+        let mut plan = PerClusterPlan::new(&self.fleet, inputs);
+        let mut goals = goals_after(inputs, &Default::default(), None, |name, goal| {
+            let pair = |content: PairContent| Pair { variant: content.variant, variables: content.variables.digest() };
+            let pairs = goal.pairs.into_iter().map(|(content, clusters)| (pair(content), clusters)).collect();
+            let desired = DesiredBundle { goal: pairs, policy: Some(goal.policy), ..Default::default() };
+            plan.add(name, &desired, &goal.per_cluster);
+            BundleUpdate::new(plan.fleet(), name, &desired)
+        });
+        let (mut commands, _) = plan.finish(&mut goals);
+        let Head { catalog, defects, unchanged, gap, .. } = Head::<DesiredBundle>::default();
+        let held = goals.held.into_keys().collect();
+        let head = Head {
+            source: "main".into(),
+            commit: "1".into(),
+            catalog,
+            defects,
+            bundles: goals.bundles,
+            held,
+            unchanged,
+            gap,
+        };
+        commands.extend(publish::publish_updates(&self.fleet, head));
+        commands.iter().for_each(|command| assert!(self.fleet.try_command(command)));
+        self.requested = goals.missing;
+        self.is_sampled = goals.sampled.contains("main/b");
+        let Some(bundle) = self.fleet.bundles.get("main/b") else { return "held".into() };
+        let word = |cluster: &u32| match self.fleet.goal_in(bundle.latest_goal(), *cluster) {
+            Goal::Run(_) => "run",
+            Goal::Unchecked { .. } => "unchecked",
+            Goal::Withheld { .. } => "refused",
+            Goal::Pending { .. } | Goal::Remove => "other",
+        };
+        Vec::from_iter(bundle.latest_goal().keys().map(word)).join(" ")
+    }
+}
+
+fn rendering() -> Rendering {
+    Rendering { variant: Digest::of(b"shared"), meta: Default::default() }
+}
+
+#[test]
+fn each_set_is_checked_once_before_its_clusters_get_content() {
+    let mut hub = Hub::new(crate::feature::LEVEL);
+    assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
+    assert_eq!(hub.requested.len(), 3);
+    assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
+    let revision = |hub: &Hub| hub.fleet.bundles["main/b"].revisions.newest().unwrap().id;
+    let first = revision(&hub);
+    assert_eq!(hub.check("pilot").publish(), "run unchecked unchecked refused");
+
+    // A new leader knows only the checks that passed.
+    hub.renderings.failed.clear();
+    assert_eq!(hub.check("b").publish(), "run run run refused");
+    assert_eq!(hub.check("pilot").publish(), "run run run refused");
+    assert_eq!(revision(&hub), first);
+
+    assert_eq!(hub.declare(["a", "b", "b", "pilot", "new", "a"]).publish(), "run run run refused unchecked run");
+    assert_eq!(hub.requested.len(), 1);
+    hub.check("new").declare(["pilot", "b", "b", "changed", "new", "a"]).publish();
+    assert_eq!(hub.check("changed").publish(), "refused run run run run run");
+}
+
+#[test]
+fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
+    let mut hub = Hub::new(9);
+    hub.declare(["a", "b"]).publish();
+    assert_eq!(hub.check("a").publish(), "held", "an old replica knows no unchecked goal");
+    assert_eq!(hub.check("b").publish(), "run run");
+    hub.fleet.level = crate::feature::LEVEL;
+    hub.renderings = Renderings::default();
+    assert_eq!(hub.declare(["a", "pilot"]).publish(), "run run");
+    assert_eq!(hub.check("a").publish(), "run run");
+    assert_eq!(hub.check("pilot").publish(), "run refused");
+}
+
+#[test]
+fn only_large_bundles_that_do_not_ask_are_sampled() {
+    for (extra, checks_all, is_sampled) in [(0, false, false), (1, false, true), (1, true, false)] {
+        let mut hub = Hub { checks_all, ..Hub::new(crate::feature::LEVEL) };
+        hub.declare(0..LATE_CHECKED_SETS_MAX + extra).publish();
+        assert_eq!((hub.is_sampled, hub.requested.is_empty()), (is_sampled, is_sampled));
+    }
+}

@@ -1,0 +1,101 @@
+//! A slip in a declaration never widens a permission or opens a gate.
+
+use super::*;
+use crate::source::tree::{File, Mode, Snapshot};
+
+/// Each declaration is a kind, a name and the fields of its spec.
+fn read(declarations: &[(&str, &str, &str)], last: Option<&Parsed>) -> Parsed {
+    let documents = declarations.iter().map(|(kind, name, spec)| {
+        format!("{{apiVersion: {API_VERSION}, kind: {kind}, metadata: {{name: {name}}}, spec: {{{spec}}}}}\n")
+    });
+    let text = documents.collect::<Vec<_>>().join("---\n");
+    let file = |path: &str| {
+        (path.to_owned(), File { id: path.into(), mode: Mode::Regular, bytes: Some(text.as_bytes().into()) })
+    };
+    let snapshot = Snapshot {
+        files: ["drover.yaml", "apps/shop/a.yaml", "apps/old/a.yaml"].map(file).into(),
+        ..Snapshot::default()
+    };
+    parse(&snapshot, "main", last.map(|last| &last.catalog), &mut Cache::default())
+}
+
+#[track_caller]
+fn assert_says(parsed: &Parsed, part: &str) {
+    assert!(parsed.defects.iter().any(|defect| defect.to_string().contains(part)), "{part}: {:?}", parsed.defects);
+}
+
+fn freeze(fields: &str, last: Option<&Parsed>) -> Parsed {
+    read(&[("Freeze", "sale", &format!("selector: {{}}, reason: sale, {fields}"))], last)
+}
+
+#[test]
+fn blank_key_keeps_the_last_valid_version() {
+    let with = |namespaces: &str, account: &str, last| {
+        let source = format!("url: 'https://git.example.com/a', may: {{namespaces: {namespaces}}}");
+        let bundle = format!("targets: [{{selector: {{}}}}], serviceAccount: {account}");
+        read(&[("Source", "team", &source), ("Bundle", "web", &bundle)], last)
+    };
+    let valid = with("[shop]", "shop/deployer", None);
+    let blank = with("", "", Some(&valid));
+    assert_says(&blank, "defect: may.namespaces has no value");
+    assert_eq!(blank.catalog.sources["team"].spec.may.namespaces, Some(vec!["shop".into()]));
+    assert!(blank.catalog.held.contains_key("main/web") && blank.catalog.bundles == valid.catalog.bundles);
+}
+
+#[test]
+fn new_freeze_with_a_defect_holds_its_clusters() {
+    for (fields, message) in [
+        ("until: 2027-01-05", "not a time with a UTC offset"),
+        ("until: 2027-11-31T00:00:00Z", "day that does not exist"),
+        ("from: 2027-11-26T24:00:00Z", "after 23:59"),
+        ("from: 2027-12-20T00:00:00Z, until: 2027-01-05T00:00:00Z", "later than from"),
+        ("recurring: [{schedule: '0 16 * * 5', duration: 90}]", "needs a unit"),
+        ("recurring: [{schedule: friday, duration: 9h}]", "friday"),
+        ("untill: 2027-01-05T00:00:00Z", "unknown field"),
+    ] {
+        let parsed = freeze(fields, None);
+        assert_says(&parsed, message);
+        let spec = &parsed.catalog.freezes["sale"].spec;
+        assert!(spec.bounds() == (None, None) && spec.recurring.is_empty() && spec.errors().is_empty(), "{spec:?}");
+        assert!(read(&[], Some(&parsed)).catalog.freezes.is_empty());
+    }
+    let later = freeze("from: 2027-11-26T00:00:00Z, until: soon", None);
+    assert!(matches!(later.catalog.freezes["sale"].spec.bounds(), (Some(_), None)));
+}
+
+#[test]
+fn failed_extension_does_not_let_a_freeze_end() {
+    let valid = freeze("until: 2027-01-05T00:00:00Z", None);
+    assert_eq!(freeze("until: 2027-01-09", Some(&valid)).catalog.freezes["sale"].spec.until, None);
+    assert_eq!(freeze("until: 2027-01-01T00:00:00Z, form: now", Some(&valid)).catalog.freezes, valid.catalog.freezes);
+}
+
+#[test]
+fn limit_is_blamed_on_the_new_declaration() {
+    let names: Vec<String> =
+        (0..limits::FREEZES_MAX).map(|number| format!("old-{number}")).chain(["added".into()]).collect();
+    let all: Vec<_> = names.iter().map(|name| ("Freeze", name.as_str(), "selector: {}, reason: sale")).collect();
+    assert_says(&read(&all, Some(&read(&all[..limits::FREEZES_MAX], None))), "Freeze added exceeds");
+}
+
+#[test]
+fn default_policy_that_was_never_valid_holds_its_bundles() {
+    let parsed = read(
+        &[("RolloutPolicy", "default", "waves: [{soak: long}]"), ("Bundle", "web", "targets: [{selector: {}}]")],
+        None,
+    );
+    assert!(parsed.catalog.held.contains_key("main/web"));
+}
+
+#[test]
+fn folder_pattern_that_matches_nothing_is_named() {
+    let with = |patterns: &str| {
+        read(&[("Bundle", "apps", &format!("targets: [{{selector: {{}}}}], folders: {{{patterns}}}"))], None)
+    };
+    for pattern in ["apps/old/**", "apps/old/*", "old", "apps\\old", "apps/Old", "apps"] {
+        assert_says(&with(&format!("include: ['apps/*'], exclude: ['{pattern}']")), "matches no included folder");
+    }
+    assert_says(&with("include: [apps/shop, aps/old]"), "note: \"aps/old\" in folders.include");
+    assert_says(&with("include: ['apps/*', '!apps/old']"), "defect: pattern");
+    assert_eq!(with("include: ['apps/*'], exclude: [apps/old, 'apps/o*']").defects, []);
+}

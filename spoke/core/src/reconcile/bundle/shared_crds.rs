@@ -1,0 +1,154 @@
+//! Keeps one bundle's copy of a CRD from taking a field or version from another's.
+//!
+//! Each copy is compared with the live CRD, whose `managedFields` name the bundles that wrote its versions. The rule therefore
+//! outlasts the writer's removal, a restart and a lost ledger.
+//!
+//! Example: `storage` has installed the fields `size` and `zone`.
+//!
+//! | bundle | its new copy | result |
+//! |---|---|---|
+//! | `backup` | `size`, `zone`, `tier` | applied |
+//! | `backup` | `size` | skipped, and the bundle goes on |
+//! | `backup` | `size`, `tier` | skipped, and the release waits, because it may need `tier` |
+//! | `storage` | `size` | applied, unless another bundle's copy has `zone` |
+
+use proto_model::{Identity, crd};
+use serde_json::Value as Json;
+
+use super::BundleReconciler;
+use crate::object::diff::LiveState;
+use crate::object::{managed_fields, order};
+use crate::port::Live;
+use crate::reconcile::manifest;
+use crate::reconcile::object_state::SkippedCopy;
+use crate::retry_state::Operation;
+
+impl BundleReconciler<'_> {
+    /// Records and returns whether this bundle's copy must not be applied to an object that was just read.
+    pub(super) fn check_crd_copy(&mut self, identity: &Identity, live: &Live) -> bool {
+        if !order::is_crd(&identity.kind) {
+            return false;
+        }
+        let skipped = self.reason_to_skip(identity, live);
+        let is_skipped = skipped.is_some();
+        let Some(object) = self.bundles.object_mut(self.name, identity) else { return false };
+        if is_skipped {
+            object.tracked.applied = None;
+            object.requests.cancel_apply_retry();
+        }
+        if object.preflight.skipped_copy != skipped {
+            object.preflight.skipped_copy = skipped;
+            self.queue.claims_changed(identity);
+            self.queue.push(self.name);
+            self.mark_unsaved();
+        }
+        is_skipped
+    }
+
+    fn reason_to_skip(&mut self, identity: &Identity, live: &Live) -> Option<SkippedCopy> {
+        let manager = self.field_manager();
+        let is_shared = live.managed.keys().any(|other| *other != manager) || !self.rivals(identity).is_empty();
+        if !is_shared || self.object(identity)?.policy().create_only {
+            return None;
+        }
+        let installed = live.object.as_deref()?;
+        let copy = self.manifest_for_update(identity, live)?;
+        let mut lost = crd::missing(installed, &copy);
+        lost.retain(|path| !crd::may_drop(&copy, path));
+        if lost.is_empty() {
+            return None;
+        }
+        let (other, lost) = self
+            .rival_with_fields(identity, installed, &copy, &lost)
+            .or_else(|| Some((self.other_author(identity, installed)?.to_owned(), lost)))?;
+        let release = &self.bundles.get(self.name)?.release.state;
+        let is_new_release =
+            !release.has_passed && release.rollback.is_none() && self.ledger.reverted(self.name).is_none();
+        let adds_fields = crd::missing(&copy, installed).iter().any(|path| !path.ends_with(".*"));
+        let message = format!(
+            "stays as installed: this copy lacks {} of bundle {other}; update the older copy, set `skipCrds`, or approve with \
+             the annotation {}",
+            crd::list(&lost, 2),
+            crd::MAY_DROP
+        );
+        Some(SkippedCopy { message, holds_release: is_new_release && adds_fields })
+    }
+
+    /// The other claimants of a CRD whose copy differs or is not known.
+    pub(super) fn rivals(&self, identity: &Identity) -> Vec<String> {
+        if !order::is_crd(&identity.kind) {
+            return Vec::new();
+        }
+        let content = |name: &str| Some(self.bundles.object(name, identity)?.target.as_ref()?.content);
+        self.owners()
+            .claimants(identity)
+            .filter(|other| content(other) != content(self.name))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// This bundle's copy, if it has rivals.
+    pub(in crate::reconcile) fn contested_copy(&mut self, identity: &Identity) -> Option<Json> {
+        if self.rivals(identity).is_empty() {
+            return None;
+        }
+        // The next pass frees the manifests again.
+        self.queue.push(self.name);
+        self.manifest(identity)
+    }
+
+    /// A rival that still has some of the `lost` fields, and those fields.
+    fn rival_with_fields(
+        &mut self,
+        identity: &Identity,
+        installed: &Json,
+        copy: &Json,
+        lost: &[String],
+    ) -> Option<(String, Vec<String>)> {
+        self.rivals(identity).into_iter().find_map(|other| {
+            // Its next pass frees the manifests again.
+            self.queue.push(&other);
+            let theirs = manifest::desired(self.bundles, &self.env, self.discovery.scopes(), &other, identity);
+            let as_applied = || managers(installed, VERSIONS).any(|author| author == other).then_some(installed);
+            let mut needed = crd::missing(theirs.as_ref().or_else(as_applied)?, copy);
+            needed.retain(|path| lost.contains(path));
+            (!needed.is_empty()).then_some((other, needed))
+        })
+    }
+
+    /// The bundle that installed the live versions, unless they are this bundle's own.
+    fn other_author<'a>(&self, identity: &Identity, installed: &'a Json) -> Option<&'a str> {
+        let is_own = |author: &str| author == self.name || self.owners().replaces(self.name, author);
+        if managers(installed, VERSIONS).any(is_own) {
+            return None;
+        }
+        // After an edit by hand no bundle owns the versions. Only a copy that was in force may correct that.
+        let object = self.object(identity)?;
+        let was_in_force = object.tracked.applied == Some(object.desired_digest);
+        let earlier = || managers(installed, "/f:spec").find(|author| !was_in_force && !is_own(author));
+        managers(installed, VERSIONS).next().or_else(earlier)
+    }
+
+    /// Returns whether a creation must wait. It has no precondition, and would overwrite the copy that a rival has just sent.
+    pub(super) fn await_rival_creation(&mut self, identity: &Identity) -> bool {
+        let is_ahead = |other: &String| {
+            self.object(identity).is_some_and(|object| object.observed == LiveState::Absent)
+                && (self.requests.is_applying(other, identity)
+                    || self.bundles.object(other, identity).is_some_and(|object| object.live().is_some()))
+        };
+        let Some(other) = self.rivals(identity).into_iter().find(is_ahead) else { return false };
+        self.block(identity, Operation::Get, format!("is being created by bundle {other}"), false);
+        self.update_object(identity, |object| object.requests.needs_get = true);
+        true
+    }
+}
+
+/// The list is atomic, so its managers have applied exactly the live versions.
+const VERSIONS: &str = "/f:spec/f:versions";
+
+/// The bundles that own a field.
+fn managers<'a>(object: &'a Json, pointer: &'static str) -> impl Iterator<Item = &'a str> {
+    managed_fields::entries(object)
+        .filter(move |entry| entry.fields().is_some_and(|fields| fields.pointer(pointer).is_some()))
+        .filter_map(|entry| entry.manager().strip_prefix("drover/"))
+}

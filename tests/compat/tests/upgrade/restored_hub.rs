@@ -1,0 +1,29 @@
+//! A hub that 0.2.0 left without backups and voters after a restore.
+
+use anyhow::{Context as _, Result, ensure};
+use tests_compat::baseline;
+use tests_tools::fleet::{self, Fleet};
+use tests_wire::drill::Drill;
+
+#[test]
+fn upgrade_repairs_it() -> Result<()> {
+    let mut drill = Drill::start(Fleet::with_programs(&baseline::programs(baseline::LEVEL_9)?)?)?;
+    drill.back_up("first")?;
+    drill.deploy()?;
+    drill.lose_everything_and_restore("first")?;
+    (0..3).try_for_each(|_| drill.deploy())?;
+    let error = drill.back_up("second").err().context("0.2.0 took a backup")?.to_string();
+    ensure!(error.contains("still fetching"), "{error}");
+    drill.hub.join(2)?;
+    drill.hub.join(3)?;
+
+    drill.hub.fleet.use_programs(&fleet::programs_dir()?);
+    for replica in [3, 2, 1] {
+        drill.hub.kill(replica);
+        drill.hub.start_replica(replica)?;
+    }
+    drill.wait_for_three_voters()?;
+    drill.back_up("third")?;
+    drill.hub.kill(drill.hub.leader()?);
+    drill.deploy()
+}
