@@ -1,4 +1,4 @@
-# build and demo use the dev profile, which compiles fastest. Tests use the test profile, which optimises some crates.
+# build, demo and the tests use the same profile and features, so each crate is compiled once.
 
 CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
@@ -58,8 +58,9 @@ help:
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
 	@echo 'make bench                run the benchmarks and the soak test (about an hour and a half)'
 
+# The tests need tokio/test-util. Without it here, they would compile tokio and all that uses it again.
 build:
-	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent
+	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent --features tokio/test-util
 
 # Another architecture needs its Rust target and GNU cross compiler, such as Debian's gcc-aarch64-linux-gnu.
 CROSS = $(if $(filter $(TARGET),$(HOST)),,--config 'target.$(TARGET).linker="$(subst -unknown,,$(TARGET))-gcc"')
@@ -92,7 +93,7 @@ endif
 
 # Always build the whole workspace: a subset enables different features, which recompiles most dependencies.
 build-tests:
-	$(CARGO) build --profile test --workspace --all-targets
+	$(CARGO) build --workspace --all-targets
 
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.
 NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 8))
