@@ -93,7 +93,10 @@ fn check(bundle: &Bundle, identity: &Identity, object: &ObjectState, server: Opt
     let result = match (object.signal(), object.subject()) {
         (_, Some(subject)) if progressive::is_canary(&identity.kind) => return canary(bundle, object, subject, now),
         (Some(Signal::Rollout { workload_generation }), Some(subject)) => {
-            let is_behind = matches!(workload_signal(bundle, subject), Some(Signal::Workload { generation, .. }) if generation > workload_generation);
+            let is_behind = match workload_signal(bundle, subject) {
+                Some(Signal::Workload { generation, .. }) => generation > workload_generation,
+                _ => false,
+            };
             is_behind.then(|| unnoticed(subject))
         }
         (Some(Signal::Plan { version }), _) if own_health(object) == Some(Health::Healthy) => plan(version, server),

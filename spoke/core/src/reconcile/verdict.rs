@@ -140,20 +140,29 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
 
 /// The undone release still answers requests, so the cluster runs neither release.
 fn serving_leftover(bundle: &Bundle) -> Option<(&Identity, String)> {
-    bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::Kept)).find_map(|(identity, object)| {
-let labels = &object.workload().filter(|workload| workload.pods.desired > 0 && !workload.is_job())?.template.labels;
-let selects = |other: &ObjectState| other.target.as_ref().and_then(|target| target.service.as_ref()).is_some_and(|service| service.selects(labels));
-let (service, _) = bundle.targets().find(|(service, other)| service.namespace == identity.namespace && selects(other))?;
-Some((identity, format!("is no longer declared, and Service {} still sends requests to it; approve its deletion, or scale it to zero", service.name)))
-})
+    let mut kept = bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::Kept));
+    kept.find_map(|(identity, object)| {
+        let workload = object.workload().filter(|workload| workload.pods.desired > 0 && !workload.is_job())?;
+        let (service, _) = bundle.targets().find(|(service, other)| {
+            let spec = other.target.as_ref().and_then(|target| target.service.as_ref());
+            service.namespace == identity.namespace && spec.is_some_and(|spec| spec.selects(&workload.template.labels))
+        })?;
+        let message = format!(
+            "is no longer declared, and Service {} still sends requests to it; approve its deletion, or scale it to zero",
+            service.name
+        );
+        Some((identity, message))
+    })
 }
 
 fn describe_leftover(object: &ObjectState) -> Option<String> {
     match &object.leftover {
         Some(Leftover::Kept) => {
-let images = object.workload().filter(|workload| workload.pods.desired > 0).map(|workload| Vec::from_iter(workload.template.images.clone()).join(", "));
-let running = images.map(|images| format!("; its Pods still have {images}")).unwrap_or_default();
-Some(format!("is no longer declared, and stays because deleting it needs an approval{running}")) },
+            let running = object.workload().filter(|workload| workload.pods.desired > 0);
+            let images = running.map(|workload| Vec::from_iter(workload.template.images.clone()).join(", "));
+            let pods = images.map(|images| format!("; its Pods still have {images}")).unwrap_or_default();
+            Some(format!("is no longer declared, and stays because deleting it needs an approval{pods}"))
+        }
         Some(Leftover::InUse(user)) => Some(format!("is no longer declared, and stays until {user} stops using it")),
         None => object.baseline.is_unreverted.then(|| {
             "stays as the undone release left it, because the API server refuses its earlier size or fields; keep the newer values in Git".into()

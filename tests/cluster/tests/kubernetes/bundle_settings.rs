@@ -92,7 +92,8 @@ fn transfer_waits_for_pinned_new_owner(site: &Site) -> Result<()> {
 fn rollback_of_new_owner_keeps_transferred_object(site: &Site) -> Result<()> {
     let before = live(site, "giver")?;
     site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
-    site.wait_explained("main/heir", &["ConfigMap giver/config", "may have been taken over from another bundle"])?;
+    site.wait_explained("main/heir", &["ConfigMap giver/config", "stays because deleting it needs an approval"])?;
+    ensure!(live(site, "giver")?["metadata"]["uid"] == before["metadata"]["uid"], "the rollback deleted the object");
     site.fleet.repo.git(&["mv", "heir/all.yaml", "giver/all.yaml"])?;
     // Change the bundle, because content that was rolled back is not rolled out again.
     site.write("heir/own.yaml", &config_map("heir", "3"))?;
