@@ -4,3 +4,4 @@ mod cases;
 mod example;
 mod kubectl;
 mod schemas;
+mod sops;

@@ -21,6 +21,7 @@ mod cluster_removal;
 mod cluster_restore;
 mod cluster_upgrades;
 mod cluster_variables;
+mod conformance;
 mod encrypted_secrets;
 mod encrypted_values;
 mod faults;

@@ -6,6 +6,7 @@ mod access_credentials;
 mod access_scopes;
 mod access_walk;
 mod alert_rules;
+mod ansible;
 mod api_questions;
 mod bootstrap;
 mod ca_rotation;
