@@ -30,7 +30,9 @@ const LAYERS: &[&[&str]] = &[
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
 /// Test and packaging crates may use every layer.
-const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
+const TOOL_PREFIXES: [&str; 3] = ["tests-", "deploy-", INSTALLED_PACKAGE];
+/// Users type this name after `cargo install`, so it does not follow its path.
+const INSTALLED_PACKAGE: &str = "drover";
 
 /// The crates that perform no I/O.
 pub const PURE: &[&str] = &["proto-model", "proto-install", "proto-sops", "hub-core", "hub-import", "spoke-core"];
@@ -112,7 +114,7 @@ pub fn violations(crates: &[Crate]) -> Vec<String> {
     let mut violations = Vec::new();
     for one in crates {
         let name = &one.name;
-        if one.folder.replace('/', "-") != *name {
+        if one.folder.replace('/', "-") != *name && name != INSTALLED_PACKAGE {
             violations.push(format!("{}: the crate is called {name}; name it after its path, with dashes", one.folder));
         }
         let Some(own) = layer(name) else {

@@ -4,6 +4,7 @@
 
 pub mod cycles;
 pub mod edges;
+pub mod features;
 pub mod shape;
 pub mod tree;
 pub mod words;

@@ -1,7 +1,7 @@
 //! Runs every style rule on the checkout.
 
 use anyhow::Result;
-use tests_tidy::{cycles, edges, expect_none, shape, tree, words};
+use tests_tidy::{cycles, edges, expect_none, features, shape, tree, words};
 
 #[test]
 fn crates_use_only_lower_layers() -> Result<()> {
@@ -85,6 +85,11 @@ fn cli_and_console_call_no_deprecated_rpc() -> Result<()> {
         );
     }
     expect_none(&violations)
+}
+
+#[test]
+fn tests_compile_no_dependency_of_the_programs_again() -> Result<()> {
+    expect_none(&features::violations()?)
 }
 
 #[test]
