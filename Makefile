@@ -35,7 +35,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist demo test test-arm64 test-dist test-node test-node-matrix test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -45,7 +45,8 @@ help:
 	@echo 'make spoke                build the static release binary target/release/drover-spoke'
 	@echo 'make install              install the three programs in ~/.local/bin, or in PREFIX/bin'
 	@echo 'make dist                 build the archive, images and charts in dist; TARGETS lists the Rust targets'
-	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
+	@echo 'make test                 run the tests that need no cluster or browser; ONLY=FILTERSET selects among them'
+	@echo 'make test-system          run the other tests, with real API servers, Git servers and a browser'
 	@echo 'make test-arm64           build for arm64, and run the spoke and the CLI under qemu-user'
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
@@ -58,9 +59,11 @@ help:
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
 	@echo 'make bench                run the benchmarks and the soak test (about an hour and a half)'
 
-# The tests need tokio/test-util. Without it here, they would compile tokio and all that uses it again.
+# The tests need this feature. Without it here, they would compile tokio and all that uses it again.
+TEST_FEATURES := --features tokio/test-util
+
 build:
-	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent --features tokio/test-util
+	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent $(TEST_FEATURES)
 
 # Another architecture needs its Rust target and GNU cross compiler, such as Debian's gcc-aarch64-linux-gnu.
 CROSS = $(if $(filter $(TARGET),$(HOST)),,--config 'target.$(TARGET).linker="$(subst -unknown,,$(TARGET))-gcc"')
@@ -84,7 +87,8 @@ dist:
 
 demo: build
 ifeq ($(CLUSTERS),kube)
-	$(CARGO) run --quiet -p tests-tools --bin testkube -- run --clusters 3 -- $(DROVER) $(UP) '{kubeconfigs}'
+	$(CARGO) build --workspace --bin testkube $(TEST_FEATURES)
+	$(TESTKUBE) run --clusters 3 -- $(DROVER) $(UP) '{kubeconfigs}'
 else ifeq ($(CLUSTERS),memory)
 	@exec $(DROVER) $(UP)
 else
@@ -95,19 +99,23 @@ endif
 build-tests:
 	$(CARGO) build --workspace --all-targets
 
+# The tests that need an API server, a browser or many processes. `make test` has all others, so each is in one tier.
+SYSTEM_TESTS = package(tests-cluster) or package(tests-tools) and kind(test) \
+  or package(tests-wire) and kind(test) and not test(/^(guarantees|up)::/) \
+  or test(a_registry_serves_each_architecture) or test(the_ledger_loads_from_secrets)
+SELECTED = $(if $(ONLY),and ($(ONLY)))
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.
-NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 8))
+NEXTEST_FLAGS = --workspace --test-threads $$(($$(nproc) * 8))
+
+test: build-tests
+	$(TESTKUBE) test --tier quick $(NEXTEST_FLAGS) --filterset 'not ($(SYSTEM_TESTS)) $(SELECTED)'
+	$(if $(ONLY),,$(CARGO) test --quiet --workspace --doc)
 
 # A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
-test: build-tests
+test-system: build-tests
 	$(TESTKUBE) preflight
-ifeq ($(ONLY),)
-	$(TESTKUBE) build >/dev/null
-	$(NEXTEST)
-	$(CARGO) test --quiet --workspace --doc
-else
-	$(NEXTEST) --filterset '$(ONLY)'
-endif
+	$(if $(ONLY),,$(TESTKUBE) build >/dev/null)
+	$(TESTKUBE) test $(NEXTEST_FLAGS) --filterset '($(SYSTEM_TESTS)) $(SELECTED)'
 
 test-upgrade: build-tests
 	$(TESTKUBE) test --workspace --profile upgrade --no-capture
@@ -139,12 +147,12 @@ test-node-short: build-tests
 	DROVER_DIST= $(NODE_TESTS)
 
 test-full:
-	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test
+	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test test-system
 	$(MAKE) test-upgrade test-dist test-arm64
 
 lint: build-tests
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --features drover/programs -- -D warnings
 	$(TESTKUBE) lint-scripts
 	$(DROVER) lint examples/retail
 	$(DROVER) lint examples/promotion

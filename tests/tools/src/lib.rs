@@ -34,13 +34,15 @@ pub mod shell;
 pub mod sops;
 pub mod sshd;
 pub mod sys;
+mod tier;
 pub mod tools;
 pub mod web_client;
 
 pub use cluster::{Client, Cluster, Options};
+pub use tier::Tier;
 pub use tools::Program;
 
-/// The size of a sweep: a fixed sample in `make test`, everything in `make test-full`, which sets `DROVER_TEST_FULL`.
+/// The size of a sweep: a fixed sample by default, everything in `make test-full`, which sets `DROVER_TEST_FULL`.
 pub fn quick_or_full<T>(quick: T, full: T) -> T {
     if std::env::var_os("DROVER_TEST_FULL").is_some() { full } else { quick }
 }

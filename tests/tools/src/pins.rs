@@ -98,13 +98,6 @@ impl Program {
         Self::Busybox,
     ];
 
-    /// The programs of `make test` and `make lint`.
-    #[must_use]
-    pub fn standard() -> Vec<Self> {
-        let all = <Self as clap::ValueEnum>::value_variants().iter().copied();
-        all.filter(|program| !Self::NODE_ONLY.contains(program)).collect()
-    }
-
     /// The name of its executable.
     #[must_use]
     pub fn file_name(self) -> &'static str {

@@ -1,4 +1,4 @@
-//! Checks every prerequisite for tests with real servers, and reports all missing ones together.
+//! Checks every prerequisite of a tier of tests, and reports all missing ones together.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
-use crate::{Program, pins, process, sys, tools};
+use crate::{Program, Tier, pins, process, sys, tools};
 
 /// kube-apiserver alone keeps some hundred connections to etcd and its watchers.
 const DESCRIPTORS_MIN: u64 = 4096;
@@ -36,26 +36,32 @@ pub struct Check {
 }
 
 #[must_use]
-pub fn check() -> Vec<Check> {
-    vec![
+pub fn check(tier: Tier) -> Vec<Check> {
+    let missing = missing_tools(tier);
+    let mut checks = vec![
         Check { name: "cargo", found: first_line("cargo", &["--version"], "install Rust with rustup") },
         Check { name: "cc", found: first_line("cc", &["--version"], "install a C compiler (Debian: apt install gcc)") },
         Check { name: "git", found: first_line("git", &["--version"], "install Git (Debian: apt install git)") },
-        Check { name: "go", found: go() },
-        Check { name: "test tools", found: installable() },
-        Check { name: "file descriptors", found: descriptors() },
-        Check { name: "free disk", found: disk() },
-    ]
+        Check { name: "test tools", found: installable(&missing) },
+    ];
+    if tier == Tier::System || missing.iter().copied().any(is_built_with_go) {
+        checks.push(Check { name: "go", found: go() });
+    }
+    if tier == Tier::System {
+        checks.push(Check { name: "file descriptors", found: descriptors() });
+        checks.push(Check { name: "free disk", found: disk(&missing) });
+    }
+    checks
 }
 
 /// Fails with one error that lists every missing prerequisite.
-pub fn require() -> Result<()> {
+pub fn require(tier: Tier) -> Result<()> {
     let missing: Vec<String> =
-        check().into_iter().filter_map(|check| Some(format!("  {}: {}", check.name, check.found.err()?))).collect();
+        check(tier).into_iter().filter_map(|check| Some(format!("  {}: {}", check.name, check.found.err()?))).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    bail!("this machine lacks prerequisites for tests with real servers:\n{}", missing.join("\n"))
+    bail!("this machine lacks prerequisites for the tests:\n{}", missing.join("\n"))
 }
 
 /// Runs a program and returns its first line of output.
@@ -71,13 +77,16 @@ fn first_line(program: &str, args: &[&str], remedy: &str) -> Result<String, Stri
     }
 }
 
-fn missing_tools() -> Vec<Program> {
-    let all = Program::standard().into_iter();
+fn missing_tools(tier: Tier) -> Vec<Program> {
+    let all = tier.programs().into_iter();
     all.filter(|program| !matches!(tools::installed(*program), Ok(Some(_)))).collect()
 }
 
-fn installable() -> Result<String, String> {
-    let missing = missing_tools();
+fn is_built_with_go(program: Program) -> bool {
+    tools::source_to_install(program).is_ok_and(|source| source.installer() == Some("go"))
+}
+
+fn installable(missing: &[Program]) -> Result<String, String> {
     let errors = missing.iter().filter_map(|program| tools::source_to_install(*program).err());
     let errors: Vec<String> = errors.map(|error| error.to_string()).collect();
     if errors.is_empty() { Ok(format!("{} still to install", missing.len())) } else { Err(errors.join("; ")) }
@@ -105,9 +114,9 @@ fn descriptors() -> Result<String, String> {
 }
 
 /// Adds up the space needed on each file system, because the caches often share one.
-fn disk() -> Result<String, String> {
+fn disk(missing: &[Program]) -> Result<String, String> {
     let mut needs = vec![(env::temp_dir(), WORK_DISK_BYTES)];
-    if !missing_tools().is_empty() {
+    if !missing.is_empty() {
         needs.push((tools::cache_dir().map_err(|error| format!("{error:#}"))?, TOOLS_DISK_BYTES));
         // A missing Go is reported by its own check.
         for (name, bytes) in [("GOMODCACHE", MODULES_DISK_BYTES), ("GOCACHE", COMPILED_DISK_BYTES)] {

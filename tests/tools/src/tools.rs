@@ -12,9 +12,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 
-use crate::install;
 pub use crate::pins::Program;
 use crate::pins::Source;
+use crate::{Tier, install};
 
 /// Written last, so that an interrupted installation is never used.
 const COMPLETE_MARKER: &str = ".complete";
@@ -27,6 +27,7 @@ pub(crate) const CHROMIUM_VARIABLE: &str = "DROVER_TEST_CHROMIUM";
 /// # Errors
 /// No installer for it is on `PATH`, or the installation fails.
 pub fn program(program: Program) -> Result<PathBuf> {
+    Tier::permit(program)?;
     if let Some(path) = installed(program)? {
         return Ok(path);
     }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use tests_tools::{Program, preflight, tools};
+use tests_tools::{Program, Tier, preflight, tools};
 
 /// Real Kubernetes clusters for tests and for trying things out.
 #[derive(Parser)]
@@ -28,8 +28,10 @@ enum Action {
         /// Default: all but those of the real node
         programs: Vec<Program>,
     },
-    /// Run `cargo nextest run` with the pinned programs and a shared cluster
+    /// Run `cargo nextest run` with the pinned programs; the system tier gets a shared cluster
     Test {
+        #[arg(long, value_enum, default_value_t)]
+        tier: Tier,
         /// Arguments for nextest
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
@@ -53,7 +55,7 @@ fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Action::Preflight => list_prerequisites(),
         Action::Build { programs } => build(&programs),
-        Action::Test { arguments } => test::run(&arguments),
+        Action::Test { tier, arguments } => test::run(tier, &arguments),
         Action::LintScripts => lint_scripts(),
         Action::LintDependencies { download } => tests_tools::dependencies::lint(download).map(|()| ExitCode::SUCCESS),
         Action::Node(action) => node::run(action),
@@ -76,7 +78,7 @@ fn lint_scripts() -> Result<ExitCode> {
 fn list_prerequisites() -> Result<ExitCode> {
     let mut code = ExitCode::SUCCESS;
     let mut out = io::stdout().lock();
-    for check in preflight::check() {
+    for check in preflight::check(Tier::System) {
         match check.found {
             Ok(found) => writeln!(out, "ok       {}: {found}", check.name)?,
             Err(problem) => {
@@ -90,7 +92,7 @@ fn list_prerequisites() -> Result<ExitCode> {
 
 fn build(programs: &[Program]) -> Result<ExitCode> {
     let mut out = io::stdout().lock();
-    let standard = Program::standard();
+    let standard = Tier::System.programs();
     for program in if programs.is_empty() { &standard } else { programs } {
         writeln!(out, "{}", tools::program(*program)?.display())?;
         // A test on the real node has no route to download them.

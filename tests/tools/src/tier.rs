@@ -1,0 +1,51 @@
+//! The two tiers of tests, and the programs that each may install.
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum as _;
+
+use crate::Program;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Tier {
+    /// `make test`: no API server, browser or root
+    Quick,
+    /// `make test-system`
+    #[default]
+    System,
+}
+
+const QUICK_PROGRAMS: [Program; 7] = [
+    Program::AgeKeygen,
+    Program::Buf,
+    Program::Helm,
+    Program::Kubectl,
+    Program::Kustomize,
+    Program::Nextest,
+    Program::Sops,
+];
+
+impl Tier {
+    /// `testkube test` sets it for the quick tier.
+    pub const QUICK_VARIABLE: &str = "DROVER_TEST_QUICK";
+
+    #[must_use]
+    pub fn programs(self) -> Vec<Program> {
+        match self {
+            Self::Quick => QUICK_PROGRAMS.into(),
+            Self::System => {
+                let all = Program::value_variants().iter().copied();
+                all.filter(|program| !Program::NODE_ONLY.contains(program)).collect()
+            }
+        }
+    }
+
+    /// Fails a quick test that needs another program, even on a machine that has it.
+    pub(crate) fn permit(program: Program) -> Result<()> {
+        ensure!(
+            std::env::var_os(Self::QUICK_VARIABLE).is_none() || QUICK_PROGRAMS.contains(&program),
+            "`make test` does not install {}; add this test to SYSTEM_TESTS in the Makefile",
+            program.file_name()
+        );
+        Ok(())
+    }
+}
