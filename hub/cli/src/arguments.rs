@@ -36,7 +36,7 @@ Environment:
 
 /// Manage a fleet of Kubernetes clusters from Git
 #[derive(Parser)]
-#[command(name = "drover", version = hub_core::feature::version(), after_help = AFTER_HELP, arg_required_else_help = true)]
+#[command(name = "drover", version = hub_desired::feature::version(), after_help = AFTER_HELP, arg_required_else_help = true)]
 pub struct Arguments {
     /// Context file with the hub's addresses and your credentials, written by `drover hub init` [default:
     /// ~/.config/drover/context.json]

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use proto_wire::status::GetCommitStatusRequest;
 
 use crate::client::Client;

@@ -19,11 +19,12 @@ pub use rights::{Grant, Principal, Rights};
 pub use scope::{Coverage, Scope, Visible};
 pub use suspension::{NoTargets, SuspensionQuery, SuspensionTargets};
 
-pub use crate::source::catalog::spec::Role;
 pub use crate::state::command::{Subject, SubjectKind};
+pub use hub_desired::source::catalog::spec::Role;
 
-use crate::feature::Feature;
-use crate::source::catalog::Catalog;
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::Catalog;
+
 use crate::state::Fleet;
 use crate::state::command::Command;
 

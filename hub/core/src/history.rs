@@ -20,6 +20,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ pub use search::Search;
 pub use spans::{Missing, Segment, Span, Spans, Wanted};
 
 use crate::state::Fleet;
-use crate::state::command::{Bits, Command, Entry, Push};
+use crate::state::command::{Command, Entry, Push};
 
 pub const FORMAT: u8 = 1;
 

@@ -1,39 +1,38 @@
-//! The hub's decision logic, as pure functions.
+//! Replicated state and planning: from each cluster's goal to the delta that its spoke receives.
 //!
-//! - [`feature`] lists what older replicas and spokes lack.
-//! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
-//! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
+//! This is the second of the hub's three I/O-free crates. `hub-desired` computes the goals, and `hub-views` reports on
+//! their progress.
+//!
+//! # The path of a commit
+//!
+//! A commit gives the bundle `web` a new goal in the clusters `eu-1`, which is the canary, and `us-1`.
+//!
+//! 1. [`publish`] compares the goals with the [`state::Fleet`], and returns commands for the difference.
+//! 2. [`leader`] batches the commands into log entries, and every replica applies them to its [`state`].
+//! 3. [`planner`] moves `eu-1` to its goal, and holds `us-1` until its wave. The move is a log entry too.
+//! 4. [`sync`] sends the spoke of `eu-1` a delta with its new assignment.
+//! 5. The spoke reports that the release is healthy. That enters the log, and after the soak the planner moves `us-1`.
+//!
+//! # Other modules
+//!
+//! - [`per_cluster`] orders the renderings of a chart with generated values, and publishes them as they finish.
+//! - [`prepull`] decides which images a cluster pulls before its move. It reads them through [`bodies`].
 //! - [`access`] decides what a caller may see and do.
 //! - [`provision`] decides whether a management cluster may enroll another cluster.
-//! - [`planner`] decides which clusters receive their goal next.
-//! - [`per_cluster`] orders the renderings of a chart with generated values, and publishes them as they finish.
-//! - [`leader`] batches commands, reports and plans into log entries.
-//! - [`sync`] runs the hub's side of a spoke's stream.
-//! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
 //! - [`history`] derives the long-term record of each log entry.
-//! - [`image_polling`] decides when to poll registries and to commit their new images.
-//! - [`image_updates`] edits marked lines, and recognizes reverted images.
-//! - [`live_plan`] decides which unmerged objects may be dry-run.
-//! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
-//! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
+//! [`state`] imports none of the other modules but [`limits`]. The crate uses no async runtime, clock, file, network or
+//! randomness. Callers pass in the time.
 
 pub mod access;
-pub mod desired;
-pub mod feature;
+pub mod bodies;
 pub mod history;
-pub mod image_polling;
-pub mod image_updates;
 pub mod leader;
 pub mod limits;
-pub mod live_plan;
-pub mod notifications;
 pub mod per_cluster;
 pub mod planner;
 pub mod prepull;
 pub mod provision;
-pub mod simulate;
-pub mod source;
+pub mod publish;
 pub mod state;
-pub mod status;
 pub mod sync;

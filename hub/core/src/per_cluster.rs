@@ -1,30 +1,33 @@
 //! Decides in which order the clusters of a bundle with generated or late values are rendered, and whether it is
 //! published before all of them are.
 //!
-//! If it is, the remaining clusters get [pending](crate::state::pending) goals. Otherwise the bundle is held.
+//! If it is, the remaining clusters get [pending](hub_desired::goal::pending) goals. Otherwise the bundle is held.
 
 #[cfg(test)]
 mod late_tests;
+mod progress;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto_model::Digest;
-use roaring::RoaringBitmap;
-
-use crate::desired::publish::DesiredBundle;
-use crate::desired::{
+use hub_desired::desired::{
     ClusterFacts, Goals, Inputs, PerCluster, Purpose, RenderInput, RenderPlan, Renderings, SharedDeclarations,
     Unrendered,
 };
-use crate::feature::Feature;
-use crate::planner::rollout::{Candidate, assign_groups};
-use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::source::catalog::{Catalog, DefectReason, full_name};
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::source::catalog::{Catalog, DefectReason, full_name};
+use hub_desired::waves::{Candidate, assign_groups};
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+pub use progress::{STILL_RENDERING, describe_late_checks, describe_rendering};
+
+use crate::publish::DesiredBundle;
 use crate::state::Fleet;
-use crate::state::command::{Command, Pair};
-use crate::status::{STILL_RENDERING, describe_late_checks, describe_rendering};
+use crate::state::command::Command;
 
 /// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
 const FIRST_CLUSTERS_MAX: usize = 16;

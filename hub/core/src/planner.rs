@@ -12,12 +12,12 @@ mod bundle_plan;
 mod cluster_index;
 pub(crate) mod deadlock;
 pub mod decision;
-pub(crate) mod dependencies;
+pub mod dependencies;
 pub mod facts;
 mod fallback;
 pub mod guard;
 mod handover;
-pub(crate) mod holds;
+pub mod holds;
 mod index;
 mod inputs;
 pub mod rollout;
@@ -26,11 +26,11 @@ mod rollout_gate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::source::catalog::Guard;
 use roaring::RoaringBitmap;
 
 use crate::limits;
 use crate::planner::guard::{Facts, RemovalCache};
-use crate::source::catalog::Guard;
 
 use crate::state::Fleet;
 use crate::state::rollout::Rollout;
@@ -38,12 +38,11 @@ use bundle_plan::{BundlePlan, changes_state};
 use cluster_index::ClusterIndex;
 use decision::{AdmittedMoves, Reason};
 use holds::Subject;
-pub(crate) use rollout_gate::TakeChoice;
 
-pub(crate) use handover::{PendingTransfers, awaits_first_install, connected, is_step_back, pending_transfers};
+pub use handover::{PendingTransfers, awaits_first_install, connected, is_step_back, pending_transfers};
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
-pub use rollout_gate::{check_rollback, wave_groups};
+pub use rollout_gate::{TakeChoice, check_rollback, wave_groups};
 
 /// The planner's output for one revision of `Fleet`.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::EnrollGrant;
+use hub_desired::source::selector::check_label;
 use proto_model::name;
 
-use crate::feature::Feature;
-use crate::source::catalog::spec::EnrollGrant;
-use crate::source::selector::check_label;
 use crate::state::command::TokenOrigin;
 use crate::state::{Cluster, Fleet, TokenState};
 

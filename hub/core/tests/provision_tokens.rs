@@ -1,12 +1,12 @@
 //! Tests the decisions about management clusters' tokens, together with the state that stores them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use hub_core::feature::Feature;
 use hub_core::limits;
 use hub_core::provision::{Decision, Request, decide};
-use hub_core::source::catalog::spec::EnrollGrant;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, ProvisionToken, Token};
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::EnrollGrant;
 use proto_model::Digest;
 use serde_json::json;
 

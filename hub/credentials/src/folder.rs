@@ -6,8 +6,8 @@ use std::{fs, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::limits;
-use hub_core::source::credentials::{Access, Login};
+use hub_desired::limits;
+use hub_desired::source::credentials::{Access, Login};
 use hub_http::Tls;
 use reqwest::{Certificate, Identity};
 use serde::de::IgnoredAny;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use hub_core::source::credentials::{Access, DOCKER_CONFIG};
+use hub_desired::source::credentials::{Access, DOCKER_CONFIG};
 use hub_http::Tls;
 use zeroize::Zeroizing;
 

@@ -5,7 +5,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use hub_core::limits;
+use hub_desired::limits;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Limits of Git fetches and pushes.
 
-pub use hub_core::limits::*;
+pub use hub_desired::limits::*;
 
 /// Marked lines in one source.
 pub const IMAGE_MARKERS_MAX: usize = 10_000;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use gix::ObjectId;
 use gix::objs::tree::EntryKind;
-use hub_core::source::catalog::Defect;
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, is_declaration, path_of};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, is_declaration, path_of};
 
 use crate::error::ReadError;
 use crate::history::{corrupt, on_mirror, parse};

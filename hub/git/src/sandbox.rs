@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use hub_core::source::credentials::SYSTEM_CA_PATHS;
+use hub_desired::source::credentials::SYSTEM_CA_PATHS;
 use landlock::{
     ABI, Access as _, AccessFs, PathBeneath, PathFd, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError,
     path_beneath_rules,

@@ -20,9 +20,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hub_core::image_updates::pull_requests::{PullRequest, State};
-use hub_core::image_updates::{Forge, Image, Outcome, PolicyReport, Problem};
-use hub_core::source::image::TagSelection;
+use hub_desired::image_updates::pull_requests::{PullRequest, State};
+use hub_desired::image_updates::{Forge, Image, Outcome, PolicyReport, Problem};
+use hub_desired::source::image::TagSelection;
 
 use crate::error::FetchError;
 use crate::fetcher::{self, Fetcher};

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use common::{Behavior, Fault, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
-use hub_core::source::tree::Mode;
+use hub_desired::source::tree::Mode;
 use hub_git::limits;
 use hub_git::{FetchError, ReadError, fill, is_descendant, read};
 

@@ -10,8 +10,8 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use hub_core::image_updates::{Image, Outcome};
-use hub_core::source::image::TagSelection;
+use hub_desired::image_updates::{Image, Outcome};
+use hub_desired::source::image::TagSelection;
 use hub_git::{ImageUpdate, PolicyUpdate, Source, UpdateReport, WriteOptions};
 
 use crate::common::{Behavior, Mirror, Repo, Request, fetcher, git, serve};

@@ -10,7 +10,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::sync::Arc;
 
 use common::{Mirror, Repo, fetch, git};
-use hub_core::source::tree::Mode;
+use hub_desired::source::tree::Mode;
 use hub_git::limits;
 use hub_git::{ReadError, fill, read, resolve, sizes};
 

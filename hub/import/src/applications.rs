@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 
 use crate::bundles::Bundle;
 use crate::context::Context;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::limits;
-use hub_core::source::catalog::API_VERSION;
+use hub_desired::limits;
+use hub_desired::source::catalog::API_VERSION;
 use serde_json::{Value as Json, json};
 
 use crate::finding::Finding;

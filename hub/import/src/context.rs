@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::lock::Origin;
-use hub_core::source::catalog::spec::HelmSpec;
-use hub_core::source::catalog::{self, Cache, Catalog, Defect};
-use hub_core::source::selector::Selector;
-use hub_core::source::tree::{File, Mode, Snapshot};
+use hub_desired::desired::lock::Origin;
+use hub_desired::source::catalog::spec::HelmSpec;
+use hub_desired::source::catalog::{self, Cache, Catalog, Defect};
+use hub_desired::source::selector::Selector;
+use hub_desired::source::tree::{File, Mode, Snapshot};
 use serde_json::Value as Json;
 
 use crate::finding::{Cause, Finding, Level, Place};

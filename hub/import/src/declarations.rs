@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::lock::LOCK_FILE;
-use hub_core::source::catalog::{Declared, Defect, DefectReason};
+use hub_desired::desired::lock::LOCK_FILE;
+use hub_desired::source::catalog::{Declared, Defect, DefectReason};
 use proto_model::printable;
 use serde_json::{Value as Json, json};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::image_updates::{is_candidate, markers};
+use hub_desired::image_updates::{is_candidate, markers};
 use serde_json::Value as Json;
 
 use crate::finding::{Cause, Finding, Level, Place};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hub_core::desired::base_files;
-use hub_core::desired::remote::RemoteBase;
-use hub_core::source::selector::Selector;
-use hub_core::source::tree::{Snapshot, is_declaration};
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::desired::base_files;
+use hub_desired::desired::remote::RemoteBase;
+use hub_desired::source::selector::Selector;
+use hub_desired::source::tree::{Snapshot, is_declaration};
+use hub_desired::source::yaml::{self, Data, Node};
 use serde_json::{Value as Json, json};
 
 use crate::context::{Context, put};

@@ -32,7 +32,7 @@ mod values;
 mod variable_sets;
 mod yaml_text;
 
-use hub_core::source::tree::Snapshot;
+use hub_desired::source::tree::Snapshot;
 
 pub use applications::Application;
 pub use context::{Generated, Linted, Options, Programs, Root};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hub_core::source::yaml::Node;
+use hub_desired::source::yaml::Node;
 use serde_json::{Map, Value as Json};
 
 use crate::finding::{Cause, Finding, Level, Place};

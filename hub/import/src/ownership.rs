@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::kind_scope::{self, Scope};
+use hub_desired::source::kind_scope::{self, Scope};
 use proto_model::GroupKind;
 use serde_json::{Value as Json, json};
 

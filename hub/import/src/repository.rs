@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hub_core::desired::{base_files, sops};
-use hub_core::limits;
-use hub_core::source::tree::{Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
-use hub_core::source::yaml::{self, Node};
+use hub_desired::desired::{base_files, sops};
+use hub_desired::limits;
+use hub_desired::source::tree::{Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
+use hub_desired::source::yaml::{self, Node};
 use serde_json::Value as Json;
 
 use crate::finding::{Cause, Finding, Level};

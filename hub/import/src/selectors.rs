@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::source::selector::{Expression, Operator, Selector};
+use hub_desired::source::selector::{Expression, Operator, Selector};
 use serde_json::Value as Json;
 
 use crate::finding::Finding;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
 use crate::finding::{Cause, Finding, Level, Place};

@@ -1,7 +1,7 @@
 //! Merges and splits Helm values, and parses `--set` arguments.
 
-use hub_core::limits;
-use hub_core::source::yaml;
+use hub_desired::limits;
+use hub_desired::source::yaml;
 use serde_json::{Map, Value as Json};
 
 pub(crate) type Values = Map<String, Json>;

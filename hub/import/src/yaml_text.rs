@@ -1,7 +1,7 @@
 //! Writes YAML for people to edit. Each string is read back with the hub's parser, which follows YAML 1.1, and is
 //! quoted unless it comes back the same.
 
-use hub_core::source::yaml;
+use hub_desired::source::yaml;
 use proto_model::printable;
 use serde_json::{Map, Value as Json};
 

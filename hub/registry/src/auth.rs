@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hub_core::source::credentials::Login;
+use hub_desired::source::credentials::Login;
 use reqwest::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Response, Url};
 use serde::Deserialize;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hub_core::source::credentials::{Access, Login};
-use hub_core::source::image::Repository;
+use hub_desired::source::credentials::{Access, Login};
+use hub_desired::source::image::Repository;
 use hub_http::{Proxy, Tls};
 use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
 use reqwest::{Method, Response, StatusCode, Url};

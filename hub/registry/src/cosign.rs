@@ -6,7 +6,7 @@
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::source::image::{KeyType, PublicKey};
+use hub_desired::source::image::{KeyType, PublicKey};
 use serde_json::Value as Json;
 
 use crate::manifests::Descriptor;

@@ -1,6 +1,6 @@
 //! Limits of requests to container registries.
 
-pub use hub_core::limits::*;
+pub use hub_desired::limits::*;
 
 /// One request, from connecting to the end of the response.
 pub const REGISTRY_REQUEST_SECS_MAX: u64 = 30;

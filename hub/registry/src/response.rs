@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use hub_core::source::catalog::sanitize;
+use hub_desired::source::catalog::sanitize;
 use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Response, StatusCode, Url};
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::source::image::is_tag;
+use hub_desired::source::image::is_tag;
 use reqwest::Url;
 use serde::Deserialize;
 

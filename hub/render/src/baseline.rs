@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::RenderInput;
+use hub_desired::desired::RenderInput;
 use proto_model::{Digest, Identity, decrypted, encrypted};
 
 use crate::error::{RenderError, at_file, hold_bundle};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs};
 
-use hub_core::desired::lock::{LOCK_FILE, Origin};
-use hub_core::source::credentials::Access;
+use hub_desired::desired::lock::{LOCK_FILE, Origin};
+use hub_desired::source::credentials::Access;
 use proto_model::Digest;
 
 use crate::exec::Programs;

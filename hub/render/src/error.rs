@@ -1,7 +1,7 @@
 //! The error of a failed rendering, and helpers to build its defects.
 
-use hub_core::desired::{RefusedValues, RenderInput};
-use hub_core::source::catalog::{Defect, DefectReason};
+use hub_desired::desired::{RefusedValues, RenderInput};
+use hub_desired::source::catalog::{Defect, DefectReason};
 
 use crate::limits;
 

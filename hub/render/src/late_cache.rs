@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use parking_lot::Mutex;
 use proto_model::Digest;
 

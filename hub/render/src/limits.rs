@@ -1,6 +1,6 @@
 //! Limits of rendering.
 
-pub use hub_core::limits::*;
+pub use hub_desired::limits::*;
 
 /// CPU time of one process.
 pub const RENDER_CPU_SECS_MAX: u64 = 90;

@@ -108,7 +108,7 @@ fn schema_error(line: &str) -> Cow<'_, str> {
 /// Formats a program's error as one truncated line without control characters.
 pub(crate) fn one_line(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    hub_core::source::catalog::sanitize(&text, crate::limits::RENDER_STDERR_SHOWN_BYTES_MAX)
+    hub_desired::source::catalog::sanitize(&text, crate::limits::RENDER_STDERR_SHOWN_BYTES_MAX)
 }
 
 #[cfg(test)]

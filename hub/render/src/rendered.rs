@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::VariantMeta;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::VariantMeta;
+use hub_desired::source::catalog::Defect;
 use proto_model::{Digest, Object, Variant};
 
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::lock::{LOCK_FILE, Origin};
-use hub_core::desired::{RenderInput, Tools};
+use hub_desired::desired::lock::{LOCK_FILE, Origin};
+use hub_desired::desired::{RenderInput, Tools};
 use proto_model::Digest;
 
 use crate::chart_cache::ChartCache;

@@ -3,7 +3,7 @@
 //! Only a suspicious value costs anything: one that also occurs in a name, or has punctuation. The input is then
 //! rendered again with a harmless neighbour of that value, and the results are compared.
 
-use hub_core::desired::{Engine, RenderInput};
+use hub_desired::desired::{Engine, RenderInput};
 use proto_model::{Identity, Value};
 use serde_json::Value as Json;
 

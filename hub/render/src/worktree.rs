@@ -25,17 +25,16 @@ mod variable_notes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use hub_core::desired::{
-    BundleGoals, ClusterFacts, Goals, InputFile, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput,
-    RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations, SourceRecipes, Tools, VariantMeta,
-    forbidden_objects, goals, layers, publish, source_recipes, unused,
+use hub_desired::desired::{
+    BundleGoals, ClusterFacts, DeployedBundles, Goals, InputFile, Inputs, Layers, PairContent, Recipe, RecipeOptions,
+    RenderInput, RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations, SourceRecipes, Tools, VariantMeta,
+    forbidden_objects, goals, layers, source_recipes, unused,
 };
-use hub_core::planner::rollout::Candidate;
-use hub_core::source::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
-use hub_core::source::selector::Index;
-use hub_core::source::tree::{Snapshot, is_declaration};
-use hub_core::source::yaml::unknown;
-use hub_core::state::Fleet;
+use hub_desired::source::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
+use hub_desired::source::selector::Index;
+use hub_desired::source::tree::{Snapshot, is_declaration};
+use hub_desired::source::yaml::unknown;
+use hub_desired::waves::{Candidate, lint_policy};
 use proto_model::bind::{BindError, bind, stamp};
 use proto_model::{Digest, limits};
 use serde_json::Value as Json;
@@ -306,7 +305,7 @@ impl Worktree {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message =
             format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
-        for name in publish::over_bundle_limit(&Fleet::new("lint"), &self.goals, BundleGoals::clusters) {
+        for name in DeployedBundles::default().over_limit(&self.goals, BundleGoals::clusters) {
             defects.extend(
                 self.catalog
                     .bundles
@@ -346,8 +345,7 @@ impl Worktree {
                 labels: &entry.labels,
                 is_deferred: false,
             });
-            let notes =
-                hub_core::planner::rollout::lint_policy(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
+            let notes = lint_policy(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
             let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
             defects.extend(
                 notes

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use hub_core::source::catalog::DurationSpec;
+use hub_desired::source::catalog::DurationSpec;
 
 use crate::identity::Role;
 use crate::limits;
@@ -22,7 +22,7 @@ const SUBCOMMANDS: &[&str] = &["init", "join", "bootstrap", "run", "operator", "
 
 /// The hub of a Drover fleet: reads Git and streams the desired state to the spokes.
 #[derive(Debug, Parser)]
-#[command(name = "drover-hub", version = hub_core::feature::version(), about, max_term_width = 100)]
+#[command(name = "drover-hub", version = hub_desired::feature::version(), about, max_term_width = 100)]
 pub struct Cli {
     /// Format of the log on stderr.
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]

@@ -1,6 +1,6 @@
 //! Limits of the hub process.
 
-pub use hub_core::limits::*;
+pub use hub_views::limits::*;
 
 const DAY_SECS: u64 = 24 * 3600;
 

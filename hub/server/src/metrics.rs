@@ -6,7 +6,7 @@ pub(crate) mod notifications;
 use std::collections::BTreeMap;
 
 use hub_core::state::Fleet;
-use hub_core::status;
+use hub_views::status;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::Counter;

@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::desired::VariantMeta;
-use hub_core::desired::publish::{self, DesiredBundle, Head};
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner::Connectivity;
 use hub_core::planner::Maintenance;
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::source::catalog::spec::{RolloutPolicySpec, Window};
-use hub_core::source::catalog::{DurationSpec, Guard};
+use hub_core::publish::{self, DesiredBundle, Head};
 use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Pair, Token};
+use hub_core::state::command::{Command, Token};
+use hub_desired::desired::VariantMeta;
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Window};
+use hub_desired::source::catalog::{DurationSpec, Guard};
 use hub_server::limits;
 use proto_model::variant::Settings;
 use proto_model::{Digest, Health, Report, Sync, Variables};
@@ -148,7 +149,7 @@ impl PlannerBench {
     }
 
     fn join(&mut self, clusters: usize) -> Result<()> {
-        self.queue.push(Command::Level(hub_core::feature::LEVEL));
+        self.queue.push(Command::Level(hub_desired::feature::LEVEL));
         self.queue.push(Command::Source {
             source: SOURCE.into(),
             url: String::new(),

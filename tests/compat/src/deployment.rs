@@ -12,8 +12,8 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::planner::guard::Identities;
 use hub_core::state::Fleet as State;
+use hub_desired::removals::Identities;
 use hub_server::storage::data_dir::DataDir;
 use hub_server::storage::state_machine::FleetMachine;
 use hub_store::{Kind, SealingKey, Store};

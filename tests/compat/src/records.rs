@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use hub_core::desired::lock::Lock;
 use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::Identities;
-use hub_core::source::catalog::Catalog;
+use hub_desired::desired::lock::Lock;
+use hub_desired::removals::Identities;
+use hub_desired::source::catalog::Catalog;
 use hub_server::storage::defects::Defects;
 use proto_model::replica_token::ReplicaToken;
 use proto_model::token::JoinToken;
@@ -55,7 +55,7 @@ pub(crate) fn encrypted_file() -> Result<Sample> {
     let arguments = ["--mac-only-encrypted", "--encrypted-regex", "^data$"];
     let text = sops::encrypt("file.yaml", plain, &sops::AgeKey::generate()?.recipient, &arguments)?;
     let text = text.replace("    age:\n", "    pgp:\n        - enc: x\n    age:\n");
-    let (_, file) = hub_core::source::encrypted::read(text.as_bytes()).context("not encrypted")??;
+    let (_, file) = hub_desired::source::encrypted::read(text.as_bytes()).context("not encrypted")??;
     Ok((Format::EncryptedFile, serde_json::to_vec(&file)?))
 }
 

@@ -26,6 +26,9 @@ const CRATES: [&str; 10] = [
     "spoke/kube",
     "spoke/agent",
 ];
+/// The crates that were cut from `hub/core`. Their types are listed under that name, as in the released fixtures, so
+/// that a type which was renamed since is still found.
+const PARTS_OF_HUB_CORE: [&str; 2] = ["hub/desired", "hub/views"];
 
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())
@@ -78,6 +81,10 @@ pub(crate) fn scan() -> Result<(Vec<String>, BTreeSet<String>)> {
     let mut scanner = Scanner::default();
     for name in CRATES {
         scanner.crate_name = name;
+        scanner.scan(&crate::checkout().join(name).join("src"))?;
+    }
+    scanner.crate_name = "hub/core";
+    for name in PARTS_OF_HUB_CORE {
         scanner.scan(&crate::checkout().join(name).join("src"))?;
     }
     Ok((scanner.types, scanner.values))

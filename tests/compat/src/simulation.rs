@@ -7,20 +7,21 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
-use hub_core::desired::publish;
-use hub_core::source::catalog::spec::EventType;
+use hub_core::publish;
 use hub_core::state::SessionId;
 use hub_core::state::backfill::{Backfill, GoalId, Newcomer};
 use hub_core::state::command::{
-    Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
-    OperatorAction, OperatorRequest, Pair, PreviousCa, ProvisionToken, RestoreFinding, SealedCa, SiteDependency, Token,
-    TokenOrigin,
+    BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
+    OperatorAction, OperatorRequest, PreviousCa, ProvisionToken, RestoreFinding, SealedCa, Token, TokenOrigin,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
-use hub_core::state::rollout::{Rollout, WaveGroup};
+use hub_core::state::rollout::Rollout;
 use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict, PrepullRecord, PrepullUpdate};
+use hub_desired::goal::{Bits, Pair, SiteDependency};
+use hub_desired::source::catalog::spec::EventType;
+use hub_desired::waves::WaveGroup;
 use proto_model::Digest;
 use proto_model::delta::ToHub;
 use proto_model::live_fields::{FieldDefinition, ObjectPattern};

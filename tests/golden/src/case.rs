@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules};
+use hub_desired::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules};
 use proto_model::{Digest, Health, Sync};
 
 /// A sequence of commits.

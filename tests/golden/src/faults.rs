@@ -2,8 +2,8 @@
 
 use anyhow::Context;
 use hub_core::leader::proposals::ProposalQueue;
-use hub_core::source::catalog::DurationSpec;
 use hub_core::state::command::{Command, OperatorAction, Quarantine, ResyncedCluster};
+use hub_desired::source::catalog::DurationSpec;
 
 use crate::fleet::SimulatedFleet;
 

@@ -49,7 +49,7 @@ pub use print::print;
 
 use std::sync::Arc;
 
-use hub_core::source::catalog::Catalog;
+use hub_desired::source::catalog::Catalog;
 use hub_render::worktree::{SourceRole, Worktree};
 use hub_render::{Options, Programs, Renderer};
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use hub_cli::checkout::plan_text;
 use hub_cli::output::table::DisplayOptions;
-use hub_core::source::catalog::{Allowance, Guard};
+use hub_desired::source::catalog::{Allowance, Guard};
 use hub_render::worktree::Worktree;
 use proto_model::{Value, Variables};
 

@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use hub_core::desired::publish::Head;
 use hub_core::planner::Connectivity;
 use hub_core::planner::rollout::WaveState;
-use hub_core::source::catalog::DurationSpec;
+use hub_core::publish::Head;
 use hub_core::state::Refused;
 use hub_core::state::command::{OperatorAction, RolloutAction};
-use hub_core::status::{self, BundleView, RolloutView, WaveView};
+use hub_desired::source::catalog::DurationSpec;
+use hub_views::status::{self, BundleView, RolloutView, WaveView};
 
 use crate::case::{Commit, ScriptedReport};
 use crate::fleet::{NOW, SimulatedFleet};

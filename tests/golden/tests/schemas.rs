@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use hub_core::source::catalog::schemas;
+use hub_desired::source::catalog::schemas;
 
 #[test]
 fn schemas_are_up_to_date() -> Result<()> {

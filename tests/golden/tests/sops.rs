@@ -4,8 +4,8 @@
 
 use hub_cli::secret::config::Config;
 use hub_cli::secret::recipients::ClusterKeys;
-use hub_core::source::encrypted::{self, Format};
-use hub_core::source::yaml;
+use hub_desired::source::encrypted::{self, Format};
+use hub_desired::source::yaml;
 use hub_render::worktree::{SourceRole, Worktree};
 use proto_sops::{EncryptedFile, Error, JsonStyle, KeyError, KeyRing, Plaintext};
 use serde_json::Value as Json;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use hub_core::desired::{Rendering, VariantMeta, VariantWithChecks};
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::state::command::Pair;
 use hub_core::sync::session::Item;
+use hub_desired::desired::{Rendering, VariantMeta, VariantWithChecks};
+use hub_desired::goal::Pair;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
 use proto_model::{Digest, Identity, Object, Settings, Variables, Variant, annotations, bind, object};
 use serde_json::Value as Json;

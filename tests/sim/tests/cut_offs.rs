@@ -1,8 +1,8 @@
 //! Runs `revertIfCutOff` under random faults, and through scripted cut-offs, restarts and hub outages.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::rollout::State;
+use hub_desired::source::catalog::spec::OnFailure;
 use tests_sim::invariants::reverts::Reverts;
 use tests_sim::invariants::{Context, Invariant, Occurrence, liveness};
 use tests_sim::{Rng, Settings, World, run_with_cut_offs};

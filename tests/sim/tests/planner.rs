@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::publish;
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner;
-use hub_core::planner::guard::{Facts, Identities};
-use hub_core::source::catalog::spec::RolloutPolicySpec;
-use hub_core::source::catalog::{Amount, Guard, GuardSpec};
+use hub_core::planner::guard::Facts;
+use hub_core::publish;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Pair};
+use hub_core::state::command::Command;
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::source::catalog::{Amount, Guard, GuardSpec};
 use proto_model::annotations::Prune;
 use proto_model::{Digest, GroupKind, Identity};
 use roaring::RoaringBitmap;

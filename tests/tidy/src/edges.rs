@@ -1,6 +1,6 @@
 //! Checks crate layering: a crate may use only lower layers, and hub and spoke crates never use each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
@@ -8,12 +8,13 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// From the bottom: shared types, I/O-free logic and transports, local files, I/O adapters, the web listener, binaries.
+/// From the bottom: shared types; I/O-free logic and transports; the hub's state and local files; its views and I/O
+/// adapters; the web listener; binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
     &["proto-install", "proto-sops"],
-    &["hub-core", "hub-http", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
-    &["hub-credentials", "hub-store"],
+    &["hub-desired", "hub-http", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
+    &["hub-core", "hub-credentials", "hub-store"],
     &[
         "hub-git",
         "hub-import",
@@ -22,6 +23,7 @@ const LAYERS: &[&[&str]] = &[
         "hub-render",
         "hub-raft",
         "hub-console",
+        "hub-views",
         "spoke-ansible",
         "spoke-kube",
         "spoke-memory",
@@ -32,8 +34,13 @@ const LAYERS: &[&[&str]] = &[
 /// Test and packaging crates may use every layer.
 const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
 
+/// These need only `hub-desired`, so they compile beside [`STATE_CRATES`] and an edit there does not rebuild them.
+const BEFORE_THE_STATE: [&str; 5] = ["hub-credentials", "hub-git", "hub-import", "hub-registry", "hub-render"];
+const STATE_CRATES: [&str; 2] = ["hub-core", "hub-views"];
+
 /// The crates that perform no I/O.
-pub const PURE: &[&str] = &["proto-model", "proto-install", "proto-sops", "hub-core", "hub-import", "spoke-core"];
+pub const PURE: &[&str] =
+    &["proto-model", "proto-install", "proto-sops", "hub-desired", "hub-core", "hub-views", "hub-import", "spoke-core"];
 
 /// The dependencies allowed in a pure crate, besides the pure crates below it. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[
@@ -138,6 +145,26 @@ pub fn violations(crates: &[Crate]) -> Vec<String> {
     violations
 }
 
+/// Lists the crates that should need only declarations, but use the hub's state or its views: directly, through
+/// another crate, or in their tests.
+#[must_use]
+pub fn uses_of_the_state(crates: &[Crate]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for start in crates.iter().filter(|one| BEFORE_THE_STATE.contains(&one.name.as_str())) {
+        let mut pending: Vec<&str> = start.uses.keys().map(String::as_str).collect();
+        let mut reached = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            if let Some(used) = crates.iter().find(|one| one.name == name).filter(|_| reached.insert(name)) {
+                pending.extend(used.uses.iter().filter(|(_, only_tests)| !**only_tests).map(|(name, _)| name.as_str()));
+            }
+        }
+        for used in STATE_CRATES.iter().filter(|name| reached.contains(**name)) {
+            violations.push(format!("{} depends on {used}; move the code that it needs to hub-desired", start.name));
+        }
+    }
+    violations
+}
+
 fn layer(name: &str) -> Option<usize> {
     if TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
         return Some(LAYERS.len());
@@ -152,6 +179,22 @@ mod tests {
     fn one(name: &str, uses: &[(&str, bool)]) -> Crate {
         let uses = uses.iter().map(|(name, only_tests)| ((*name).to_owned(), *only_tests)).collect();
         Crate { name: name.into(), folder: name.replacen('-', "/", 1), uses }
+    }
+
+    #[test]
+    fn finds_uses_of_the_state() {
+        let crates = [
+            one("hub-desired", &[]),
+            one("hub-core", &[("hub-desired", false)]),
+            one("hub-raft", &[("hub-core", false)]),
+            one("hub-store", &[("hub-core", true)]),
+            one("hub-git", &[("hub-desired", false), ("hub-store", false)]),
+            one("hub-import", &[("hub-core", true)]),
+            one("hub-render", &[("hub-raft", false)]),
+        ];
+        let found = uses_of_the_state(&crates);
+        let names: Vec<&str> = found.iter().filter_map(|violation| violation.split(' ').next()).collect();
+        assert_eq!(names, ["hub-import", "hub-render"]);
     }
 
     #[test]

@@ -9,6 +9,11 @@ fn crates_use_only_lower_layers() -> Result<()> {
 }
 
 #[test]
+fn fetching_and_rendering_need_only_declarations() -> Result<()> {
+    expect_none(&edges::uses_of_the_state(&edges::crates()?))
+}
+
+#[test]
 fn components_have_no_import_cycles() -> Result<()> {
     let files = tree::files()?;
     let cycle = |folder: &str| {
@@ -20,7 +25,7 @@ fn components_have_no_import_cycles() -> Result<()> {
         }
         Some(format!("{folder}: {}", imports.cycle()?))
     };
-    let folders = ["hub/core", "hub/render", "hub/server", "spoke/core", "spoke/agent"];
+    let folders = ["hub/desired", "hub/core", "hub/views", "hub/render", "hub/server", "spoke/core", "spoke/agent"];
     expect_none(&folders.into_iter().filter_map(cycle).collect::<Vec<_>>())
 }
 
@@ -28,7 +33,7 @@ fn components_have_no_import_cycles() -> Result<()> {
 fn imports_in_desired_run_one_way() -> Result<()> {
     let mut imports = cycles::Imports::default();
     for file in tree::files()?.iter().filter(|file| file.is_rust() && !is_test_file(&file.path)) {
-        if let Some(path) = file.path.strip_prefix("hub/core/src/desired/") {
+        if let Some(path) = file.path.strip_prefix("hub/desired/src/desired/") {
             imports.add_child("desired", path, file.text().unwrap_or_default());
         }
     }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use hub_core::source::tree::is_declaration;
+use hub_desired::source::tree::is_declaration;
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree};
 

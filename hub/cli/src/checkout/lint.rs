@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use hub_render::worktree::Worktree;
 use hub_render::{LateScope, Renderer};
 

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Error, Result};
-use hub_core::desired::lock::LOCK_FILE;
-use hub_core::source::credentials::Access;
-use hub_core::source::remote_url::{artifact_repository, is_artifact_reference};
-use hub_core::source::tree::VENDOR_FOLDER;
+use hub_desired::desired::lock::LOCK_FILE;
+use hub_desired::source::credentials::Access;
+use hub_desired::source::remote_url::{artifact_repository, is_artifact_reference};
+use hub_desired::source::tree::VENDOR_FOLDER;
 use hub_registry::{Client, Session};
 use hub_render::worktree::lock::{Options, Outcome, lock};
 

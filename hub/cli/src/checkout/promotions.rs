@@ -1,7 +1,7 @@
 //! Finds the changes of a plan that wait for promotion.
 
 use hub_core::limits;
-use hub_core::state::command::StageRole;
+use hub_desired::goal::StageRole;
 use hub_render::worktree::Worktree;
 
 use crate::output::plan::{Plan, Promotion};

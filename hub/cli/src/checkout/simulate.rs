@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use hub_core::desired::ClusterFacts;
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::simulate::{Change, Outcome, Scenario, SimulatedCluster, simulate};
-use hub_core::state::command::Pair;
+use hub_desired::desired::ClusterFacts;
+use hub_desired::goal::Pair;
 use hub_render::worktree::Worktree;
+use hub_views::simulate::{Change, Outcome, Scenario, SimulatedCluster, simulate};
 use proto_model::Digest;
 use proto_model::time::format_duration;
 use serde::Deserialize;
@@ -166,7 +166,7 @@ fn read_fleet(path: &Path) -> Result<BTreeMap<String, Cluster>> {
 }
 
 fn document(outcome: &Outcome) -> Simulation {
-    let event = |event: &hub_core::simulate::Event| Event {
+    let event = |event: &hub_views::simulate::Event| Event {
         at_secs: event.at_millis / 1_000,
         bundle: event.bundle.clone(),
         message: event.message.clone(),

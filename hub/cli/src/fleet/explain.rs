@@ -91,7 +91,7 @@ pub fn text(
             );
         }
         if let Some(line) = super::status::kept_objects(bundle) {
-            crate::output::push_line(&mut text, &format!("  {line}"));
+            push_line(&mut text, &format!("  {line}"));
         }
         for note in notes.iter().filter(|note| note.bundle == bundle.bundle) {
             let message = format!("{}: {}", Tone::Faint.paint("note", display.has_colour), note.message);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use hub_core::status::index::FieldCondition;
+use hub_views::status::index::FieldCondition;
 use proto_wire::millis;
 use proto_wire::status::get_summary_request::GroupBy;
 use proto_wire::status::{BundleDeployment, Filter, GetSummaryRequest, ListBundleDeploymentsRequest, LiveField};

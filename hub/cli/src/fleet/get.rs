@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use proto_model::profile;
 use proto_wire::millis;
 use proto_wire::status::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_core::source::selector::{Selector, check_label};
+use hub_desired::source::selector::{Selector, check_label};
 use proto_wire::status::{ClusterDetails, GetFleetStatusRequest};
 use serde_json::{Map, Value as Json, json};
 

@@ -1,6 +1,6 @@
 //! The flags that select clusters by label and deployments by state.
 
-use hub_core::source::selector::{Selector, with_facts};
+use hub_desired::source::selector::{Selector, with_facts};
 use proto_wire::status::{ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest};
 
 use crate::output::ranking::is_healthy;

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_core::source::catalog::DefectReason;
+use hub_desired::source::catalog::DefectReason;
 use proto_model::time::utc;
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, SourceDetails};

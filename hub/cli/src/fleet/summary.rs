@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::str::FromStr;
 
 use anyhow::Result;
-use hub_core::source::selector::check_label;
+use hub_desired::source::selector::check_label;
 use proto_model::limits;
 use proto_wire::status::get_summary_request::GroupBy as WireGroupBy;
 use proto_wire::status::{

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_core::status::versions::ImagePattern;
+use hub_views::status::versions::ImagePattern;
 use proto_wire::status::list_versions_request::GroupBy;
 use proto_wire::status::{ListVersionsRequest, VersionCell};
 use proto_wire::version_text::short_image;

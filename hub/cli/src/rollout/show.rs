@@ -123,7 +123,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         output::push_line(&mut text, &note);
     }
     further_notes(rollout).for_each(|note| output::push_line(&mut text, &format!("Note: {note}.")));
-    let progress = hub_core::status::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
+    let progress = hub_core::per_cluster::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
     // The hub's message may have shown it already.
     if rollout.unrendered_clusters > 0 && !text.contains(&progress) {
         let _ = writeln!(text, "Rendering: {progress}.");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use hub_core::source::tree::{Mode, Snapshot};
+use hub_desired::source::tree::{Mode, Snapshot};
 use hub_import::{Cause, Import, OUTPUT_FOLDER, Options, Tool};
 use hub_render::worktree::tree;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use hub_core::source::catalog;
-use hub_core::source::tree::is_declaration;
+use hub_desired::source::catalog;
+use hub_desired::source::tree::is_declaration;
 use hub_render::worktree::tree;
 use serde_json::json;
 

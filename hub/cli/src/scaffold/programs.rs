@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use hub_core::desired::lock::Origin;
-use hub_core::source::tree::Snapshot;
+use hub_desired::desired::lock::Origin;
+use hub_desired::source::tree::Snapshot;
 use hub_import::Linted;
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree, WorktreeError, tree};

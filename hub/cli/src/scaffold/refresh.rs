@@ -5,7 +5,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use hub_core::source::yaml;
+use hub_desired::source::yaml;
 use similar::TextMerge;
 
 use super::new_files::Found;

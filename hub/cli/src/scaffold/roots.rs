@@ -1,7 +1,7 @@
 //! Parses and checks `--cluster NAME=PATH[,VALUES_FILE...]`.
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::source::tree::Snapshot;
+use hub_desired::source::tree::Snapshot;
 use hub_import::Root;
 
 /// `snapshot` must have the content of its links.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::source::yaml::{self, Data, Node};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::recipients::ClusterKeys;

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use hub_core::limits;
-use hub_core::source::encrypted::{self, Format};
+use hub_desired::source::encrypted::{self, Format};
 
 pub(super) const CONFIG: &str = ".sops.yaml";
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use proto_model::limits;
 use proto_wire::status::{self as wire, AgeRecipientsState, Filter, ListAgeRecipientsRequest};
 use schemars::JsonSchema;

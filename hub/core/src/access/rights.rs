@@ -1,13 +1,13 @@
 //! Checks that a credential is still valid, and collects the roles of its holder.
 
+use hub_desired::source::catalog::spec::{BindingSubject, BindingSubjectKind};
+use hub_desired::source::selector::Selector;
 use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 use super::policy::Denial;
 use super::scope::Scope;
 use super::{Role, Subject, SubjectKind};
-use crate::source::catalog::spec::{BindingSubject, BindingSubjectKind};
-use crate::source::selector::Selector;
 use crate::state::Access;
 
 /// The identity from a verified certificate, API token or sign-in. Session tokens store it under short names.

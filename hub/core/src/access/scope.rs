@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use hub_desired::source::selector::Selector;
 use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use roaring::RoaringBitmap;
 
-use crate::source::selector::Selector;
 use crate::state::{Bundle, Fleet, stored_text};
 
 /// Sources and a cluster selector for each area; `None` means all.

@@ -1,11 +1,11 @@
 //! Selects the clusters that a caller suspends or resumes with a label selector.
 
+use hub_desired::source::selector::Selector;
 use proto_model::Digest;
 use proto_model::suspend::CLUSTER;
 use roaring::RoaringBitmap;
 
 use super::{Rights, Role, Visible};
-use crate::source::selector::Selector;
 use crate::state::Fleet;
 
 pub struct SuspensionQuery<'a> {

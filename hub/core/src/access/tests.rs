@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::May;
+use hub_desired::source::catalog::{self, Cache, Parsed};
+use hub_desired::source::tree::{File, Mode, Snapshot};
+
 use super::*;
-use crate::feature::Feature;
-use crate::source::catalog::spec::May;
-use crate::source::catalog::{self, Cache, Parsed};
-use crate::source::tree::{File, Mode, Snapshot};
 use crate::state::command::{AccessAction, Entry, OperatorAction, OperatorRequest};
 use crate::state::{Bundle, Refused};
 

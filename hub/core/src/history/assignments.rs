@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
 use imbl::ordmap::DiffItem;
 use proto_model::Digest;
 
 use super::{Assigned, source_of};
-use crate::feature::Feature;
-use crate::state::command::Bits;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Column, Fleet};
 

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::feature::Feature;
-use crate::state::command::{Bits, Command, Entry, Observation, Observed};
+use crate::state::command::{Command, Entry, Observation, Observed};
 use crate::state::{Bundle, Fleet};
 
 /// The period within which [`thin`] drops repetitions.

@@ -1,7 +1,9 @@
 //! Derives rollout events by comparing two states of a bundle.
 
+use hub_desired::waves::{WaveGroup, title};
+
 use super::{Event, EventKind, source_of};
-use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
+use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, FailedCluster, Fleet, stored_text};
 
 /// `fleet` is the state that contains `new`.

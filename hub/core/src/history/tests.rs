@@ -5,13 +5,15 @@ mod timeline_tests;
 
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use hub_desired::waves::WaveGroup;
 use proto_model::Digest;
 
 use super::*;
-use crate::desired::publish::{self, DesiredBundle};
 use crate::limits;
-use crate::state::command::{BundleMoves, OperatorAction, OperatorRequest, Pair, RolloutAction};
-use crate::state::rollout::{Step, WaveGroup};
+use crate::publish::{self, DesiredBundle};
+use crate::state::command::{BundleMoves, OperatorAction, OperatorRequest, RolloutAction};
+use crate::state::rollout::Step;
 
 const WEB: &str = "main/web";
 const POLICY: &str = r#"{"onFailure": "rollback", "waves": [{"name": "canary", "take": 1}, {"approval": "required"}]}"#;

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use hub_desired::source::catalog::spec::FreezeSpec;
+use hub_desired::source::catalog::{Catalog, Declared};
+use hub_desired::source::window::{self, Gate};
 use proto_model::Digest;
 
-use crate::source::catalog::spec::FreezeSpec;
-use crate::source::catalog::{Catalog, Declared};
-use crate::source::window::{self, Gate};
 use crate::state::Fleet;
 use crate::state::command::{Command, FreezeCommand, FreezePhase};
 

@@ -8,12 +8,13 @@ mod response;
 
 use std::collections::BTreeMap;
 
+use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
+use hub_desired::waves::WaveGroup;
 use proto_model::report::truncate_message;
 
 pub use response::{Measurement, Series, parse_response};
 
-use crate::source::catalog::spec::{MetricGate, PrometheusSpec};
-use crate::state::rollout::{Rollout, WaveGroup};
+use crate::state::rollout::Rollout;
 use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
 use crate::state::{Bundle, Fleet, GateResult, GateVerdict};
 

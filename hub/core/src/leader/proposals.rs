@@ -12,13 +12,13 @@ mod entry_size;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::Guard;
 use proto_model::{ProblemReason, Report};
 
-use crate::feature::Feature;
 use crate::limits;
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::planner::{self, PlannerIndex, PlannerInputs};
-use crate::source::catalog::Guard;
 use crate::state::command::{
     BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
 };

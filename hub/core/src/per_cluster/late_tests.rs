@@ -4,17 +4,18 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::desired::*;
+use hub_desired::goal::{Goal, Pair};
+use hub_desired::source::catalog::Defect;
+use hub_desired::testing::{bundle, catalog, snapshot};
 use proto_model::Digest;
 use serde_json::json;
 
 use super::PerClusterPlan;
-use crate::desired::publish::{BundleUpdate, DesiredBundle, Head};
-use crate::desired::tests::{bundle, catalog, snapshot};
-use crate::desired::*;
 use crate::limits::LATE_CHECKED_SETS_MAX;
-use crate::source::catalog::Defect;
-use crate::state::command::{Command, Pair};
-use crate::state::{Fleet, Goal};
+use crate::publish::{self, BundleUpdate, DesiredBundle, Head};
+use crate::state::Fleet;
+use crate::state::command::Command;
 
 /// A hub with one chart, whose samples all pass.
 struct Hub {
@@ -74,7 +75,9 @@ impl Hub {
             catalog,
             common: &SharedDeclarations::of([catalog]),
             source_recipes: &source_recipes(catalog, &snapshot, "1.33".into()),
-            clusters: &Vec::from_iter(self.fleet.clusters.iter().map(|(name, known)| ClusterFacts::of(name, known))),
+            clusters: &Vec::from_iter(
+                self.fleet.clusters.iter().map(|(name, known)| publish::cluster_facts(name, known)),
+            ),
             renderings: &Renderings::default(),
             tools: &Tools::default(),
         };
@@ -122,7 +125,7 @@ fn rendering() -> Rendering {
 
 #[test]
 fn each_set_is_checked_once_before_its_clusters_get_content() {
-    let mut hub = Hub::new(crate::feature::LEVEL);
+    let mut hub = Hub::new(hub_desired::feature::LEVEL);
     assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
     assert_eq!(hub.requested.len(), 3);
     assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
@@ -148,7 +151,7 @@ fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
     hub.declare(["a", "b"]).publish();
     assert_eq!(hub.check("a").publish(), "held", "an old replica knows no unchecked goal");
     assert_eq!(hub.check("b").publish(), "run run");
-    hub.fleet.level = crate::feature::LEVEL;
+    hub.fleet.level = hub_desired::feature::LEVEL;
     hub.renderings = Renderings::default();
     assert_eq!(hub.declare(["a", "pilot"]).publish(), "run run");
     assert_eq!(hub.check("a").publish(), "run run");
@@ -158,7 +161,7 @@ fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
 #[test]
 fn only_large_bundles_that_do_not_ask_are_sampled() {
     for (extra, checks_all, is_sampled) in [(0, false, false), (1, false, true), (1, true, false)] {
-        let mut hub = Hub { checks_all, ..Hub::new(crate::feature::LEVEL) };
+        let mut hub = Hub { checks_all, ..Hub::new(hub_desired::feature::LEVEL) };
         hub.declare(0..LATE_CHECKED_SETS_MAX + extra).publish();
         assert_eq!((hub.is_sampled, hub.requested.is_empty()), (is_sampled, is_sampled));
     }

@@ -2,16 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use hub_desired::desired::*;
+use hub_desired::goal::{Pair, pending};
+use hub_desired::testing::{bundle, catalog, snapshot};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::{Digest, Object};
 use serde_json::json;
 
 use super::PerClusterPlan;
-use crate::desired::publish::{BundleUpdate, DesiredBundle, Head};
-use crate::desired::tests::{bundle, catalog, snapshot};
-use crate::desired::*;
-use crate::state::command::{Command, Pair};
-use crate::state::{Fleet, pending};
+use crate::publish::{self, BundleUpdate, DesiredBundle, Head};
+use crate::state::Fleet;
+use crate::state::command::Command;
 
 const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
                       spec: {waves: [{selector: {matchLabels: {name: c}}}, {}]}\n";
@@ -40,7 +41,7 @@ fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
     let snapshot = snapshot(&[("drover.yaml", &declarations), ("b/x.yaml", "x")]);
     let catalog = &catalog(&snapshot);
     let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
-    let clusters = &Vec::from_iter(fleet.clusters.iter().map(|(name, known)| ClusterFacts::of(name, known)));
+    let clusters = &Vec::from_iter(fleet.clusters.iter().map(|(name, known)| publish::cluster_facts(name, known)));
     let (common, tools) = (&SharedDeclarations::of([catalog]), &Tools::default());
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: &Renderings::default(), tools };
     let (input, mut renderings) = (goals(inputs, &Default::default()).missing.remove(0), Renderings::default());
@@ -91,7 +92,7 @@ fn held(ready: u8, requested: &str) -> String {
 
 #[test]
 fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
-    let fleet = &mut fleet(crate::feature::LEVEL);
+    let fleet = &mut fleet(hub_desired::feature::LEVEL);
     assert_eq!(publish(fleet, "1", &[]), held(0, "c, a, b"));
     assert_eq!(publish(fleet, "1", &["c"]), "goal, a, b");
     assert_eq!(publish(fleet, "1", &["c", "a"]), "fill 1, b");

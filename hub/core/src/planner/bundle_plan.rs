@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::removals::Removals;
+use hub_desired::source::catalog::Guard;
 use proto_model::{Identity, Permit};
 use roaring::RoaringBitmap;
 
@@ -12,10 +16,8 @@ use super::fallback::Fallback;
 use super::holds::Decision;
 use super::index::BundleIndex;
 
-use crate::feature::Feature;
-use crate::planner::guard::{self, Facts, RemovalCache, Removals};
-use crate::source::catalog::Guard;
-use crate::state::command::{Bits, BundleMoves};
+use crate::planner::guard::{self, Facts, RemovalCache};
+use crate::state::command::BundleMoves;
 use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, Fleet};
 

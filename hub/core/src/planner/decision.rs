@@ -13,15 +13,19 @@
 //!
 //! **Invariant:** only `admit` makes an [`Admitted`], and only that becomes an assignment in the planner's moves.
 
+#[cfg(debug_assertions)]
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::collections::BTreeMap;
 
+use hub_desired::goal::{Bits, Pair};
 use roaring::RoaringBitmap;
 
 use crate::state::Bundle;
-use crate::state::command::{Bits, BundleMoves, Pair};
+use crate::state::command::BundleMoves;
 
 /// A way in which a cluster gets an assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,8 +100,7 @@ macro_rules! decision_table {
 
         impl Reason {
             /// With the text of each.
-            #[cfg(test)]
-            pub(crate) const ALL: &[(Self, &str)] = &[$((Self::$reason, $text)),+];
+            pub const ALL: &[(Self, &str)] = &[$((Self::$reason, $text)),+];
 
             const fn rule(self) -> Rule {
                 match self {
@@ -206,8 +209,8 @@ impl Holds {
     }
 
     pub(crate) fn add(&mut self, reason: Reason, clusters: RoaringBitmap) {
-        #[cfg(test)]
-        if tests::is_switched_off(reason) {
+        #[cfg(debug_assertions)]
+        if testing::SWITCHED_OFF.get() == Some(reason) {
             return;
         }
         if !clusters.is_empty() {
@@ -228,11 +231,11 @@ impl Holds {
         }
     }
 
-    pub(crate) fn of(&self, reason: Reason) -> RoaringBitmap {
+    pub fn of(&self, reason: Reason) -> RoaringBitmap {
         self.clusters.get(&reason).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn has(&self, reason: Reason, cluster: u32) -> bool {
+    pub fn has(&self, reason: Reason, cluster: u32) -> bool {
         self.clusters.get(&reason).is_some_and(|clusters| clusters.contains(cluster))
     }
 
@@ -244,7 +247,7 @@ impl Holds {
     }
 
     /// The reasons that keep a cluster from the goal, most important first.
-    pub(crate) fn reasons(&self, cluster: u32) -> impl Iterator<Item = Reason> {
+    pub fn reasons(&self, cluster: u32) -> impl Iterator<Item = Reason> {
         self.against(self.goal_route, cluster)
     }
 

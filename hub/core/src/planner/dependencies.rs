@@ -9,30 +9,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::SiteDependency;
 use proto_model::Health;
 use roaring::RoaringBitmap;
 
 use super::decision::{Holds, Reason};
 use super::guard::{Facts, RemovalCache};
 use super::holds::{Subject, own_holds, suspended_at_hub};
-use crate::state::command::SiteDependency;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Fleet};
 
 /// The clusters that wait for one dependency.
 #[derive(Debug)]
-pub(crate) struct DependencyWait {
-    pub(crate) bundle: String,
+pub struct DependencyWait {
+    pub bundle: String,
     /// Set for `sameLabel`.
-    pub(crate) site_label: Option<String>,
-    pub(crate) clusters: RoaringBitmap,
+    pub site_label: Option<String>,
+    pub clusters: RoaringBitmap,
 }
 
 /// The clusters that wait for each dependency with `sameLabel`.
-pub(crate) type SiteWaits = BTreeMap<SiteDependency, RoaringBitmap>;
+pub type SiteWaits = BTreeMap<SiteDependency, RoaringBitmap>;
 
 /// For a whole bundle, without an index.
-pub(crate) fn site_waits(fleet: &Fleet, name: &str, bundle: &Bundle) -> SiteWaits {
+pub fn site_waits(fleet: &Fleet, name: &str, bundle: &Bundle) -> SiteWaits {
     let mut found = SiteWaits::new();
     for (dependency, other) in site_dependencies(fleet, bundle) {
         let updates = bundle.goal.changed_keys(&bundle.assigned).filter(|cluster| bundle.goal.contains_key(cluster));

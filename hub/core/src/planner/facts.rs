@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::desired::VariantMeta;
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
 use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Variables};
 
-use crate::desired::VariantMeta;
-use crate::planner::guard::{Facts, Identities, ObjectSet};
-use crate::state::command::Pair;
+use crate::planner::guard::{Facts, ObjectSet};
 
 #[derive(Clone, Debug, Default)]
 pub struct InMemoryFacts {
@@ -89,7 +90,7 @@ impl Facts for InMemoryFacts {
     }
 
     fn pending_template(&self, table: &Digest) -> Option<Digest> {
-        crate::state::pending::template(self.variables.get(table)?)
+        hub_desired::goal::pending::template(self.variables.get(table)?)
     }
 
     fn has_all_variables(&self, pair: &Pair) -> bool {

@@ -8,6 +8,8 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::Guard;
 use proto_model::{Digest, Permit};
 use roaring::RoaringBitmap;
 
@@ -18,8 +20,6 @@ use super::inputs::PlannerInputs;
 use super::rollout;
 use crate::limits;
 use crate::planner::guard::{self, Facts};
-use crate::source::catalog::Guard;
-use crate::state::command::Pair;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 

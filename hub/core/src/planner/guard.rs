@@ -7,28 +7,29 @@
 mod possible_transfer;
 mod queued_transfers;
 mod removal_cache;
-mod removals;
 mod sparing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
+use hub_desired::source::catalog::Guard;
 use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report};
 
-pub(crate) use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer, possible_transfers};
-pub(crate) use queued_transfers::{Claim, QueuedTransfers};
+pub(crate) use possible_transfer::possible_transfers;
+pub use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer};
+pub use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
 pub(crate) use removal_cache::have_new_owners;
-pub use removals::Removals;
 pub(super) use sparing::{spare_in_rollback, still_kept};
 
 use crate::limits;
-use crate::source::catalog::Guard;
-use crate::state::command::{BundleMoves, Pair};
+use crate::state::command::BundleMoves;
 use crate::state::{Bundle, Cluster, Fleet};
-pub use crate::state::{Identities, held, held_digest};
+pub use crate::state::{held, held_digest};
 
 /// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,32 +153,26 @@ pub fn is_harmless(removals: &Removals, guards: [&Guard; 2]) -> bool {
 }
 
 /// The clusters whose move is held, either by the bundle's current guard or by the hub's.
-#[must_use]
-pub fn guarded(
+pub(super) fn guarded(
     bundle: &Bundle,
     hub: &Guard,
     all_removals: &BTreeMap<u32, Arc<Removals>>,
     now_unix_millis: u64,
 ) -> BTreeSet<u32> {
-    let mut held = BTreeSet::new();
-    let present = bundle.assigned.len() as u64;
-    let unapproved = || all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
-    let emptied = unapproved().filter(|(_, removals)| removals.empties).count() as u64;
-    let emptied = emptied + bundle.recently_emptied(now_unix_millis);
-    let allowed = bundle.guard.emptied_allowed(present).min(hub.emptied_allowed(present));
-    for (cluster, removals) in unapproved() {
-        let recent = bundle.recently_deleted(*cluster, now_unix_millis);
-        let objects = bundle.guard.deletions_allowed(removals.before).min(hub.deletions_allowed(removals.before));
-        let too_many = removals.counted > 0 && recent + removals.counted > objects;
-        let too_empty = removals.empties && emptied > allowed;
-        // A rollback restores a release that ran without the workload, so no mistake in Git is behind it.
-        let stops_running = removals.is_last_workload && !bundle.is_rolling_back();
-        if too_many || too_empty || stops_running || removals.is_protected(&bundle.guard) || removals.is_protected(hub)
-        {
-            held.insert(*cluster);
-        }
-    }
-    held
+    let unapproved = all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
+    let moves = unapproved.map(|(&cluster, removals)| UnapprovedMove {
+        cluster,
+        removals,
+        recently_deleted: bundle.recently_deleted(cluster, now_unix_millis),
+    });
+    let guard = BundleGuard {
+        own: &bundle.guard,
+        hub,
+        clusters: bundle.assigned.len() as u64,
+        recently_emptied: bundle.recently_emptied(now_unix_millis),
+        is_rolling_back: bundle.is_rolling_back(),
+    };
+    guard.held(&moves.collect::<Vec<_>>())
 }
 
 /// The number of objects that may be deleted fleet-wide within the guard's time window: the hub guard's share of all

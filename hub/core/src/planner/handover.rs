@@ -21,9 +21,9 @@ use crate::state::{Bundle, Fleet};
 type OutgoingTransfer = (usize, u32);
 
 /// Pending transfers as (previous owner, new owner), by cluster.
-pub(crate) type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
+pub type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
-pub(crate) fn pending_transfers<'a>(fleet: &'a Fleet, facts: &impl Facts) -> PendingTransfers<'a> {
+pub fn pending_transfers<'a>(fleet: &'a Fleet, facts: &impl Facts) -> PendingTransfers<'a> {
     let (mut cache, mut transfers) = (RemovalCache::new(fleet, facts), PendingTransfers::new());
     for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
         let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
@@ -95,7 +95,7 @@ pub(super) fn leave_behind(fleet: &Fleet, plans: &mut [BundlePlan<'_>]) {
 
 /// Whether the new owner's goal predates the commit that moves the objects, with a newer one to follow.
 /// A cluster that changes stages is meant to get what its new stage runs.
-pub(crate) fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bundle, cluster: u32) -> bool {
+pub fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bundle, cluster: u32) -> bool {
     let is_outdated = !new.assigned.contains_key(&cluster)
         && new.latest_goal().get(&cluster).is_some_and(|latest| new.goal.get(&cluster) != Some(latest));
     let commits = || new.current_revision().zip(old.current_revision());
@@ -137,7 +137,7 @@ fn link_new_clusters(plans: &[BundlePlan<'_>], links: &mut BTreeMap<u32, Vec<(us
 }
 
 /// Whether the new owner's goal could keep a cluster from installing what the previous owner's peers run.
-pub(crate) fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: u32) -> bool {
+pub fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: u32) -> bool {
     !old.assigned.contains_key(&cluster) && old.starts_with_proven(cluster) && new.starts_with_proven(cluster)
 }
 
@@ -227,7 +227,7 @@ fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize,
 }
 
 /// The connected component of `one`, including itself.
-pub(crate) fn connected<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
+pub fn connected<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
     let mut all = BTreeSet::from([one]);
     let is_open = |all: &BTreeSet<T>, (one, two): &&(T, T)| all.contains(one) != all.contains(two);
     while let Some((one, two)) = links.iter().find(|link| is_open(&all, link)) {

@@ -3,6 +3,7 @@
 //! These are the reasons that do not depend on a rollout's position; `rollout::add_gates` adds those. The planner also
 //! compares the bundles' moves, which gives it the guard's holds and the other side of each transfer.
 
+use hub_desired::feature::Feature;
 use roaring::RoaringBitmap;
 
 use super::cluster_index::ClusterIndex;
@@ -10,7 +11,6 @@ use super::decision::{Holds, Reason, Route};
 use super::dependencies::{self, DependencyWait};
 use super::guard::{Claim, Facts, QueuedTransfers};
 use super::index::BundleIndex;
-use crate::feature::Feature;
 use crate::state::{Bundle, Fleet};
 
 /// One bundle, with the indexes of all its clusters or of those in question.
@@ -25,12 +25,12 @@ pub(super) struct Subject<'a> {
 
 /// A bundle's holds, with the other bundles that they wait for.
 #[derive(Debug)]
-pub(crate) struct Decision {
-    pub(crate) holds: Holds,
-    pub(crate) dependencies: Vec<DependencyWait>,
+pub struct Decision {
+    pub holds: Holds,
+    pub dependencies: Vec<DependencyWait>,
     /// The bundles whose side of a transfer is queued or not promoted, each with the clusters that wait for it.
-    pub(crate) queued_transfers: Vec<(String, RoaringBitmap)>,
-    pub(crate) claims: Vec<Claim>,
+    pub queued_transfers: Vec<(String, RoaringBitmap)>,
+    pub claims: Vec<Claim>,
 }
 
 impl Subject<'_> {
@@ -125,7 +125,7 @@ pub(super) fn suspended_at_hub(fleet: &Fleet, bundle: &str) -> RoaringBitmap {
 }
 
 /// Decides for some clusters of one state of the fleet, without the planner's index of all of them.
-pub(crate) struct Decider<'a> {
+pub struct Decider<'a> {
     fleet: &'a Fleet,
     clusters: ClusterIndex,
     queued: QueuedTransfers,
@@ -134,16 +134,16 @@ pub(crate) struct Decider<'a> {
 
 impl<'a> Decider<'a> {
     /// `queued` is a cache, which may be empty or from an earlier state.
-    pub(crate) fn new(fleet: &'a Fleet, queued: QueuedTransfers) -> Self {
+    pub fn new(fleet: &'a Fleet, queued: QueuedTransfers) -> Self {
         Self { fleet, clusters: ClusterIndex::default(), queued, is_queued_current: false }
     }
 
-    pub(crate) fn into_queued_transfers(self) -> QueuedTransfers {
+    pub fn into_queued_transfers(self) -> QueuedTransfers {
         self.queued
     }
 
     /// The result is valid for the clusters in `scope`. Its guard holds are those that the planner has stored.
-    pub(crate) fn decide(
+    pub fn decide(
         &mut self,
         facts: &impl Facts,
         name: &str,

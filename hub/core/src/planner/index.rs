@@ -9,18 +9,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::goal::Goal;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::waves::{GroupMembers, WaveMembers, by_wave};
 use proto_model::ansible::Backend;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
 
 use super::cluster_index::{ClusterIndex, set_membership};
-use super::rollout::{GroupMembers, WaveMembers, by_wave};
 use super::rollout_gate::{TakeChoice, group_clusters};
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
-use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Column, Fleet, Goal};
+use crate::state::{Bundle, Column, Fleet};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use hub_desired::source::catalog::Catalog;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
+use hub_desired::source::window::{self, Gate};
+use hub_desired::waves::{GroupMembers, WaveMembers, by_wave};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::rollout::{GroupMembers, WaveMembers, by_wave};
-use crate::source::catalog::Catalog;
-use crate::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
-use crate::source::window::{self, Gate};
 use crate::state::Fleet;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -2,30 +2,25 @@
 
 mod evidence;
 mod gates;
-mod lint;
 #[cfg(test)]
 mod tests;
-mod waves;
 
 use std::borrow::Cow;
 use std::ops::Bound;
 
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
+use hub_desired::source::catalog::{Amount, DurationSpec};
+use hub_desired::waves::{GroupMembers, WaveGroup, at_least_one};
 use roaring::RoaringBitmap;
 
-pub(crate) use gates::{GateInputs, add_gates};
-pub use lint::lint_policy;
-pub use waves::{
-    Candidate, GroupMembers, WaveMembers, assign_changing, assign_groups, at_least_one, by_wave, wave_label,
-};
+pub use gates::{GateInputs, add_gates};
 
 use super::Connectivity;
 use super::decision::{Holds, Reason};
 use crate::limits;
-use crate::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
-use crate::source::catalog::{Amount, DurationSpec};
 use crate::state::Relapses;
-use crate::state::command::Bits;
-use crate::state::rollout::{Rollout, State, Step, WaveGroup};
+use crate::state::rollout::{Rollout, State, Step};
 
 /// The current condition of one bundle's clusters, as sets of cluster numbers.
 #[derive(Clone, Copy, Debug)]
@@ -408,7 +403,7 @@ impl<'a> Evaluator<'a> {
 
 /// Whether any cluster has tried the goal. If not, the rollout must not move on merely because its first clusters are
 /// offline. A wave without a soak is not meant to prove anything, and does not wait.
-pub(crate) fn is_tried(rollout: &Rollout, at: &WaveGroup, unapplied: &RoaringBitmap) -> bool {
+pub fn is_tried(rollout: &Rollout, at: &WaveGroup, unapplied: &RoaringBitmap) -> bool {
     // Only this and earlier groups count: later ones may have the goal from a previous rollout.
     let moved = rollout.without_exempt(&rollout.moved.0) - unapplied;
     let has_moved = !moved.is_disjoint(&rollout.members.0) || !moved.is_disjoint(&rollout.passed.0);

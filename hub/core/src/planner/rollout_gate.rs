@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::Pair;
+use hub_desired::removals::Removals;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::waves::{Candidate, GroupMembers, assign_changing};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
@@ -9,10 +13,8 @@ use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
-use crate::planner::guard::{Facts, Removals};
-use crate::planner::rollout::{self, Candidate, Evaluation, GroupMembers, RolloutInputs};
-use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::Pair;
+use crate::planner::guard::Facts;
+use crate::planner::rollout::{self, Evaluation, RolloutInputs};
 use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
 
@@ -106,14 +108,14 @@ pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -
 
 /// What waves with `take` choose their clusters by. It stays the same while clusters are merely updated.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TakeChoice {
+pub struct TakeChoice {
     /// The clusters that the rollout gives a new revision.
     changing: RoaringBitmap,
     unavailable: RoaringBitmap,
 }
 
 impl TakeChoice {
-    pub(crate) fn new(rollout: &Rollout, off_goal: &RoaringBitmap, targeted: &RoaringBitmap) -> Self {
+    pub fn new(rollout: &Rollout, off_goal: &RoaringBitmap, targeted: &RoaringBitmap) -> Self {
         if rollout.policy.waves.iter().all(|wave| wave.take.is_none()) {
             return Self::default();
         }
@@ -138,5 +140,5 @@ pub(super) fn group_clusters(
         labels,
         is_deferred: choice.unavailable.contains(*number),
     });
-    rollout::assign_changing(policy, &candidates.collect::<Vec<_>>(), &choice.changing)
+    assign_changing(policy, &candidates.collect::<Vec<_>>(), &choice.changing)
 }

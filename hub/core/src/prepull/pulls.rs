@@ -5,15 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use hub_desired::object_images::overlaps;
 use proto_model::difference::MASK;
 use proto_model::hook::Hook;
 use proto_model::prepull::{PULLS_MAX, PrepullQuery, Pull};
 use proto_model::{Digest, ObjectPolicy, Settings, Variant, bind, decrypted, object};
 use serde_json::{Value as Json, json};
 
+use crate::bodies::Bodies;
 use crate::limits;
-use crate::state::command::Pair;
-use crate::status::versions::{Bodies, overlaps};
 
 /// Where workloads have their Pod spec. Custom resources such as Argo Rollouts use the same places.
 const POD_SPECS: [&str; 2] = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];

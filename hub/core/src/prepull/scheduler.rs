@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::goal::Pair;
+use hub_desired::waves::GroupMembers;
 use proto_model::ansible::Backend;
 use proto_model::prepull::{APPLY_RULES, Cause, Problem, Progress};
 use roaring::RoaringBitmap;
@@ -12,9 +14,8 @@ use roaring::RoaringBitmap;
 use crate::limits;
 use crate::planner::decision::Route;
 use crate::planner::holds::stored_holds;
-use crate::planner::rollout::GroupMembers;
 use crate::planner::{self, PlannerInputs};
-use crate::state::command::{Command, Pair};
+use crate::state::command::Command;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet, PrepullRecord, PrepullUpdate};
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::{Role, RoleBindingSpec};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, stored_text};
-use crate::feature::Feature;
 use crate::limits;
-use crate::source::catalog::spec::{Role, RoleBindingSpec};
 use crate::state::command::{AccessAction, Subject, SubjectKind};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

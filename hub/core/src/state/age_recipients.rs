@@ -1,8 +1,8 @@
 //! Stores the age public keys of spokes, so that files can be encrypted for clusters that are offline.
 
-use crate::feature::Feature;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use proto_model::encrypted::AgeRecipients;
 
 use super::command::Command;

@@ -14,13 +14,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Bits, Pair};
 use proto_model::Sync;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Column, Fleet};
-use crate::feature::Feature;
-use crate::state::command::{Bits, Pair};
 
 /// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
 const ABANDONED_MAX: usize = 4;
@@ -46,7 +46,7 @@ pub struct AppliedContent {
 pub type Deployed<'a> = (Pair, &'a str);
 
 impl AppliedContent {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.current.is_empty() && self.started.is_empty() && self.earlier.is_empty() && self.abandoned.is_empty()
     }
 
@@ -61,11 +61,11 @@ impl AppliedContent {
         clusters - &self.current.0 - &self.started.0
     }
 
-    pub(crate) fn is_truncated(&self, cluster: u32) -> bool {
+    pub fn is_truncated(&self, cluster: u32) -> bool {
         self.truncated.contains(cluster)
     }
 
-    pub(crate) fn changed_clusters(&self, new: &Self) -> RoaringBitmap {
+    pub fn changed_clusters(&self, new: &Self) -> RoaringBitmap {
         let mut changed = (&self.current.0 ^ &new.current.0) | (&self.started.0 ^ &new.started.0);
         changed.extend(self.earlier.changed_keys(&new.earlier).chain(self.abandoned.changed_keys(&new.abandoned)));
         changed
@@ -132,7 +132,7 @@ impl Bundle {
 
 impl Fleet {
     /// The clusters that have applied their current assignment.
-    pub(crate) fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
+    pub fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
         if self.supports(Feature::AppliedVersions) {
             Cow::Borrowed(&bundle.applied.current.0)
         } else {
@@ -152,7 +152,7 @@ impl Fleet {
     }
 
     /// The content that a cluster has begun to apply since [`Self::applied_content`], oldest first.
-    pub(crate) fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
+    pub fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
         let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten();
         let abandoned = abandoned.filter_map(|(pair, commit)| Some((self.pairs.pair(*pair)?, commit.as_str())));
         let started = bundle.applied.started.contains(cluster).then(|| self.assigned_content(bundle, cluster));

@@ -6,16 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::ansible::Backend;
 use proto_model::{Digest, name};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Cluster, Column, Fleet, Head, SessionId, Staged};
-use crate::feature::Feature;
 use crate::limits;
-use crate::state::command::{
-    BundleHead, Command, Entry, GoalPart, Observation, Observations, Pair, Publish, Quarantine,
-};
+use crate::state::command::{BundleHead, Command, Entry, GoalPart, Observation, Observations, Publish, Quarantine};
 
 /// The result of one command, returned to its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]

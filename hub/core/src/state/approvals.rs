@@ -11,13 +11,14 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::Approval;
+use hub_desired::waves::WaveGroup;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::command::Bits;
-use super::rollout::{Attribution, Rollout, State, WaveGroup};
+use super::rollout::{Attribution, Rollout, State};
 use super::{Bundle, Fleet};
-use crate::source::catalog::spec::Approval;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +61,7 @@ impl Rollout {
     }
 
     /// Those of `clusters` that are not exempt.
-    pub(crate) fn without_exempt(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+    pub fn without_exempt(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
         self.approval_scope.as_ref().map_or_else(|| clusters.clone(), |scope| clusters - &scope.exempt.0)
     }
 
@@ -72,7 +73,7 @@ impl Rollout {
     }
 
     /// The approval to show for a wave: its own, or that of an empty wave just before it.
-    pub(crate) fn approval_of(&self, wave: u32) -> Option<&Attribution> {
+    pub fn approval_of(&self, wave: u32) -> Option<&Attribution> {
         let earlier = self.entered.iter().map(|(group, _)| group.wave).filter(|earlier| *earlier < wave).max();
         let has_begun = self.approval_scope.is_some() && self.entered.iter().any(|(group, _)| group.wave == wave);
         let first = if has_begun { earlier.map_or(0, |earlier| earlier + 1) } else { wave };

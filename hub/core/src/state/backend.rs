@@ -2,30 +2,10 @@
 //!
 //! **Invariant:** a spoke's own report never changes its labels, and so never changes which bundles target it.
 
+use hub_desired::source::backend_label::{BACKEND_LABEL, labelled_backend};
 use proto_model::ansible::Backend;
 
 use super::Cluster;
-
-/// The label by which users mark host spokes, for selectors and for the time before a spoke connects.
-pub const BACKEND_LABEL: &str = "drover.dev/backend";
-
-/// The value of [`BACKEND_LABEL`], which JSON output uses too.
-fn backend_name(backend: Backend) -> &'static str {
-    match backend {
-        Backend::Kubernetes => "kubernetes",
-        Backend::Ansible => "ansible",
-    }
-}
-
-/// The backend that a value of [`BACKEND_LABEL`] announces.
-#[must_use]
-pub fn labelled_backend(value: Option<&String>) -> Backend {
-    if value.is_some_and(|value| value == backend_name(Backend::Ansible)) {
-        Backend::Ansible
-    } else {
-        Backend::Kubernetes
-    }
-}
 
 impl Cluster {
     /// One of [`Self::labels`].

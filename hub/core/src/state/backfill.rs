@@ -15,14 +15,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, Pair};
+use super::command::Command;
 use super::rollout::State;
 use super::{Bundle, Column, Fleet, Revision};
-use crate::feature::Feature;
 use crate::limits;
 
 /// The proven revision, and the default target of a rollback from it. Each costs a rendering.

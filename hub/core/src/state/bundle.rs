@@ -4,6 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::goal::{Bits, SiteDependency};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::{Digest, Health, Permit, Sync};
 use roaring::RoaringBitmap;
@@ -11,9 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AppliedContent, Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord, Stage};
 use crate::limits;
-use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Bits, Observed, SiteDependency};
+use crate::state::command::Observed;
 use crate::state::rollout::{Attribution, Rollout};
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](super::Interner).
@@ -424,24 +425,6 @@ impl Bundle {
             self.guard = self.goal_guard.clone();
         }
         is_at_goal
-    }
-}
-
-impl Bits {
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    #[must_use]
-    pub fn contains(&self, cluster: u32) -> bool {
-        self.0.contains(cluster)
-    }
-}
-
-impl From<RoaringBitmap> for Bits {
-    fn from(bits: RoaringBitmap) -> Self {
-        Self(bits)
     }
 }
 

@@ -5,14 +5,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
 use imbl::OrdSet;
 use proto_model::time;
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Credential, Fleet, Refused, SessionId, stored_text};
-use crate::feature::Feature;
 use crate::limits;
-use crate::state::command::{Bits, CaAction, CaEvent, CaKeys, Command, MovedOperator, SubjectKind};
+use crate::state::command::{CaAction, CaEvent, CaKeys, Command, MovedOperator, SubjectKind};
 
 /// The latest rotation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

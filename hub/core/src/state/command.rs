@@ -4,16 +4,16 @@
 //! replica that cannot read an entry stops instead of skipping part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
+use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::{RoleBindingSpec, RolloutPolicySpec};
 use proto_model::ansible::Backend;
 use proto_model::stored::is_default;
-use proto_model::{Digest, Health, Permit, Sync, Variables};
-use roaring::RoaringBitmap;
+use proto_model::{Digest, Health, Permit, Sync};
 use serde::{Deserialize, Serialize};
 
-use crate::source::catalog::Guard;
-use crate::source::catalog::spec::{RoleBindingSpec, RolloutPolicySpec};
 use crate::state::GateResult;
 use crate::state::rollout::Step;
 
@@ -72,25 +72,6 @@ impl Entry {
             Some((&other, _)) => Err(EntryDecodeError::Format(other)),
             None => Err(EntryDecodeError::Decode("no data".into())),
         }
-    }
-}
-
-/// The content of one bundle in one cluster: the digests of a variant and of a variable table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Pair {
-    #[serde(rename = "v")]
-    pub variant: Digest,
-    #[serde(rename = "w")]
-    pub variables: Digest,
-}
-
-impl Pair {
-    /// A table has only the variables that its variant uses.
-    #[must_use]
-    pub fn has_variables(&self) -> bool {
-        static NONE: LazyLock<Digest> = LazyLock::new(|| Variables::default().digest());
-        self.variables != *NONE
     }
 }
 
@@ -337,17 +318,6 @@ pub struct Publish {
     pub push: Push,
 }
 
-/// The part of a commit that is unknown because bundles are defective or still rendering. Such bundles could declare
-/// any object.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct UnrenderedGap {
-    /// The clusters that those bundles target; all clusters if a declaration cannot be parsed.
-    pub clusters: Bits,
-    /// Full name of the bundle, if exactly one is affected.
-    pub only: Option<String>,
-}
-
 /// A bundle's metadata in a publish.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -379,35 +349,6 @@ pub struct BundleHead {
     /// Whether each cluster's late values are checked. From level 10.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_late_checks: bool,
-}
-
-/// A bundle's place in a pipeline.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StageRole {
-    First,
-    /// With the upstream's full name.
-    After(String),
-}
-
-impl StageRole {
-    #[must_use]
-    pub fn upstream(&self) -> Option<&str> {
-        match self {
-            Self::First => None,
-            Self::After(name) => Some(name),
-        }
-    }
-}
-
-/// A bundle that must be current and healthy on the spokes that share a label value with a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SiteDependency {
-    /// Its full name.
-    pub bundle: String,
-    pub label: String,
-    /// The kind of spoke that can run it.
-    pub backend: Backend,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -536,35 +477,4 @@ pub struct BundleMoves {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "words")]
     pub messages: Vec<(u32, String)>,
-}
-
-/// A set of cluster numbers, stored as roaring's own portable bytes.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Bits(pub RoaringBitmap);
-
-impl Serialize for Bits {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut bytes = Vec::with_capacity(self.0.serialized_size());
-        self.0.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
-        serializer.serialize_bytes(&bytes)
-    }
-}
-
-impl<'de> Deserialize<'de> for Bits {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl serde::de::Visitor<'_> for Visitor {
-            type Value = Bits;
-
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a roaring bitmap")
-            }
-
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Bits, E> {
-                RoaringBitmap::deserialize_from(bytes).map(Bits).map_err(E::custom)
-            }
-        }
-        // Not `deserialize_bytes`, which ciborium limits to 4 KiB.
-        deserializer.deserialize_byte_buf(Visitor)
-    }
 }

@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::FreezeSpec;
+use hub_desired::source::selector::Selector;
 use imbl::ordmap::DiffItem;
 use proto_model::plural::counted;
 use proto_model::time;
@@ -12,11 +16,8 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Fleet, Refused, results, stored_text};
-use crate::feature::Feature;
 use crate::limits;
-use crate::source::catalog::spec::FreezeSpec;
-use crate::source::selector::Selector;
-use crate::state::command::{Bits, FreezeAction, FreezeCommand, FreezePhase, OperatorRequest};
+use crate::state::command::{FreezeAction, FreezeCommand, FreezePhase, OperatorRequest};
 use crate::state::rollout::Attribution;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

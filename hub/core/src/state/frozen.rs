@@ -8,13 +8,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use proto_model::Digest;
 use proto_model::plural::counted;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Fleet, Refused, results};
-use crate::state::command::Bits;
 use crate::state::rollout::{Attribution, State};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -8,10 +8,10 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::command::Bits;
 use super::{Bundle, Candidate, Column, Fleet};
 use crate::limits;
 
@@ -77,7 +77,7 @@ impl Fleet {
     }
 
     /// The first waiting commit of a stage that takes back a change which its rollout has yet to make.
-    pub(crate) fn reverting_candidate<'a>(&self, bundle: &'a Bundle) -> Option<&'a Candidate> {
+    pub fn reverting_candidate<'a>(&self, bundle: &'a Bundle) -> Option<&'a Candidate> {
         bundle.stage.as_ref()?.waiting().find(|candidate| {
             let Some(content) = &candidate.content else { return false };
             let mut changed =

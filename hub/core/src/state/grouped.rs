@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::Column;
-use crate::state::command::Bits;
 
 /// Its size follows the number of distinct values. Values that differ in every cluster cost no bitmap each.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl<V: Clone + Ord> Grouped<V> {
     }
 
     /// The clusters whose value meets a condition.
-    pub(crate) fn clusters_where(&self, condition: impl Fn(&V) -> bool) -> RoaringBitmap {
+    pub fn clusters_where(&self, condition: impl Fn(&V) -> bool) -> RoaringBitmap {
         let single = self.single.iter().filter(|(_, value)| condition(value)).map(|(cluster, _)| *cluster).collect();
         self.shared
             .iter()

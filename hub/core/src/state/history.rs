@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::waves::title;
 use proto_model::{Digest, ObjectProblem, Report, Sync};
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Fleet, stored_text};
 use crate::limits;
-use crate::state::command::{Bits, Observed, Pair};
-use crate::state::rollout::{Attribution, Rollout, State, title};
+use crate::state::command::Observed;
+use crate::state::rollout::{Attribution, Rollout, State};
 
 /// The maximum number of failed clusters named in a record; the rest are only counted.
 pub const FAILED_NAMED_MAX: usize = 50;
@@ -68,7 +70,7 @@ pub struct RolloutRecord {
 pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub String);
 
 impl FailedCluster {
-    pub(crate) fn was_offline(&self) -> bool {
+    pub fn was_offline(&self) -> bool {
         self.2 == stored_text::SPOKE_DISCONNECTED
     }
 
@@ -100,7 +102,7 @@ impl Fleet {
     #[must_use]
     pub fn rollout_record(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> RolloutRecord {
         let last = rollout.entered.len().saturating_sub(1);
-        let wave = |(at, (group, began)): (usize, &(crate::state::rollout::WaveGroup, u64))| WaveRecord {
+        let wave = |(at, (group, began)): (usize, &(hub_desired::waves::WaveGroup, u64))| WaveRecord {
             title: title(&rollout.policy, group),
             began_unix_millis: *began,
             ended_unix_millis: if at == last { ended_unix_millis } else { rollout.left.get(at).copied().unwrap_or(0) },

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use hub_desired::goal::Pair;
 use imbl::OrdMap;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -17,7 +18,6 @@ use serde::ser::{SerializeMap as _, SerializeStruct as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::column::{Column, collect_map};
-use crate::state::command::Pair;
 
 /// The first change to a shared column copies its list of blocks, which takes milliseconds for a million pairs.
 const PAGE_NUMBERS: u32 = 4_096;

@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+
 use super::{Fleet, LEVEL, Refused, Relapses};
-use crate::feature::Feature;
 use crate::state::command::{Command, Entry};
 
 impl Fleet {

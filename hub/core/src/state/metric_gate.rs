@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::MetricGate;
+use hub_desired::waves::WaveGroup;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, FAILED_NAMED_MAX, Fleet, stored_text};
-use crate::source::catalog::spec::MetricGate;
-use crate::state::command::Bits;
-use crate::state::rollout::{Rollout, State, Step, WaveGroup};
+use crate::state::rollout::{Rollout, State, Step};
 
 /// The latest verdict on all gates of the current group. Times are fleet time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::{Digest, Identity, Permit};
 use roaring::RoaringBitmap;
 
 use super::bundle::GuardHold;
 use super::{Bundle, FAILED_NAMED_MAX, Fleet, Refused};
-use crate::feature::Feature;
-use crate::state::command::{BundleMoves, Command, Pair};
+use crate::state::command::{BundleMoves, Command};
 use crate::state::rollout::Step;
 
 impl Fleet {

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::EventType;
 use imbl::{OrdMap, Vector};
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused};
-use crate::feature::Feature;
 use crate::limits;
-use crate::source::catalog::spec::EventType;
 
 /// Has entries only for the sources and bundles that a Notification covers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+
 use super::command::Command;
 use super::rollout::State;
 use super::{Bundle, Fleet, Refused, SessionId};
-use crate::feature::Feature;
 
 impl Fleet {
     #[must_use]

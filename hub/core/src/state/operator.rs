@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use globset::Glob;
+use hub_desired::feature::Feature;
+use hub_desired::source::selector::check_label;
 use proto_model::plural::counted;
 use proto_model::{Digest, name};
 
 use super::{
     Audit, CommandOutput, Fleet, HeldDeletion, Refused, Request, TokenState, held, held_digest, results, stored_text,
 };
-use crate::feature::Feature;
 use crate::limits;
-use crate::source::selector::check_label;
 use crate::state::command::{OperatorAction, OperatorRequest, RolloutAction, Token};
 use crate::state::rollout::Attribution;
 

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::command::Pair;
 use super::{Bundle, Column, Fleet};
 
 pub(super) struct Peers {

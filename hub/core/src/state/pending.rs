@@ -1,66 +1,19 @@
-//! The goal of a cluster whose generated values are not rendered yet, from level 9, or whose late values are not
-//! checked yet, from level 10.
+//! Finds the clusters with a [pending](hub_desired::goal::pending) goal, and fills those goals.
 //!
-//! A *pending* goal is a [withheld](super::withheld) goal that promises certain content: its variables identify
-//! the chart's template and the cluster's variables. A `Fill` command replaces it in place, so the rollout, its approvals
-//! and its revision stay the same. A different promise is a change like any other.
+//! A `Fill` command replaces a pending goal in place, so the rollout, its approvals and its revision stay the same.
 //!
 //! **Invariant:** a wave waits for its pending clusters. Only the head commit is rendered, so no goal queues behind one
 //! that has any.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use proto_model::{Digest, Value, Variables, Variant};
+use hub_desired::goal::Pair;
+use hub_desired::goal::pending::{digest, unchecked_digest};
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::command::Pair;
 use super::rollout::{Attribution, State};
-use super::{Bundle, Fleet, stored_text, withheld};
-
-const RENDERED: &str = "rendered";
-
-#[must_use]
-pub fn variant() -> Variant {
-    let mut variant = withheld::variant();
-    variant.settings.namespace = Some("pending".into());
-    variant
-}
-
-/// The digest of [`variant`].
-#[must_use]
-pub fn digest() -> Digest {
-    static DIGEST: LazyLock<Digest> = LazyLock::new(|| variant().digest());
-    *DIGEST
-}
-
-/// The variant of a goal that awaits only the check of its late values.
-#[must_use]
-pub fn unchecked_variant() -> Variant {
-    let mut variant = withheld::variant();
-    variant.settings.namespace = Some("unchecked".into());
-    variant
-}
-
-/// The digest of [`unchecked_variant`].
-#[must_use]
-pub fn unchecked_digest() -> Digest {
-    static DIGEST: LazyLock<Digest> = LazyLock::new(|| unchecked_variant().digest());
-    *DIGEST
-}
-
-/// The promise of a template with these variables. `rendered` is the template as it is stored, without health checks.
-#[must_use]
-pub fn table(template: Digest, rendered: Digest, variables: &Variables) -> Variables {
-    let promise = Digest::of_parts([&template.0[..], &variables.digest().0]);
-    let entries = [("template", promise), (RENDERED, rendered)];
-    Variables::from_iter(entries.map(|(name, digest)| (name.to_owned(), Value::Text(digest.to_string()))))
-}
-
-/// The stored template that a [`table`] names.
-#[must_use]
-pub fn template(table: &Variables) -> Option<Digest> {
-    table.0.get(RENDERED)?.text().parse().ok()
-}
+use super::{Bundle, Fleet, stored_text};
 
 impl Fleet {
     /// Takes the number of a pair.
@@ -69,12 +22,12 @@ impl Fleet {
     }
 
     /// The clusters whose goal from Git awaits generated values.
-    pub(crate) fn pending_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
+    pub fn pending_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
         self.promised_clusters(bundle, &digest())
     }
 
     /// The clusters whose goal from Git awaits the check of their late values.
-    pub(crate) fn unchecked_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
+    pub fn unchecked_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
         self.promised_clusters(bundle, &unchecked_digest())
     }
 

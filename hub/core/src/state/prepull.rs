@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::source::catalog::spec::Offline;
+use hub_desired::waves::WaveGroup;
 use imbl::OrdMap;
 use proto_model::prepull::{Problem, Progress};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::Fleet;
-use super::command::{Bits, Pair};
-use super::rollout::{Rollout, WaveGroup};
-use crate::source::catalog::spec::Offline;
+use super::rollout::Rollout;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

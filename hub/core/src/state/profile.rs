@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::selector::{Selector, with_facts};
 use proto_model::profile::{NODES, Profile};
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
 use super::{Cluster, Fleet, Refused, SessionId};
-use crate::feature::Feature;
 use crate::limits;
-use crate::source::selector::{Selector, with_facts};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -22,7 +22,7 @@ pub struct StoredProfile {
 }
 
 impl StoredProfile {
-    pub(crate) fn facts(stored: Option<&Self>) -> &BTreeMap<String, String> {
+    pub fn facts(stored: Option<&Self>) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         stored.map_or(&NONE, |stored| &stored.reported.facts)
     }

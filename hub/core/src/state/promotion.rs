@@ -22,6 +22,8 @@ mod retention;
 
 use std::sync::Arc;
 
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +32,6 @@ pub use eligibility::Eligibility;
 use super::rollout::{Attribution, State};
 use super::{Bundle, Column, Fleet, stored_text};
 use crate::limits;
-use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

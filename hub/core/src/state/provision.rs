@@ -3,10 +3,10 @@
 //! **Invariant:** such a token is created only for a name without an enrolled key, and a name has at most one that can
 //! still be used.
 
+use hub_desired::feature::Feature;
 use proto_model::time;
 
 use super::{Fleet, Refused, TokenState, stored_text};
-use crate::feature::Feature;
 use crate::limits;
 use crate::state::command::{ProvisionToken, TokenOrigin};
 

@@ -12,12 +12,13 @@ mod evidence;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions, results, stored_text};
-use crate::feature::Feature;
-use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
+use crate::state::command::{ResyncedBundle, ResyncedCluster};
 
 /// The epoch of a hub that was never recovered.
 const FIRST_EPOCH: u64 = 1;

@@ -11,7 +11,7 @@ use super::{Bundle, Column, Fleet};
 
 impl Bundle {
     /// Whether this is a renamed stage before its first promotion. Its goal has only the clusters that have come since.
-    pub(crate) fn has_only_inherited_content(&self) -> bool {
+    pub fn has_only_inherited_content(&self) -> bool {
         let is_unpromoted = self.stage.as_ref().is_some_and(|stage| stage.from.is_some() && stage.promoted == 0);
         is_unpromoted && self.releases.is_empty() && !self.proven.is_empty()
     }
@@ -49,10 +49,7 @@ impl Fleet {
     }
 
     /// The former names of a bundle that clusters still run. They share revisions with it.
-    pub(crate) fn renamed_from<'a>(
-        &'a self,
-        bundle: &'a Bundle,
-    ) -> impl Iterator<Item = (&'a String, &'a Arc<Bundle>)> {
+    pub fn renamed_from<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = (&'a String, &'a Arc<Bundle>)> {
         let is_inherited = |old: &Bundle| {
             old.revisions
                 .completed()

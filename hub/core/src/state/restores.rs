@@ -11,13 +11,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
 use proto_model::delta::Strays;
 use proto_model::verdict::KEPT_OBJECTS_MAX;
 use proto_model::{Digest, Permit, Variables, limits};
 
-use super::command::{GoalPart, Pair, RestoreFinding, ResyncedBundle};
-use super::{Bundle, Fleet, Identities, Refused};
-use crate::feature::Feature;
+use super::command::{GoalPart, RestoreFinding, ResyncedBundle};
+use super::{Bundle, Fleet, Refused};
 
 /// The assignment of a stray bundle. No such variant exists, so it is lost from the start.
 fn stand_in(objects: Digest) -> Pair {

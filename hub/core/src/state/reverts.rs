@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::Guard;
 use proto_model::revert::RevertPermit;
 use proto_model::{Digest, Permit};
 
 use super::{Bundle, Fleet, Refused};
-use crate::feature::Feature;
-use crate::source::catalog::Guard;
 use crate::state::command::RolloutAction;
 use crate::state::rollout::Attribution;
 
@@ -22,7 +22,7 @@ impl Bundle {
     }
 
     /// The apply rules that a new assignment needs, whatever its variant.
-    pub(crate) fn required_rules(&self) -> u32 {
+    pub fn required_rules(&self) -> u32 {
         if self.assigns_with_revert() { Feature::CutOffReverts.apply_rules() } else { 0 }
     }
 

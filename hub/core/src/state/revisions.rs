@@ -16,6 +16,8 @@ mod undo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -24,9 +26,7 @@ pub(super) use undo::Goal;
 use undo::{Content, Undo};
 
 use super::{Bundle, Column, Fleet, Grouped};
-use crate::feature::Feature;
 use crate::limits;
-use crate::state::command::Pair;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,7 +76,7 @@ impl Revisions {
     }
 
     /// Most recent first.
-    pub(crate) fn completed(&self) -> impl Iterator<Item = &Revision> {
+    pub fn completed(&self) -> impl Iterator<Item = &Revision> {
         self.completed.iter().rev().filter_map(|id| self.get(id))
     }
 
@@ -125,7 +125,7 @@ impl Bundle {
     }
 
     /// The most recent revision that completed, other than the current one.
-    pub(crate) fn last_completed_revision(&self) -> Option<&Revision> {
+    pub fn last_completed_revision(&self) -> Option<&Revision> {
         let current = self.current_revision()?;
         self.revisions.completed().find(|revision| revision.id != current.id)
     }
@@ -264,7 +264,7 @@ impl Fleet {
     }
 
     /// Each cluster's pair in [`Bundle::last_completed_revision`].
-    pub(crate) fn last_completed_pairs(&self, bundle: &Bundle) -> Option<BTreeMap<u32, Pair>> {
+    pub fn last_completed_pairs(&self, bundle: &Bundle) -> Option<BTreeMap<u32, Pair>> {
         let goal = self.goal_at(bundle, &bundle.last_completed_revision()?.id)?;
         Some(goal.into_iter().map(|(cluster, (pair, _))| (cluster, pair)).collect())
     }

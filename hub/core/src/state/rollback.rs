@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, QueuedGoal, Refused, results, stored_text};
-use crate::feature::Feature;
-use crate::state::command::Bits;
 use crate::state::rollout::{Attribution, Rollout, State};
 
 impl Fleet {

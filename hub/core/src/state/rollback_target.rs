@@ -4,14 +4,14 @@
 
 use std::collections::BTreeSet;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::peers::Peers;
 use super::revisions::Goal;
 use super::{Bundle, Fleet, Release, Revision};
-use crate::feature::Feature;
-use crate::state::command::Pair;
 use crate::state::rollout::State;
 
 /// The content that a rollback would deploy.

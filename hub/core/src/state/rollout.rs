@@ -11,15 +11,15 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::waves::WaveGroup;
 use imbl::OrdMap;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-pub use crate::state::stored_text::wave_title as title;
-
-use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Bits, Observed};
+use crate::state::command::Observed;
 use crate::state::relapses::RELAPSE_MILLIS;
 use crate::state::soaks::UNNOTICED_OUTAGE_MILLIS;
 use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses, Soaks};
@@ -121,16 +121,6 @@ pub struct Rollout {
     /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there. From level 10.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub broken: Bits,
-}
-
-/// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct WaveGroup {
-    /// Index in the policy. The index after the last wave holds the clusters that match no wave.
-    pub wave: u32,
-    /// Value of the wave's `groupBy` label; empty for clusters without that label.
-    pub group: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

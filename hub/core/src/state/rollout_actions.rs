@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use imbl::OrdSet;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, Refused, Release, results};
-use crate::feature::Feature;
 use crate::limits;
 use crate::state::command::RolloutAction;
 use crate::state::rollout::{Attribution, Rollout, State};
@@ -99,7 +99,7 @@ impl Fleet {
     }
 
     /// The state after an action, for previews; `None` if the action would be refused.
-    pub(crate) fn after_action(&self, name: &str, action: &RolloutAction) -> Option<Self> {
+    pub fn after_action(&self, name: &str, action: &RolloutAction) -> Option<Self> {
         let goal = self.action_digest(self.bundles.get(name)?, action);
         let by = Attribution { actor: String::new(), reason: "preview".into() };
         let mut next = self.clone();
@@ -177,7 +177,7 @@ impl Fleet {
 
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
     /// which it was rejected gets it with different variables, which tests whether they fix it.
-    pub(crate) fn is_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
+    pub fn is_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
         let rejected = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
         if rejected().any(|(bad, now)| bad == now) {
             return true;

@@ -11,12 +11,12 @@
 //! | 10 | Passing | 20 | |
 //! | 13 | Failing | | 14, because it has not passed a soak since minute 9 |
 
+use hub_desired::goal::Bits;
 use proto_model::verdict::Verdict;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::Column;
-use super::command::Bits;
 use super::rollout::Rollout;
 
 /// The time before an outage is noticed, which is no proof. It decides what is stored, so it cannot change within a level.

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use proto_model::name;
 
 use super::{Fleet, Refused, Rewind, Source, stored_text};
-use crate::feature::Feature;
 use crate::limits;
 
 impl Fleet {
@@ -53,7 +53,7 @@ impl Fleet {
     }
 
     /// Orders two commits of a bundle's source. One that the source no longer remembers counts as the oldest.
-    pub(crate) fn commit_order(&self, bundle: &str, left: &str, right: &str) -> Ordering {
+    pub fn commit_order(&self, bundle: &str, left: &str, right: &str) -> Ordering {
         let source = self.sources.get(bundle.split('/').next().unwrap_or_default());
         let position = |commit: &str| source?.heads.iter().rposition(|head| head == commit);
         position(left).cmp(&position(right))

@@ -2,44 +2,32 @@
 //!
 //! **Do not reword these.** They are replicated state. Replicas compare state digests and stop the minority, so a replica
 //! with other text would be stopped after an upgrade. New wording needs a new [`LEVEL`](super::LEVEL), with the old text kept
-//! for lower levels. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`] and `counted`. Refusals
-//! are not stored and may change freely.
+//! for lower levels. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`], [`waves::title`]
+//! and `counted`. Refusals are not stored and may change freely.
 
+use hub_desired::waves::{self, WaveGroup};
 use proto_model::plural::counted;
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, time};
 
 use super::{Audit, Fleet, template};
-use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{
     AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
     SubjectKind,
 };
-use crate::state::rollout::{Attribution, State, WaveGroup};
+use crate::state::rollout::{Attribution, State};
 
 /// The author of audit lines that no operator caused.
-pub(crate) const HUB: &str = "drover-hub";
+pub const HUB: &str = "drover-hub";
 /// The author of the request that supersedes a deadlocked rollout. It differs from [`HUB`], whose aborts mean that a
 /// rollout never started, and is not a valid name of an operator.
 pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
 /// The author of an abort that follows a rollback in an earlier stage.
-pub(crate) const PROMOTION: &str = "drover-hub (promotion)";
+pub const PROMOTION: &str = "drover-hub (promotion)";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
-pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
+pub const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
 /// The failure message of a cluster that was disconnected when it failed.
 pub(crate) const SPOKE_DISCONNECTED: &str = "its spoke was not heard";
-
-/// The name of a wave and its group, as history and status show it.
-#[must_use]
-pub fn wave_title(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
-    let wave = policy.waves.get(group.wave as usize);
-    let name = match wave.and_then(|wave| wave.name.as_ref()) {
-        Some(name) => name.clone(),
-        None if wave.is_none() => "the clusters that match no wave".into(),
-        None => format!("wave {}", group.wave + 1),
-    };
-    if group.group.is_empty() { name } else { format!("{name}, {}", group.group) }
-}
 
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
@@ -69,7 +57,7 @@ pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
         RolloutAction::Approve { wave } => Some(WaveGroup { wave: *wave, group: String::new() }),
         _ => rollout.current.clone(),
     };
-    let at = group.map(|group| format!(", {}", wave_title(&rollout.policy, &group))).unwrap_or_default();
+    let at = group.map(|group| format!(", {}", waves::title(&rollout.policy, &group))).unwrap_or_default();
     format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
 }
 
@@ -94,18 +82,18 @@ pub fn audit_message(stored: &str) -> String {
 }
 
 impl Audit {
-    pub(crate) fn is_rollback_of(&self, bundle: &str) -> bool {
+    pub fn is_rollback_of(&self, bundle: &str) -> bool {
         self.action.starts_with(&format!("rolled {bundle} back to release "))
     }
 
-    pub(crate) fn is_supersession_of(&self, bundle: &str, rollout: u64) -> bool {
+    pub fn is_supersession_of(&self, bundle: &str, rollout: u64) -> bool {
         self.action.starts_with(&format!("superseded the rollout of {bundle}: number {rollout},"))
     }
 }
 
 impl State {
     /// Whether the hub refused to start the rollout, because its content failed or was aborted before.
-    pub(crate) fn is_refused(&self) -> bool {
+    pub fn is_refused(&self) -> bool {
         matches!(self, Self::Aborted(Attribution { actor, .. }) if actor == HUB)
     }
 }
@@ -317,7 +305,7 @@ pub(super) fn failed_by_metric_gate(reason: &str) -> String {
     format!("{FAILED_WHILE_HEALTHY}{reason}")
 }
 
-pub(crate) fn is_failure_by_metric_gate(message: &str) -> bool {
+pub fn is_failure_by_metric_gate(message: &str) -> bool {
     message.starts_with(FAILED_WHILE_HEALTHY)
 }
 

@@ -9,15 +9,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::{OnFailure, RolloutPolicySpec};
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::{ApprovalScope, Bundle, Column, Fleet, Relapses, stored_text};
-use crate::feature::Feature;
-use crate::source::catalog::Guard;
-use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec};
-use crate::state::command::{Bits, Pair, RolloutAction};
+use crate::state::command::RolloutAction;
 use crate::state::rollout::{Attribution, Rollout, State, Step};
 
 /// A goal from Git that waits for the current rollout to end.
@@ -309,7 +310,7 @@ impl Fleet {
     }
 
     /// Whether a commit other than the failed one waits for a rollback to end.
-    pub(crate) fn has_waiting_fix(&self, bundle: &Bundle) -> bool {
+    pub fn has_waiting_fix(&self, bundle: &Bundle) -> bool {
         let is_queued = || bundle.queued.as_ref().is_some_and(|next| !self.is_rejected(bundle, &next.goal));
         bundle.is_rolling_back() && bundle.pinned.is_none() && (is_queued() || self.next_candidate(bundle).is_some())
     }
@@ -526,7 +527,7 @@ impl Bundle {
     }
 
     /// Whether the goal is a rollback target instead of the goal from Git.
-    pub(crate) fn is_rolling_back(&self) -> bool {
+    pub fn is_rolling_back(&self) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback)
     }
 

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::feature::Feature;
 use proto_model::limits;
 use proto_model::suspend::CLUSTER;
 use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, results, stored_text};
-use crate::feature::Feature;
 use crate::state::command::{BulkSuspension, ExpiredSuspension};
 
 /// The suspensions of a cluster, by scope: a full bundle name or [`CLUSTER`].

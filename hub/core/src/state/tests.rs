@@ -4,18 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::removals::Identities;
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, GroupKind, Health, Identity, Report, Sync};
 
 use super::*;
-use crate::desired::publish::{self, DesiredBundle};
 use crate::leader::proposals::ProposalQueue;
 use crate::limits;
 use crate::planner::guard;
-use crate::planner::guard::{Facts, Identities};
-use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair, Token};
+use crate::planner::guard::Facts;
+use crate::publish::{self, DesiredBundle};
+use crate::state::command::{Command, Entry, OperatorAction, OperatorRequest, Token};
 
 mod atomicity;
 mod budgets;
@@ -33,7 +35,6 @@ mod rollout;
 mod suspend_and_remove;
 mod unproven;
 mod version_skew;
-mod versions;
 
 /// Fake facts: the objects, dependencies and apply rules of each variant.
 #[derive(Default)]
@@ -161,7 +162,7 @@ impl Hub {
 
     /// Publishes `web` to some clusters with a guard that allows no deletions, and returns that guard.
     fn publish_strictly(&mut self, commit: &str, web: Pair, to: &[&str]) -> Guard {
-        let none = crate::source::catalog::Allowance { percent: None, count: Some(0) };
+        let none = hub_desired::source::catalog::Allowance { percent: None, count: Some(0) };
         let strict = Guard { max_deleted_objects: none, ..Guard::default() };
         let goal = vec![(web, to.iter().map(|name| self.fleet.clusters[*name].number).collect())];
         let wanted = DesiredBundle { path: "web".into(), guard: strict.clone(), goal, ..DesiredBundle::default() };

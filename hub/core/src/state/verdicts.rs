@@ -3,15 +3,15 @@
 //! **Invariant:** rollouts, proofs and `drover wait` ask [`Bundle::is_passing`]. Dependencies and transfers need a cluster
 //! that is Healthy now, and ask [`Bundle::is_settled`].
 
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::Offline;
 use proto_model::verdict::{ReleaseStatus, Verdict};
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use super::Bundle;
-use super::command::Bits;
 use super::rollout::{Rollout, State};
-use crate::source::catalog::spec::Offline;
 
 /// The position of the first of these sets in the flags of [`Observed`](super::command::Observed).
 const FIRST_FLAG: u16 = 5;
@@ -175,7 +175,7 @@ impl Bundle {
     }
 
     /// Whether all that the current wave has updated is without evidence, so that only an operator or a fix can help.
-    pub(crate) fn awaits_evidence(&self) -> bool {
+    pub fn awaits_evidence(&self) -> bool {
         let Some(rollout) =
             self.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)
         else {

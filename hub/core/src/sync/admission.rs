@@ -3,12 +3,12 @@
 //! **Invariant:** a report counts only in the cluster's latest session, whichever replica forwards it and whatever the
 //! clocks say.
 
+use hub_desired::feature::Feature;
 use proto_model::ansible::Backend;
 use proto_model::delta::{Hello, Refusal};
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 
-use crate::feature::Feature;
 use crate::state::command::{Command, Quarantine};
 use crate::state::{Cluster, Fleet, SessionId};
 

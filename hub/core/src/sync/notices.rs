@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::spec::RollbackHooks;
 use proto_model::verdict::{Rollback, RolloutNotice, release_id};
 
-use crate::feature::Feature;
-use crate::source::catalog::spec::RollbackHooks;
-use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
 /// The notices of one stream. Empty outside rollouts.

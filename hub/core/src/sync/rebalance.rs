@@ -125,11 +125,11 @@ pub fn may_redirect(fleet: &Fleet, cluster: &str) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use hub_desired::goal::Bits;
     use proto_model::Permit;
     use proto_model::revert::RevertPermit;
 
     use super::*;
-    use crate::state::command::Bits;
     use crate::state::{Bundle, Cluster};
 
     /// Runs three replicas for two hours. `route` gets the old and the wanted replica, and returns where the spoke

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
 use proto_model::assign::Entry;
 use proto_model::delta::Recount;
 use proto_model::{Digest, Variables, limits};
 
 use super::target::Target;
-use crate::planner::guard::Identities;
 use crate::state::Fleet;
-use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
+use crate::state::command::{ResyncedBundle, ResyncedCluster};
 
 /// Keeps each command below the size limit of an entry.
 const BUNDLES_PER_COMMAND: usize = 100;

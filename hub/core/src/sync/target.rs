@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
 use proto_model::assign::{self, Entry};
 use proto_model::delta::HeldEntry;
 use proto_model::{Assignment, Digest, Fence, Permit, Variables};
 
-use crate::state::command::Pair;
 use crate::state::{Cluster, Fleet};
 
 /// The digests of a spoke's entries, sorted by bundle. Clones share them.

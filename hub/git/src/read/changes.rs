@@ -7,7 +7,7 @@ use std::path::Path;
 
 use gix::ObjectId;
 use gix::objs::tree::{EntryKind, EntryRef};
-use hub_core::source::tree::{Changes, File, Mode, is_declaration, path_of};
+use hub_desired::source::tree::{Changes, File, Mode, is_declaration, path_of};
 
 use super::{Blobs, Reader, Tree, admit_declaration, read, root_tree};
 use crate::error::ReadError;

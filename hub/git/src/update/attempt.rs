@@ -8,10 +8,10 @@ use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
 use gix::objs::Kind;
 use gix::remote::fetch::Shallow;
-use hub_core::desired::lock::Lock;
-use hub_core::image_updates::markers::{self, Mark};
-use hub_core::image_updates::message::{self, Images};
-use hub_core::image_updates::{Image, MarkedValue, Outcome, PolicyReport, Problem, pins};
+use hub_desired::desired::lock::Lock;
+use hub_desired::image_updates::markers::{self, Mark};
+use hub_desired::image_updates::message::{self, Images};
+use hub_desired::image_updates::{Image, MarkedValue, Outcome, PolicyReport, Problem, pins};
 
 use super::branch::{self, Branch};
 use super::lock::{LockEdit, Tracked};

@@ -3,8 +3,8 @@
 
 use gix::ObjectId;
 use gix::bstr::{BString, ByteSlice as _};
-use hub_core::image_updates::markers;
-use hub_core::image_updates::message::Images;
+use hub_desired::image_updates::markers;
+use hub_desired::image_updates::message::Images;
 use proto_model::printable;
 
 use super::history::{self, Commit};

@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use hub_core::image_updates::Forge;
-use hub_core::image_updates::message::Images;
-use hub_core::image_updates::pull_requests::{PullRequest, PullRequests, Request, State};
-use hub_core::notifications::Response;
-use hub_core::source::credentials::Login;
 use hub_credentials::Credentials;
+use hub_desired::http_response::Response;
+use hub_desired::image_updates::Forge;
+use hub_desired::image_updates::message::Images;
+use hub_desired::image_updates::pull_requests::{PullRequest, PullRequests, Request, State};
+use hub_desired::source::credentials::Login;
 use hub_http::{Proxy, rate_limit_secs};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use reqwest::{Client, Method, Url};

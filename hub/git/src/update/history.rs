@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
 
 use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
-use hub_core::image_updates::Image;
-use hub_core::image_updates::message::{self, Images};
-use hub_core::image_updates::reverts::{self, Effect};
+use hub_desired::image_updates::Image;
+use hub_desired::image_updates::message::{self, Images};
+use hub_desired::image_updates::reverts::{self, Effect};
 
 use super::marked::{File, Scanner};
 use super::objects::{self, unreadable};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use gix::ObjectId;
 use gix::bstr::{BString, ByteSlice as _};
 use gix::objs::Kind;
-use hub_core::desired::lock::{LOCK_FILE, Lock};
-use hub_core::image_updates::message::Images;
-use hub_core::image_updates::{markers, pins};
+use hub_desired::desired::lock::{LOCK_FILE, Lock};
+use hub_desired::image_updates::message::Images;
+use hub_desired::image_updates::{markers, pins};
 
 use super::branch::{self, Branch};
 use super::marked::{File, Scanner};

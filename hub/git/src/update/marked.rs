@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use gix::ObjectId;
 use gix::bstr::{BString, ByteSlice as _};
-use hub_core::image_updates::Problem;
-use hub_core::image_updates::charts::{self, Charts};
-use hub_core::image_updates::markers::{self, Mark, Scan};
+use hub_desired::image_updates::Problem;
+use hub_desired::image_updates::charts::{self, Charts};
+use hub_desired::image_updates::markers::{self, Mark, Scan};
 
 use super::objects::{self, Entry};
 use crate::limits;

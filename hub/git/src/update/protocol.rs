@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use hub_core::image_updates::charts::Charts;
-use hub_core::image_updates::message::Images;
-use hub_core::image_updates::{Image, PolicyReport, Problem};
-use hub_core::source::image::TagSelection;
+use hub_desired::image_updates::charts::Charts;
+use hub_desired::image_updates::message::Images;
+use hub_desired::image_updates::{Image, PolicyReport, Problem};
+use hub_desired::source::image::TagSelection;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Serialize, Deserialize)]

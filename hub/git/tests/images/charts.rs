@@ -1,7 +1,7 @@
 //! A chart's version and its pin change together, on the tracked branch and on a proposal's branch.
 
-use hub_core::desired::lock::{Lock, Locked, Origin};
-use hub_core::image_updates::{Image, Outcome};
+use hub_desired::desired::lock::{Lock, Locked, Origin};
+use hub_desired::image_updates::{Image, Outcome};
 use hub_git::{PolicyUpdate, WriteOptions};
 use proto_model::Digest;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use hub_core::image_updates::Forge;
+use hub_desired::image_updates::Forge;
 use serde_json::{Value as Json, json};
 
 use super::*;

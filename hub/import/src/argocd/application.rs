@@ -1,6 +1,6 @@
 //! Translates an Application's destination, sync policy and ignored differences.
 
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use serde_json::json;
 
 use super::clusters::Clusters;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::source::selector::{Operator, Selector};
+use hub_desired::source::selector::{Operator, Selector};
 
 use crate::context::{Context, Labels};
 use crate::finding::{Cause, Finding, Level};

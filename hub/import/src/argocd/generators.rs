@@ -1,7 +1,7 @@
 //! Evaluates an ApplicationSet's generators into sets of parameters.
 
-use hub_core::limits;
-use hub_core::source::yaml;
+use hub_desired::limits;
+use hub_desired::source::yaml;
 use serde_json::{Value as Json, json};
 
 use super::clusters::{BY_NAME, Cluster, Clusters, INSTALLATION_LABEL, SECRET_LABEL};

@@ -118,7 +118,7 @@ impl<'a> Git<'a> {
     fn matching_files(&self) -> Vec<&'a str> {
         let repository = &self.context.repository;
         let files = repository.snapshot.files.keys().map(String::as_str);
-        let all: Vec<&str> = files.filter(|path| !hub_core::source::tree::is_declaration(path)).collect();
+        let all: Vec<&str> = files.filter(|path| !hub_desired::source::tree::is_declaration(path)).collect();
         // By default Argo CD runs `git ls-files`, in which `*` also matches `/`.
         let greedy =
             self.select(&all, |text| Some(Glob::new(&simple(text.trim_start_matches("./"))).ok()?.compile_matcher()));

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::source::tree::Snapshot;
+use hub_desired::source::tree::Snapshot;
 use serde_json::json;
 
 use super::row::has_references;

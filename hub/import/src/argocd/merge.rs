@@ -1,8 +1,8 @@
 //! The merge generator. A row for many clusters is split into one for each exception and one for the rest, so that a
 //! cluster which joins later gets the defaults.
 
-use hub_core::limits;
-use hub_core::source::selector::Selector;
+use hub_desired::limits;
+use hub_desired::source::selector::Selector;
 use serde_json::Value as Json;
 
 use super::clusters::{BY_NAME, Clusters};

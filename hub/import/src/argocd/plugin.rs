@@ -1,6 +1,6 @@
 //! Recognises config management plugins that only run Kustomize.
 
-use hub_core::source::yaml;
+use hub_desired::source::yaml;
 use serde_json::Value as Json;
 
 use crate::context::Context;

@@ -1,7 +1,7 @@
 //! The parameters of one generated Application. A row can stand for many clusters or folders: its parameters then have
 //! references such as `${cluster.name}`, which a template may copy but must not compute with.
 
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use serde_json::Value as Json;
 
 use crate::values::Values;

@@ -132,7 +132,7 @@ fn directory(context: &Context<'_>, source: &Field<'_>, folder: &str, unit: &mut
         let advice = format!("{file} is Jsonnet, which is not supported; commit its output, and deploy that folder");
         return Err(source.get("path").skip(&advice));
     }
-    files.retain(|(path, name)| is_manifest_name(name) && !hub_core::source::tree::is_declaration(path));
+    files.retain(|(path, name)| is_manifest_name(name) && !hub_desired::source::tree::is_declaration(path));
     let deep = |pattern: &String| match pattern.strip_suffix("/*") {
         Some(folder) => format!("{folder}/**"),
         None if is_recursive && pattern.starts_with('*') => format!("**/{pattern}"),

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hub_core::limits;
-use hub_core::source::selector::Selector;
+use hub_desired::limits;
+use hub_desired::source::selector::Selector;
 
 use super::clusters::{self, Clusters, SECRET_LABEL, Secrets};
 use super::{application, set};

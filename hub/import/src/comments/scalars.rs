@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use hub_core::limits;
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::limits;
+use hub_desired::source::yaml::{self, Data, Node};
 use serde_json::Value as Json;
 
 use crate::context::Context;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use hub_core::source::selector::Selector;
+use hub_desired::source::selector::Selector;
 use serde_json::json;
 
 use super::targets::{self, Groups};

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::selector::{Operator, Selector};
+use hub_desired::source::selector::{Operator, Selector};
 
 use crate::context::{Context, Labels};
 use crate::finding::{Cause, Finding, Level};

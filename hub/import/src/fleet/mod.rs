@@ -12,7 +12,7 @@ mod targets;
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use hub_core::limits;
+use hub_desired::limits;
 
 use crate::context::Context;
 use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::source::tree::Mode;
+use hub_desired::source::tree::Mode;
 
 use super::clusters::LOCAL_WORKSPACE;
 use super::{GROUP, is_config};

@@ -1,7 +1,7 @@
 //! Turns Fleet's targets, which name clusters, groups or labels, into selectors.
 
-use hub_core::limits;
-use hub_core::source::selector::Selector;
+use hub_desired::limits;
+use hub_desired::source::selector::Selector;
 
 use super::clusters::{Clusters, LOCAL_WORKSPACE};
 use crate::context::{Context, Labels};

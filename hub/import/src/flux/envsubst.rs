@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::limits;
-use hub_core::source::yaml;
+use hub_desired::limits;
+use hub_desired::source::yaml;
 use serde_json::Value as Json;
 
 use crate::unit::Supply;

@@ -1,7 +1,7 @@
 //! Translates an ImagePolicy with its ImageRepository and the ImageUpdateAutomations that commit it.
 
-use hub_core::source::image::is_tag;
-use hub_core::source::selector::Selector;
+use hub_desired::source::image::is_tag;
+use hub_desired::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
 use super::sources::{Location, Pool, key_at, key_of};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use hub_core::source::yaml::Node;
+use hub_desired::source::yaml::Node;
 
 use crate::comments::document_at;
 use crate::context::Context;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::selector::Selector;
-use hub_core::source::yaml;
+use hub_desired::source::selector::Selector;
+use hub_desired::source::yaml;
 use serde_json::{Value as Json, json};
 
 use super::kustomization::common;

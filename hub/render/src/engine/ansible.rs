@@ -4,9 +4,9 @@ mod links;
 
 use std::borrow::Cow;
 
-use hub_core::desired::{AnsibleFile, RenderInput, VariantMeta};
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted::{self, Format};
+use hub_desired::desired::{AnsibleFile, RenderInput, VariantMeta};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted::{self, Format};
 use proto_model::Object;
 use proto_model::ansible::{file, project};
 

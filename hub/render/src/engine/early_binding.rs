@@ -1,8 +1,8 @@
 //! Substitutes early variables into the inputs of Helm and Kustomize. Values are inserted after parsing, so that they
 //! cannot inject YAML syntax.
 
-use hub_core::desired::early_binding::{self, ListedVariables};
-use hub_core::source::yaml;
+use hub_desired::desired::early_binding::{self, ListedVariables};
+use hub_desired::source::yaml;
 use proto_model::Variables;
 use proto_model::bind::{CLUSTER, is_flux};
 use proto_model::variant::Binds;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted;
-use hub_core::source::yaml::{self, Data, Key, Node};
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted;
+use hub_desired::source::yaml::{self, Data, Key, Node};
 use proto_model::encrypted::{FILES_FIELD, VALUE_FIELDS};
 use proto_sops::{EncryptedFile, is_ciphertext};
 use serde_json::Value as Json;

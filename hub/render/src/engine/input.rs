@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use hub_core::desired::resolve;
-use hub_core::desired::{Base, RenderInput};
-use hub_core::source::catalog::{Defect, DefectReason};
+pub(crate) use hub_desired::desired::resolve;
+use hub_desired::desired::{Base, RenderInput};
+use hub_desired::source::catalog::{Defect, DefectReason};
 use proto_model::Digest;
 
 use crate::error::{at_file, too_large, too_many_bytes};

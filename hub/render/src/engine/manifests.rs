@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::meta::{MetaError, ObjectMeta};
-use hub_core::desired::{RenderInput, VariantMeta};
-use hub_core::source::catalog::Defect;
-use hub_core::source::kind_scope::{self, Scope};
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::desired::meta::{MetaError, ObjectMeta};
+use hub_desired::desired::{RenderInput, VariantMeta};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::kind_scope::{self, Scope};
+use hub_desired::source::yaml::{self, Data, Node};
 use proto_model::object::identity;
 use proto_model::{GroupKind, Identity, Object};
 use serde_json::Value as Json;

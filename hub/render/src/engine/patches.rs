@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::{Patch, RenderInput};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{Patch, RenderInput};
+use hub_desired::source::catalog::Defect;
 use proto_model::Identity;
 use proto_model::object::identity;
 use serde_json::{Value as Json, json};

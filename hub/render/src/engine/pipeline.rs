@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub_core::desired::{Engine, RenderInput};
-use hub_core::source::catalog::{Defect, DefectReason};
+use hub_desired::desired::{Engine, RenderInput};
+use hub_desired::source::catalog::{Defect, DefectReason};
 
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::input::Read;

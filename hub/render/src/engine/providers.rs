@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::desired::RenderInput;
+use hub_desired::desired::RenderInput;
 use proto_model::Digest;
 
 use crate::engine::encrypted;

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use hub_core::desired::lock::Origin;
-use hub_core::source::credentials::{Access, Login, SYSTEM_CA_PATHS, basic_auth};
-use hub_core::source::image::is_docker_hub;
+use hub_desired::desired::lock::Origin;
+use hub_desired::source::credentials::{Access, Login, SYSTEM_CA_PATHS, basic_auth};
+use hub_desired::source::image::is_docker_hub;
 use serde_json::{Map, json};
 use zeroize::Zeroizing;
 

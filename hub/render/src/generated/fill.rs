@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hub_core::desired::{RenderInput, VariantMeta};
+use hub_desired::desired::{RenderInput, VariantMeta};
 use proto_model::generated::{GENERATED, KEEP_DATA};
 use proto_model::{Digest, Object, object};
 use serde_json::{Value as Json, json};

@@ -9,8 +9,8 @@
 //! The passwords share no word, so each is a *whole* value, and is numbered first. The URLs share `app`, so they are split
 //! into tokens, and only those that differ are replaced. Equal values get one number, which keeps the two fields consistent.
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{Data, Node};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::ObjectPolicy;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::Hook;

@@ -1,7 +1,7 @@
 //! Tests masking and filling, with a function in place of the chart.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::desired::RenderInput;
+use hub_desired::desired::RenderInput;
 use proto_model::Object;
 use proto_model::generated::{GENERATED, KEEP_DATA};
 use serde_json::{Value as Json, json};

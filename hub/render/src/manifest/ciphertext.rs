@@ -1,7 +1,7 @@
 //! Refuses SOPS ciphertext that a spoke would apply without decrypting it.
 
-use hub_core::desired::sops;
-use hub_core::source::yaml::Node;
+use hub_desired::desired::sops;
+use hub_desired::source::yaml::Node;
 use proto_model::encrypted::{FILES_FIELD, VALUE_FIELDS};
 use proto_sops::is_ciphertext;
 use serde_json::Value as Json;

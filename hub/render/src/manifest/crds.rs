@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::source::yaml::Node;
+use hub_desired::source::yaml::Node;
 use proto_model::crd;
 use serde_json::Value as Json;
 

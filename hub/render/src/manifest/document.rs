@@ -1,8 +1,8 @@
 //! Parses files into manifests with their locations, flattening `List` kinds.
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted::is_only_metadata;
-use hub_core::source::yaml::{self, Data, Key, Node};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted::is_only_metadata;
+use hub_desired::source::yaml::{self, Data, Key, Node};
 use proto_model::object::identity;
 
 use crate::manifest::{ciphertext, hooks};

@@ -4,8 +4,8 @@
 //! new run when it changes. The spoke chooses the phase of each run (`spoke_core::object::hook_run`). Changing these annotations for
 //! unchanged input would rerun hooks on an upgrade of Drover.
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{Data, Key, Node};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{Data, Key, Node};
 use proto_model::annotations::{HOOK_DELETE, HOOK_ORDER_OFFSET};
 pub(crate) use proto_model::hook::HOOK;
 use proto_model::hook::{ARGO_HOOK, CONTENT, HELM_HOOK, HELM_WEIGHT, Hook};

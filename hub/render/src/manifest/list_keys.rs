@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::source::yaml::{Data, Node};
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::GroupKind;
 
 /// The path of the pod spec in each kind that has one.

@@ -1,7 +1,7 @@
 //! Parses the output of Helm and Kustomize into manifests, each attributed to a source file where possible.
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{self, Data, Node};
 
 use crate::error::at_file;
 use crate::manifest::document::{self, Manifest};

@@ -1,8 +1,8 @@
 //! Validates a manifest: rejects duplicate list keys, non-string labels and annotations, SOPS ciphertext, and
 //! annotations that are unknown or do not belong in Git.
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{Data, Node};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::annotations::{self, RECONCILE, REPLACE};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
@@ -92,7 +92,7 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
             let own = annotations::POLICY_ANNOTATIONS.into_iter().filter(|known| known.starts_with("drover.dev/"));
             let known: Vec<&str> =
                 own.chain([ORDER, HOOK, BIND_ANNOTATION, upgrade_path::ANNOTATION, crd::MAY_DROP]).collect();
-            Some(format!("{object}: {}", hub_core::source::yaml::unknown("annotation", name, &known)))
+            Some(format!("{object}: {}", hub_desired::source::yaml::unknown("annotation", name, &known)))
         }
         _ => None,
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{ClusterFacts, playbook_identity};
-use hub_core::source::catalog::Defect;
-use hub_core::state::{BACKEND_LABEL, labelled_backend};
+use hub_desired::desired::{ClusterFacts, playbook_identity};
+use hub_desired::source::backend_label::{BACKEND_LABEL, labelled_backend};
+use hub_desired::source::catalog::Defect;
 use proto_model::ansible::file::Part;
 use proto_model::ansible::{Backend, GROUP, expand};
 use proto_model::{Digest, GroupKind, Identity, Value, Variables};

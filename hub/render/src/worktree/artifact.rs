@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use flate2::read::MultiGzDecoder;
-use hub_core::source::tree::{File, Mode, Snapshot, path_of};
+use hub_desired::source::tree::{File, Mode, Snapshot, path_of};
 use tar::{Archive, EntryType};
 
 use crate::limits;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use hub_core::desired::remote::RemoteBase;
-use hub_core::desired::vendored::select;
-use hub_core::source::credentials::Access;
-use hub_core::source::tree::{File, Mode, Snapshot};
+use hub_desired::desired::remote::RemoteBase;
+use hub_desired::desired::vendored::select;
+use hub_desired::source::credentials::Access;
+use hub_desired::source::tree::{File, Mode, Snapshot};
 use tempfile::TempDir;
 
 use super::{artifact, tree};

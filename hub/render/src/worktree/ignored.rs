@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use hub_core::desired::{SourceRecipes, unread_files, unused_patterns};
-use hub_core::source::catalog::{Catalog, Defect};
-use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
+use hub_desired::desired::{SourceRecipes, unread_files, unused_patterns};
+use hub_desired::source::catalog::{Catalog, Defect};
+use hub_desired::source::tree::{Snapshot, is_declaration, is_vendored};
 
 use crate::engine::manifests::is_fleet_config;
 use crate::error::at_file;

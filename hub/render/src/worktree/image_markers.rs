@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use hub_core::image_updates::{check, is_candidate};
-use hub_core::source::catalog::{Catalog, Defect};
-use hub_core::source::tree::Snapshot;
+use hub_desired::image_updates::{check, is_candidate};
+use hub_desired::source::catalog::{Catalog, Defect};
+use hub_desired::source::tree::Snapshot;
 
 use super::tree::{self, TreeError};
 use crate::limits;

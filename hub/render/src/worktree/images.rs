@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::desired::PairContent;
-use hub_core::source::catalog::full_name;
-use hub_core::status::versions::named_images;
+use hub_desired::desired::PairContent;
+use hub_desired::object_images::named_images;
+use hub_desired::source::catalog::full_name;
 use proto_model::bind::bind;
 use proto_model::object::identity;
 use proto_model::upgrade_path::{UpgradeKind, UpgradePath};

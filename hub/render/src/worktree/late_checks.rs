@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::{Purpose, RenderInput};
-use hub_core::source::catalog::{Catalog, Defect, DefectReason};
+use hub_desired::desired::{Purpose, RenderInput};
+use hub_desired::source::catalog::{Catalog, Defect, DefectReason};
 
 use crate::error::{RenderError, ok_if_empty, truncate_defects};
 use crate::limits;

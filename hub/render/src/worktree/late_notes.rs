@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{RenderInput, listed_name};
-use hub_core::source::catalog::{Catalog, Defect};
+use hub_desired::desired::{RenderInput, listed_name};
+use hub_desired::source::catalog::{Catalog, Defect};
 
 use crate::limits;
 

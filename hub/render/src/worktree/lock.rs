@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use hub_core::desired::lock::{CHARTS_FOLDER, LOCK_FILE, Lock, Locked, LockedBase, Origin, vendored_chart_path};
-use hub_core::desired::remote::{RemoteBase, Remotes, is_same_from, vendor_folder};
-use hub_core::desired::{SourceRecipes, source_recipes};
-use hub_core::source::catalog::{Cache, Catalog, parse};
-use hub_core::source::tree::{File, Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
+use hub_desired::desired::lock::{CHARTS_FOLDER, LOCK_FILE, Lock, Locked, LockedBase, Origin, vendored_chart_path};
+use hub_desired::desired::remote::{RemoteBase, Remotes, is_same_from, vendor_folder};
+use hub_desired::desired::{SourceRecipes, source_recipes};
+use hub_desired::source::catalog::{Cache, Catalog, parse};
+use hub_desired::source::tree::{File, Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
 use proto_model::Digest;
 
 use super::fetch_base::Fetcher;

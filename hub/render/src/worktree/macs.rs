@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use hub_core::desired::{Engine, RenderInput};
-use hub_core::source::encrypted;
+use hub_desired::desired::{Engine, RenderInput};
+use hub_desired::source::encrypted;
 use proto_model::encrypted::FILES_FIELD;
 use proto_sops::{EncryptedFile, Error, KeyRing};
 

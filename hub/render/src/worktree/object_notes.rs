@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use proto_model::upgrade_path::UpgradeKind;
 use serde_json::Value as Json;
 

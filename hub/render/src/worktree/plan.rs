@@ -8,11 +8,10 @@ mod owners;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::{BundleGoals, PairContent};
-use hub_core::planner::guard::{self, Identities, Removals};
-use hub_core::source::catalog::{Defect, Guard};
-use hub_core::state::Bundle;
-use hub_core::state::command::UnrenderedGap;
+use hub_desired::desired::{BundleGoals, PairContent};
+use hub_desired::goal::UnrenderedGap;
+use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
+use hub_desired::source::catalog::{Defect, Guard};
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
 use proto_model::object::identity;
@@ -276,12 +275,18 @@ impl<'a> BundleComparison<'a> {
         let Some(goal) = self.before.goals.bundles.get(self.bundle) else { return Vec::new() };
         let numbers: BTreeMap<&str, u32> =
             self.before.clusters.iter().map(|entry| (&*entry.name, entry.number)).collect();
-        let assigned = goal.pairs.iter().flat_map(|(_, clusters)| clusters).map(|cluster| (cluster, 0_u32));
-        let bundle = Bundle { assigned: assigned.collect(), guard: goal.guard.clone(), ..Bundle::default() };
         let by_number: BTreeMap<u32, (&str, &Arc<Removals>)> =
             losses.iter().filter_map(|(name, loss)| Some((*numbers.get(name)?, (*name, loss)))).collect();
-        let only = by_number.iter().map(|(number, (_, loss))| (*number, Arc::clone(loss))).collect();
-        let mut held = guard::guarded(&bundle, &Guard::default(), &only, 0);
+        let moves =
+            by_number.iter().map(|(&cluster, (_, removals))| UnapprovedMove { cluster, removals, recently_deleted: 0 });
+        let guard = BundleGuard {
+            own: &goal.guard,
+            hub: &Guard::default(),
+            clusters: goal.clusters().len(),
+            recently_emptied: 0,
+            is_rolling_back: false,
+        };
+        let mut held = guard.held(&moves.collect::<Vec<_>>());
         if let Some(gap) = self.gap {
             let open = self.after.clusters.iter().filter(|entry| gap.clusters.contains(entry.number));
             let losing = open.filter(|entry| losses.get(&*entry.name).is_some_and(|loss| loss.counted > 0));
@@ -318,7 +323,7 @@ fn contents<'a>(tree: &'a Worktree, bundle: &str) -> impl Iterator<Item = (&'a s
 fn identity_in_namespace(object: &Json, namespace: Option<&str>) -> Option<Identity> {
     let mut id = identity(object).ok()?;
     let may_be_namespaced =
-        hub_core::source::kind_scope::scope(&id.kind) != Some(hub_core::source::kind_scope::Scope::Cluster);
+        hub_desired::source::kind_scope::scope(&id.kind) != Some(hub_desired::source::kind_scope::Scope::Cluster);
     if id.namespace.is_empty() && may_be_namespaced {
         id.namespace = namespace.unwrap_or_default().to_owned();
     }

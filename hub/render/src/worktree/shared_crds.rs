@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use proto_model::{Digest, Object, crd, difference};
 use roaring::RoaringBitmap;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{ObjectMeta, PairContent};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{ObjectMeta, PairContent};
+use hub_desired::source::catalog::Defect;
 use proto_model::bind::bind;
 use proto_model::{Digest, Variables};
 use serde_json::Value as Json;

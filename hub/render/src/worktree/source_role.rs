@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use hub_core::source::catalog::spec::May;
-use hub_core::source::catalog::{Cache, Catalog, parse};
-use hub_core::source::tree::is_declaration;
-use hub_core::source::yaml::unknown;
+use hub_desired::source::catalog::spec::May;
+use hub_desired::source::catalog::{Cache, Catalog, parse};
+use hub_desired::source::tree::is_declaration;
+use hub_desired::source::yaml::unknown;
 
 use super::tree::{self, TreeError};
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, path_of};
+use hub_desired::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, path_of};
 
 use crate::limits;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::desired::early_binding::ListedVariables;
-use hub_core::desired::{ObjectMeta, RenderInput};
-use hub_core::source::catalog::Defect;
-use hub_core::source::kind_scope::scope;
+use hub_desired::desired::early_binding::ListedVariables;
+use hub_desired::desired::{ObjectMeta, RenderInput};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::kind_scope::scope;
 use proto_model::bind::{self, Form};
 use proto_model::object::annotation;
 use serde_json::Value as Json;

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::sync::admission::check_identity;
+use hub_desired::feature::Feature;
 use proto_model::Digest;
 use proto_model::token::is_address;
 use proto_wire::enroll::enroll_server::Enroll;

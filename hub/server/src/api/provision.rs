@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::provision::{self, Decision};
-use hub_core::source::catalog::spec::EnrollGrant;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, ProvisionToken, Token};
 use hub_core::sync::admission::check_identity;
+use hub_desired::source::catalog::spec::EnrollGrant;
 use parking_lot::Mutex;
 use proto_model::Digest;
 use proto_model::token::JoinToken;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hub_core::leader::join_pacing;
-use hub_core::source::catalog::Catalog;
 use hub_core::state::{Cluster, Fleet};
+use hub_desired::source::catalog::Catalog;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 

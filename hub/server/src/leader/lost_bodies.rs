@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::feature::Feature;
 use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::state::{Fleet, Source};
+use hub_desired::feature::Feature;
 use imbl::OrdMap;
 use tokio::task::spawn_blocking;
 use tracing::{debug, info};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use hub_core::leader::metric_gates::{Check, GateScheduler, Measurement, parse_response};
-use hub_core::source::catalog::spec::PrometheusSpec;
 use hub_core::state::command::Command;
 use hub_core::state::{GateResult, GateVerdict};
+use hub_desired::source::catalog::spec::PrometheusSpec;
 use hub_http::{Proxy, error_chain};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Url};

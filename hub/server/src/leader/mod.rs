@@ -19,7 +19,7 @@ mod term;
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::source::catalog::Guard;
+use hub_desired::source::catalog::Guard;
 use hub_raft::Leader as Role;
 use tokio::sync::{mpsc, oneshot, watch};
 

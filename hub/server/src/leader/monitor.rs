@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use hub_core::leader::liveness::{ConnectionState, LivenessTracker};
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner;
-use hub_core::source::catalog::Catalog;
-use hub_core::state::command::Bits;
 use hub_core::state::{Bundle, Fleet};
-use hub_core::status::StatusSource as _;
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::Catalog;
+use hub_views::status::StatusSource as _;
 use proto_model::Digest;
 use tracing::{info, warn};
 
@@ -142,8 +142,8 @@ impl RolloutMonitor {
 
 #[cfg(test)]
 mod tests {
-    use hub_core::source::catalog::spec::RolloutPolicySpec;
     use hub_core::state::rollout::{Rollout, State};
+    use hub_desired::source::catalog::spec::RolloutPolicySpec;
 
     use super::*;
 

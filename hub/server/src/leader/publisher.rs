@@ -8,16 +8,17 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
-use hub_core::desired::{
-    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
-};
-use hub_core::feature::Feature;
 use hub_core::leader::freezes;
 use hub_core::per_cluster::PerClusterPlan;
-use hub_core::source::catalog::{Catalog, Defect, DefectReason, Guard};
+use hub_core::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Entry, Pair};
+use hub_core::state::command::{Command, Entry};
+use hub_desired::desired::{
+    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
+};
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use hub_store::{Kind, StoreError};
 use proto_model::Digest;
 use tokio::sync::watch;
@@ -395,7 +396,7 @@ pub(crate) fn assignable(fleet: &Fleet, catalog: &Catalog) -> impl Iterator<Item
     // Otherwise a node count that nothing uses would make the next commit recompute every bundle.
     let used = catalog.used_facts();
     fleet.clusters.iter().filter(|(_, cluster)| gets_goals(cluster)).map(move |(name, cluster)| {
-        let all = ClusterFacts::of(name, cluster);
+        let all = publish::cluster_facts(name, cluster);
         ClusterFacts { facts: all.facts.into_iter().filter(|(key, _)| used.contains(key.as_str())).collect(), ..all }
     })
 }
@@ -483,7 +484,7 @@ fn plan(
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
     commands.extend(fills);
-    commands.extend(desired::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
+    commands.extend(publish::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
     computed.sampled = sampled;

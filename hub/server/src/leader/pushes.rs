@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, PushedCommit};
+use hub_desired::feature::Feature;
 use tokio::task::spawn_blocking;
 
 use crate::storage::BodyCache;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::image_polling::PolicyState;
+use hub_desired::image_polling::PolicyState;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::notifications::{Declarations, Subscriptions};
 use hub_core::state::Fleet;
+use hub_views::notifications::{Declarations, Subscriptions};
 use proto_model::Digest;
 
 use crate::ROOT_SOURCE;

@@ -6,11 +6,12 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::hmac;
-use hub_core::notifications::{Request, Response, Verdict};
-use hub_core::source::catalog::spec::{ReceiverSpec, ReceiverType};
 use hub_credentials::ReceiverCredentials;
+use hub_desired::http_response::Response;
+use hub_desired::source::catalog::spec::{ReceiverSpec, ReceiverType};
 use hub_git::{AppTokens, FetchError, GitHubApp, Permission};
 use hub_http::{Proxy, error_chain, rate_limit_secs, secret_header};
+use hub_views::notifications::{Request, Verdict};
 use reqwest::Url;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use zeroize::Zeroizing;

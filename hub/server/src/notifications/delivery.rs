@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hub_core::notifications::{self, Verdict};
-use hub_core::source::catalog::spec::ReceiverSpec;
 use hub_core::state::Fleet;
 use hub_core::state::notifications::{Notify, QueuedMessage};
+use hub_desired::source::catalog::spec::ReceiverSpec;
 use hub_git::AppTokens;
+use hub_views::notifications::{self, Verdict};
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 

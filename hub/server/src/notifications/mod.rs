@@ -1,4 +1,4 @@
-//! Queues [notifications](hub_core::notifications) in the log and delivers them.
+//! Queues [notifications](hub_views::notifications) in the log and delivers them.
 //!
 //! **Invariant:** only the leader sends, with one task per receiver, and nothing else waits for those tasks.
 
@@ -12,11 +12,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::notifications::{self, Scan, Subscriptions};
-use hub_core::source::catalog::spec::ReceiverSpec;
 use hub_core::state::command::Command;
 use hub_core::state::notifications::Notify;
-use hub_core::status::HeadDefects;
+use hub_desired::source::catalog::spec::ReceiverSpec;
+use hub_views::notifications::{self, Scan, Subscriptions};
+use hub_views::status::HeadDefects;
 use proto_model::Digest;
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
 use tracing::{debug, error, warn};

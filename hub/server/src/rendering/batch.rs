@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::RenderInput;
+use hub_desired::desired::RenderInput;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Batch {
@@ -84,7 +84,7 @@ pub(crate) fn first_within(
 
 #[cfg(test)]
 mod tests {
-    use hub_core::desired::InputFile;
+    use hub_desired::desired::InputFile;
 
     use super::*;
 

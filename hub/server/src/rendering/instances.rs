@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::{Instance, Purpose, RenderInput};
 use hub_core::state::Fleet;
+use hub_desired::desired::{Instance, Purpose, RenderInput};
 use hub_render::{RenderError, Rendered, instantiate};
 use proto_model::{Digest, Object};
 use tokio::sync::Semaphore;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::stream::{SelectAll, Stream, StreamExt as _, once};
-use hub_core::desired::RenderInput;
+use hub_desired::desired::RenderInput;
 use parking_lot::Mutex;
 use proto_model::Digest;
 use tokio::sync::mpsc;

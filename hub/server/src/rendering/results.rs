@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::desired::{RenderFailure, RenderInput, Rendering, Renderings};
-use hub_core::source::catalog::Defect;
-use hub_core::source::tree::Snapshot;
 use hub_core::state::Fleet;
+use hub_desired::desired::{RenderFailure, RenderInput, Rendering, Renderings};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::tree::Snapshot;
 use hub_git::ReadError;
 use proto_model::Digest;
 use tokio::sync::Semaphore;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
 use proto_model::Digest;
 use proto_model::backoff::exponential;
 

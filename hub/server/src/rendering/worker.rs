@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt as _};
-use hub_core::desired::lock::{LOCK_FILE, Origin};
-use hub_core::desired::{RenderFailure, RenderInput, Rendering};
-use hub_core::source::catalog::{Defect, DefectReason};
-use hub_core::source::tree::Snapshot;
+use hub_desired::desired::lock::{LOCK_FILE, Origin};
+use hub_desired::desired::{RenderFailure, RenderInput, Rendering};
+use hub_desired::source::catalog::{Defect, DefectReason};
+use hub_desired::source::tree::Snapshot;
 use hub_render::{RenderError, Rendered};
 use hub_store::{Kind, StoreError};
 use parking_lot::Mutex;
@@ -240,7 +240,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use futures::future::join_all;
-    use hub_core::desired::{Chart, Engine, Helm};
+    use hub_desired::desired::{Chart, Engine, Helm};
 
     use super::super::jobs::{JobEvent, Jobs};
     use super::*;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hub_core::state::SessionId;
-use hub_core::status::ReceivedFields;
+use hub_views::status::ReceivedFields;
 use prost::Message as _;
 use proto_model::Report;
 use proto_model::delta::ToHub;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hub_core::planner::PlannerInputs;
 use hub_core::state::LEVEL;
-use hub_core::status::Connection;
+use hub_views::status::Connection;
 use prost::Message as _;
 use proto_wire::peer::{ClusterMemory, Memory, RememberRequest, SourceMemory};
 use tokio::sync::mpsc;

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::desired::backfill::{EarlierCommit, Heads, Progress};
-use hub_core::desired::{ClusterFacts, Renderings, SourceRecipes};
-use hub_core::source::tree::Snapshot;
 use hub_core::state::Fleet;
 use hub_core::state::backfill::{BackfillRequest, GoalId, RetainedGoal};
-use hub_core::state::command::Pair;
+use hub_desired::desired::backfill::{EarlierCommit, Heads, Progress};
+use hub_desired::desired::{ClusterFacts, Renderings, SourceRecipes};
+use hub_desired::goal::Pair;
+use hub_desired::source::tree::Snapshot;
 use hub_git::Fetcher;
 use proto_model::Digest;
 use tokio::task::spawn_blocking;

@@ -6,10 +6,10 @@ use std::mem::take;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hub_core::desired::{RecipeOptions, RecipePasses, SourceRecipes};
-use hub_core::source::catalog::spec::May;
-use hub_core::source::catalog::{self, Catalog, Defect};
-use hub_core::source::tree::{Changes, Snapshot};
+use hub_desired::desired::{RecipeOptions, RecipePasses, SourceRecipes};
+use hub_desired::source::catalog::spec::May;
+use hub_desired::source::catalog::{self, Catalog, Defect};
+use hub_desired::source::tree::{Changes, Snapshot};
 use hub_git::Tree;
 use tokio::task::spawn_blocking;
 

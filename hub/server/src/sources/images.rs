@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::image_polling::{Found, Scheduler, Watch};
-use hub_core::source::catalog::spec::May;
+use hub_desired::image_polling::{Found, Scheduler, Watch};
+use hub_desired::source::catalog::spec::May;
 use hub_git::Fetcher;
 use parking_lot::Mutex;
 use proto_model::Digest;

@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::desired::Tools;
-use hub_core::source::catalog::Catalog;
-use hub_core::source::catalog::spec::May;
+use hub_desired::desired::Tools;
+use hub_desired::source::catalog::Catalog;
+use hub_desired::source::catalog::spec::May;
 use hub_git::{Locality, Signers};
 use hub_store::Kind;
 use proto_model::{Digest, limits};

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::desired::RenderInput;
-use hub_core::feature::Feature;
 use hub_core::state::command::Command;
+use hub_desired::desired::RenderInput;
+use hub_desired::feature::Feature;
 use hub_git::{FetchError, Fetcher, ReadError, Schedule};
 use tracing::{info, warn};
 

@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::desired::{
+use hub_core::publish;
+use hub_core::state::Fleet;
+use hub_desired::desired::{
     ClusterFacts, CommitInputs, Inputs, PreviousPlan, RenderInput, RenderPlan, Renderings, SharedDeclarations,
     SourceRecipes, Tools, VariantMeta,
 };
-use hub_core::source::catalog::{Catalog, Defect, DefectReason};
-use hub_core::source::tree::Snapshot;
-use hub_core::state::Fleet;
+use hub_desired::source::catalog::{Catalog, Defect, DefectReason};
+use hub_desired::source::tree::Snapshot;
 use proto_model::Digest;
 
 use super::compile::{Compilation, CompileOptions};
@@ -242,7 +243,7 @@ impl Preparer {
     /// Defects that hold the bundles whose renderings are still running.
     fn still_rendering(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
         let running = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
-        let message = hub_core::status::STILL_RENDERING;
+        let message = hub_core::per_cluster::STILL_RENDERING;
         let defect = |bundle: &String| {
             let defect = catalog.bundles.get(bundle)?.defect("spec.render", message);
             Some(defect.with_reason(DefectReason::Rendering).with_held_bundle(bundle))
@@ -316,7 +317,7 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
         let mut labels = known.map(|known| (*known.token_labels).clone()).unwrap_or_default();
         labels.extend(item.labels.clone());
         let number = known.map_or(number, |known| known.number);
-        let reported = known.map(|known| ClusterFacts::of(name, known)).unwrap_or_default();
+        let reported = known.map(|known| publish::cluster_facts(name, known)).unwrap_or_default();
         clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels, ..reported });
     }
     clusters.into_values().collect()

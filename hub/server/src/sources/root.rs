@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use hub_core::source::catalog::check_url;
 use hub_core::state::Fleet;
 use hub_core::state::command::Command;
+use hub_desired::source::catalog::check_url;
 use hub_git::Fetcher;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

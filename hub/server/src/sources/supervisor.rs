@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::source::catalog::Catalog;
-use hub_core::source::catalog::spec::{OnRewind, SourceSpec, Verify};
 use hub_core::state::Fleet;
 use hub_core::state::command::Command;
+use hub_desired::source::catalog::Catalog;
+use hub_desired::source::catalog::spec::{OnRewind, SourceSpec, Verify};
 use hub_git::{Fetcher, Signers};
 use proto_model::Digest;
 use tokio::task::{JoinHandle, spawn_blocking};

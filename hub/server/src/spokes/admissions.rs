@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::source::catalog::{Admissions, Catalog};
+use hub_desired::source::catalog::{Admissions, Catalog};
 use tokio::task::spawn_blocking;
 
 use super::SpokeServer;

@@ -23,7 +23,7 @@ mod stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::source::catalog::Admissions;
+use hub_desired::source::catalog::Admissions;
 use hub_listener::Origin;
 use imbl::ordmap::DiffItem;
 use parking_lot::RwLock;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use hub_core::bodies::Bodies;
 use hub_core::prepull::{Check, PrepullScheduler, PullFinder, PullPlan, Task};
-use hub_core::status::versions::Bodies;
 use proto_model::prepull::{PrepullQuery, Progress};
 use proto_model::query::{Answer, Query, Question};
 use proto_model::{Digest, Variables};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::status::StatusSource as _;
 use hub_core::sync::rebalance::{Balancer, PeerSpokes, Redirects, may_redirect};
 use hub_raft::Leader;
+use hub_views::status::StatusSource as _;
 use tracing::info;
 
 use super::SpokeServer;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::planner::guard::{Facts as _, Identities};
+use hub_core::planner::guard::Facts as _;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, ResyncedCluster};
 use hub_core::sync::resync::{self, Difference, Spoke};
+use hub_desired::removals::Identities;
 use hub_store::{Kind, StoreError};
 use proto_model::delta::Recount;
 use proto_model::{Digest, Report, Variables};

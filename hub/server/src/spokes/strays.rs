@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_core::state::Fleet;
 use hub_core::state::command::{Command, RestoreFinding};
-use hub_core::state::{Fleet, Identities};
+use hub_desired::removals::Identities;
 use hub_store::Kind;
 use proto_model::delta::Strays;
 use proto_model::{Digest, Variables};

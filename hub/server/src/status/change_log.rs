@@ -3,7 +3,7 @@
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use hub_core::status::index::ReplicaChanges;
+use hub_views::status::index::ReplicaChanges;
 use parking_lot::Mutex;
 
 use super::ClusterSnapshot;
@@ -58,7 +58,7 @@ impl ChangeLog {
 
 #[cfg(test)]
 mod tests {
-    use hub_core::status::Connection;
+    use hub_views::status::Connection;
 
     use super::*;
     use crate::status::RemoteStatus;

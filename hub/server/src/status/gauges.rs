@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use hub_core::status::index::{ConnectionState, Filter, Severity, StatusIndex};
+use hub_views::status::index::{ConnectionState, Filter, Severity, StatusIndex};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::state::Fleet;
-use hub_core::status::StatusSource as _;
-use hub_core::status::index::{ReplicaChanges, StatusIndex};
+use hub_views::status::StatusSource as _;
+use hub_views::status::index::{ReplicaChanges, StatusIndex};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;

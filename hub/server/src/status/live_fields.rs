@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::state::SessionId;
-use hub_core::status::ReceivedFields;
+use hub_views::status::ReceivedFields;
 use proto_model::live_fields::FieldReport;
 
 use super::StatusStore;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
 use hub_core::state::SessionId;
-use hub_core::status::Connection;
+use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::delta::{Hello, reports_digest};
 use proto_model::report::ProblemReason;

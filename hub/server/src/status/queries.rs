@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, Identities, ObjectSet};
+use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_core::state::SessionId;
-use hub_core::state::command::Pair;
-use hub_core::status::{Connection, Defect, ReceivedFields, StatusSource};
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_views::status::{Connection, Defect, ReceivedFields, StatusSource};
 use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use hub_core::state::SessionId;
-use hub_core::status::Connection;
+use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
 

@@ -8,11 +8,12 @@ use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use hub_core::desired::VariantMeta;
-use hub_core::planner::guard::{Facts, Identities, ObjectSet};
-use hub_core::source::catalog::Catalog;
-use hub_core::state::command::Pair;
+use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_core::sync::session::Variants;
+use hub_desired::desired::VariantMeta;
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_desired::source::catalog::Catalog;
 use hub_store::{Kind, Store, StoreError};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -274,7 +275,7 @@ impl Facts for BodyCache {
     }
 
     fn pending_template(&self, table: &Digest) -> Option<Digest> {
-        hub_core::state::pending::template(&*self.variables(table)?)
+        hub_desired::goal::pending::template(&*self.variables(table)?)
     }
 
     fn has_all_variables(&self, pair: &Pair) -> bool {

@@ -6,8 +6,8 @@ pub(crate) mod range;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::feature::Feature;
 use hub_core::state::Fleet;
+use hub_desired::feature::Feature;
 use hub_git::CommitInfo;
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::feature::Feature;
-use hub_core::source::catalog::{Defect, DefectReason};
+use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::state::Fleet;
-use hub_core::status::STILL_RENDERING;
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::{Defect, DefectReason};
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet};
-use hub_core::status::{Connection, StatusSource};
+use hub_views::status::{Connection, StatusSource};
 use imbl::ordmap::DiffItem;
 
 use super::span::Outcome;

@@ -1,10 +1,11 @@
 //! Tests how traces end, on constructed states.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::source::catalog::spec::RolloutPolicySpec;
-use hub_core::state::rollout::{Rollout, State, WaveGroup};
+use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet, Head, Source};
-use hub_core::status::Connection;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::waves::WaveGroup;
+use hub_views::status::Connection;
 use proto_model::Digest;
 
 use super::span::Value;

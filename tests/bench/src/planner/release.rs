@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, Identities, ObjectSet};
-use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction};
-use hub_core::status::index::{ReplicaChanges, StatusIndex};
-use hub_core::status::{self, Connection, StatusSource};
+use hub_core::planner::guard::{Facts, ObjectSet};
+use hub_core::state::command::{Command, OperatorAction, OperatorRequest, RolloutAction};
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_views::status::index::{ReplicaChanges, StatusIndex};
+use hub_views::status::{self, Connection, StatusSource};
 use proto_model::Digest;
 
 use super::{PlannerBench, bundle};

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use hub_core::feature::Feature;
-use hub_core::source::catalog::schemas;
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::schemas;
 use serde_json::Value as Json;
 
 /// Collects fields and string values in the notation of [`Feature::fields`].
@@ -45,7 +45,7 @@ fn every_declaration_field_is_in_the_first_release_or_in_a_feature() {
     };
     let ungated: Vec<&String> =
         fields.iter().filter(|field| !baseline.contains(&***field) && !is_gated(field)).collect();
-    assert!(ungated.is_empty(), "add these to a feature in hub/core/src/feature.rs: {ungated:?}");
+    assert!(ungated.is_empty(), "add these to a feature in hub/desired/src/feature.rs: {ungated:?}");
     let unknown: Vec<&&str> = gated.iter().chain(&baseline).filter(|field| !fields.contains(**field)).collect();
     assert!(unknown.is_empty(), "no declaration has these fields: {unknown:?}");
 }

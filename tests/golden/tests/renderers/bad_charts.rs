@@ -1,7 +1,7 @@
 //! Tests invalid, malicious and non-deterministic charts.
 
 use anyhow::{Result, ensure};
-use hub_core::source::catalog::spec::Lookup;
+use hub_desired::source::catalog::spec::Lookup;
 use hub_render::exec::Limits;
 
 use crate::case::{Case, manifests, programs, programs_with, to_error};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use hub_core::desired::Patch;
+use hub_desired::desired::Patch;
 use hub_render::exec::Limits;
 
 use crate::case::{Case, programs, programs_with};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use hub_core::desired::{Chart, Engine, Helm, InputFile, RenderInput};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{Chart, Engine, Helm, InputFile, RenderInput};
+use hub_desired::source::catalog::Defect;
 use hub_render::exec::Limits;
 use hub_render::{Options, Programs, RenderError, Rendered};
 use serde_json::Value as Json;

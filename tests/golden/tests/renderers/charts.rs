@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::desired::lock::Origin;
+use hub_desired::desired::lock::Origin;
 use hub_render::ChartCache;
 use proto_model::Digest;
 use tests_tools::{Program, tools};

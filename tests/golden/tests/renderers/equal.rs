@@ -6,8 +6,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use hub_core::desired::lock::Origin;
-use hub_core::desired::{Chart, Engine, Patch, Values};
+use hub_desired::desired::lock::Origin;
+use hub_desired::desired::{Chart, Engine, Patch, Values};
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree};
 use proto_model::{Digest, Value, Variables};

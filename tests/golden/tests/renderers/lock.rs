@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Error, Result, ensure};
-use hub_core::desired::remote::RemoteBase;
-use hub_core::desired::source_recipes;
-use hub_core::source::catalog::{Cache, parse};
-use hub_core::source::tree::{File, Mode, Snapshot};
+use hub_desired::desired::remote::RemoteBase;
+use hub_desired::desired::source_recipes;
+use hub_desired::source::catalog::{Cache, parse};
+use hub_desired::source::tree::{File, Mode, Snapshot};
 use hub_render::worktree::lock::Options;
 use tempfile::TempDir;
 

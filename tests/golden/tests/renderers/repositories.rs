@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use hub_core::source::catalog::Defect;
+use hub_desired::source::catalog::Defect;
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree};
 use libtest_mimic::Trial;
@@ -128,7 +128,7 @@ pub(crate) fn helm_charts_equal_kustomize() -> Result<()> {
     kustomize.args(["build", "--enable-helm", "--helm-command"]).arg(tools::program(Program::Helm)?);
     let output = kustomize.arg(source.join("app")).output()?;
     let expected: Vec<Json> =
-        hub_core::source::yaml::read(&output.stdout)?.iter().map(|item| item.root.to_json()).collect();
+        hub_desired::source::yaml::read(&output.stdout)?.iter().map(|item| item.root.to_json()).collect();
     let found = Worktree::load(&source, &SourceRole::default(), &renderer()?)?.render("app", "one")?;
     ensure!(found == expected, "{found:?}\n{output:?}");
     Ok(())

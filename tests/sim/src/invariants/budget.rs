@@ -1,10 +1,10 @@
 //! Checks that a rollout assigns its release to no more clusters once a wave has exceeded its failure budget.
 
 use hub_core::planner::wave_groups;
-use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command};
 use hub_core::state::rollout::State;
+use hub_desired::source::catalog::spec::OnFailure;
 
 use super::{Context, Invariant, Occurrence, pacing};
 

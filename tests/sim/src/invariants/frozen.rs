@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::state::command::{Command, Entry, FreezeAction, OperatorAction, Pair};
+use hub_core::state::command::{Command, Entry, FreezeAction, OperatorAction};
 use hub_core::state::{Cluster, Fleet};
+use hub_desired::goal::Pair;
 use proto_model::Fence;
 use proto_model::delta::ToSpoke;
 

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::publish;
 use hub_core::limits;
-use hub_core::source::catalog::Guard;
-use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair};
+use hub_core::publish;
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
 use hub_core::state::{Cluster, Fleet};
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::Guard;
 use proto_model::Identity;
 use proto_model::variant::OnRemoval;
 

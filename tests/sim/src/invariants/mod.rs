@@ -54,9 +54,10 @@ pub mod windows;
 use std::collections::BTreeMap;
 
 use hub_core::planner::Moves;
-use hub_core::source::catalog::Guard;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Entry, Pair};
+use hub_core::state::command::Entry;
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::Guard;
 use proto_model::Identity;
 use proto_model::delta::{ToHub, ToSpoke};
 use serde_json::Value as Json;
@@ -95,7 +96,7 @@ pub enum Occurrence<'a> {
         /// By full name of the bundle.
         guards: &'a BTreeMap<String, Guard>,
         /// A bundle that failed to render, and its intended goal.
-        unrendered: Option<&'a (String, hub_core::desired::publish::DesiredBundle)>,
+        unrendered: Option<&'a (String, hub_core::publish::DesiredBundle)>,
     },
     /// An operator approved a deletion.
     Approved {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::state::Fleet;
-use hub_core::state::command::Pair;
+use hub_desired::goal::Pair;
 use proto_model::delta::{Delta, ToHub, ToSpoke};
 use proto_model::{Digest, Fence, Permit, assign};
 

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::rollout::at_least_one;
 use hub_core::planner::wave_groups;
-use hub_core::source::catalog::Amount;
-use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
+use hub_desired::source::catalog::Amount;
+use hub_desired::source::catalog::spec::OnFailure;
+use hub_desired::waves::at_least_one;
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Occurrence};

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Entry, Pair};
+use hub_core::state::command::{Command, Entry};
+use hub_desired::goal::Pair;
 use proto_model::delta::ToHub;
 use proto_model::{Health, Sync};
 

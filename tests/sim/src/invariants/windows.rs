@@ -1,10 +1,10 @@
 //! Checks that nothing is assigned to a cluster while the windows of its wave are closed.
 
 use hub_core::planner::wave_groups;
-use hub_core::source::catalog::spec::{Window, Windows};
-use hub_core::source::window::{Gate, gate};
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command, Entry};
+use hub_desired::source::catalog::spec::{Window, Windows};
+use hub_desired::source::window::{Gate, gate};
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Occurrence, pacing};

@@ -1,6 +1,6 @@
 //! Generates random commits to the simulated repository.
 
-use hub_core::source::catalog::{Amount, GuardSpec};
+use hub_desired::source::catalog::{Amount, GuardSpec};
 use proto_model::ObjectPolicy;
 use proto_model::annotations::{Prune, Replace};
 use proto_model::variant::Adopt;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub_core::source::catalog::spec::{OnFailure, RolloutPolicySpec, Wave};
-use hub_core::source::catalog::{Amount, DurationSpec};
+use hub_desired::source::catalog::spec::{OnFailure, RolloutPolicySpec, Wave};
+use hub_desired::source::catalog::{Amount, DurationSpec};
 
 use super::{Bundle, Item, ItemKind, Key, Repo};
 

@@ -12,10 +12,10 @@ mod stages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::publish;
-use hub_core::source::catalog::spec::RolloutPolicySpec;
-use hub_core::source::catalog::{Guard, GuardSpec};
-use hub_core::state::command::{Pair, UnrenderedGap};
+use hub_core::publish;
+use hub_desired::goal::{Pair, UnrenderedGap};
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::source::catalog::{Guard, GuardSpec};
 use proto_model::variant::{Adopt, BASELINE_APPLY_RULES, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 use proto_model::{Digest, ObjectPolicy, Settings, Value, Variables};
 use roaring::RoaringBitmap;

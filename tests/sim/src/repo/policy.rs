@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hub_core::source::catalog::spec::{Approval, Offline, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
-use hub_core::source::catalog::{Amount, DurationSpec, GuardSpec};
-use hub_core::source::selector::Selector;
+use hub_desired::source::catalog::spec::{Approval, Offline, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
+use hub_desired::source::catalog::{Amount, DurationSpec, GuardSpec};
+use hub_desired::source::selector::Selector;
 
 use crate::rng::Rng;
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use hub_core::source::catalog::DurationSpec;
-use hub_core::source::catalog::spec::{RolloutPolicySpec, Wave};
-use hub_core::state::command::StageRole;
+use hub_desired::goal::StageRole;
+use hub_desired::source::catalog::DurationSpec;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 
 use super::{Bundle, Item, ItemKind, Key, Repo, full_name};
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::planner::guard::Identities;
 use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet};
 use hub_core::sync::resync::{Bodies, Spoke, compare};
+use hub_desired::removals::Identities;
 use proto_model::delta::Recount;
 use proto_model::{Digest, Variables};
 

@@ -1,7 +1,7 @@
 //! The workload with `revertIfCutOff`: changes that block new connections but leave the stream open, and long hub outages.
 
-use hub_core::source::catalog::spec::OnFailure;
 use hub_core::sync::admission;
+use hub_desired::source::catalog::spec::OnFailure;
 use proto_model::variant::APPLY_RULES;
 use spoke_core::Event;
 

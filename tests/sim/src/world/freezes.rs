@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hub_core::source::catalog::spec::FreezeSpec;
 use hub_core::state::command::{FreezeAction, OperatorAction};
 use hub_core::state::{Bundle, Fleet};
+use hub_desired::source::catalog::spec::FreezeSpec;
 
 use super::World;
 use crate::counts::Event;

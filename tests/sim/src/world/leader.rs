@@ -3,13 +3,13 @@
 
 use std::collections::VecDeque;
 
-use hub_core::desired::publish;
 use hub_core::leader::liveness::LivenessTracker;
 use hub_core::leader::proposals::{ProposalQueue, changes_fleet};
 use hub_core::planner;
-use hub_core::source::catalog::Guard;
+use hub_core::publish;
 use hub_core::state::command::{Command, Entry, OperatorRequest};
 use hub_core::state::{CommandOutput, Fleet};
+use hub_desired::source::catalog::Guard;
 use proto_model::Report;
 
 use super::bug_injection::{drop_transfers, ignore_budget, move_all, move_suspended};
@@ -454,7 +454,7 @@ fn is_publish_command(command: &Command) -> bool {
 }
 
 fn no_guard() -> Guard {
-    let open = hub_core::source::catalog::Allowance { percent: Some(100), count: None };
+    let open = hub_desired::source::catalog::Allowance { percent: Some(100), count: None };
     Guard { max_deleted_objects: open, max_emptied_clusters: open, protected_kinds: std::collections::BTreeSet::new() }
 }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use hub_core::leader::liveness::ConnectionState;
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::planner::guard::{self, Facts, Identities};
+use hub_core::planner::guard::{self, Facts};
 use hub_core::planner::{Maintenance, PlannerInputs};
 use hub_core::state::Fleet;
-use hub_core::state::command::Pair;
-use hub_core::status::{self, BundleView, Connection, StatusSource};
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_views::status::{self, BundleView, Connection, StatusSource};
 use proto_model::Digest;
 use proto_model::variant::Dependency;
 

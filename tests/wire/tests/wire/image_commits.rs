@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use hub_core::image_updates::{Forge, Image, Outcome};
+use hub_desired::image_updates::{Forge, Image, Outcome};
 use hub_git::{Fetcher, ImageUpdate, PolicyUpdate, Signers, Source, WriteOptions};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;

@@ -178,7 +178,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     wait_for_approval(&fleet, &v1)?;
     git.wait(&v1, |_| true)?;
     let mut last = String::new();
-    for version in (2..).take(hub_core::limits::SUPERSEDED_PENDING_COMMITS_MAX + 1) {
+    for version in (2..).take(hub_views::limits::SUPERSEDED_PENDING_COMMITS_MAX + 1) {
         last = commit(&fleet, version)?;
         git.wait(&last, |_| true)?;
     }

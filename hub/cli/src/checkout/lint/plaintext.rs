@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted;
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted;
 
 use crate::secret::config::{Config, Rule};
 

@@ -1,6 +1,6 @@
 //! Decides whether the result of a dry-run also holds after the merge. The cluster saw one object, not the whole change.
 
-use hub_core::source::kind_scope::scope;
+use hub_desired::source::kind_scope::scope;
 use proto_model::Identity;
 use proto_model::apply_order::may_depend_on;
 use proto_wire::status::DryRunVerdict as Answer;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::source::catalog::sanitize;
 use serde::Deserialize;
-
-use crate::source::catalog::sanitize;
 
 /// The bytes of a server's error, and of a series' labels, that a message quotes.
 const QUOTED_BYTES_MAX: usize = 200;

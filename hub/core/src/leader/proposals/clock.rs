@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+
 use super::ProposalQueue;
-use crate::feature::Feature;
 use crate::limits;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
 use crate::state::command::Command;

@@ -64,9 +64,10 @@ fn bytes_allowed(group: &[BundleMoves]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use hub_desired::goal::Bits;
+    use hub_desired::waves::WaveGroup;
+
     use super::*;
-    use crate::state::command::Bits;
-    use crate::state::rollout::WaveGroup;
 
     /// Every twentieth cluster of the largest fleet.
     fn region(first: u32) -> Bits {

@@ -1,16 +1,6 @@
-//! Keeps the manual's copy of the table current, and lets other tests switch a row off.
-
-use std::cell::Cell;
+//! Keeps the manual's copy of the table current.
 
 use super::*;
-
-thread_local! {
-    pub(crate) static SWITCHED_OFF: Cell<Option<Reason>> = const { Cell::new(None) };
-}
-
-pub(super) fn is_switched_off(reason: Reason) -> bool {
-    SWITCHED_OFF.get() == Some(reason)
-}
 
 fn route_name(route: Route) -> &'static str {
     match route {

@@ -9,16 +9,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::goal::{Pair, UnrenderedGap};
+use hub_desired::removals::{Identities, Removals};
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::{Facts, Identities, Removals, identities, is_approved};
-use crate::state::command::{Pair, UnrenderedGap};
+use super::{Facts, identities, is_approved};
 use crate::state::{Bundle, Fleet};
 
 /// The reason why an object that would be deleted may still be wanted.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum PossibleTransfer<'a> {
+pub enum PossibleTransfer<'a> {
     /// Part of the source's head is not rendered and may declare the object.
     Unrendered(&'a UnrenderedGap),
     /// The goal of this other bundle is withheld in the cluster, and may declare the object.
@@ -50,7 +51,7 @@ pub(crate) fn possible_transfers(
 }
 
 /// The other bundle whose generated values must be rendered before the cluster can move.
-pub(crate) fn awaited_rendering<'a>(
+pub fn awaited_rendering<'a>(
     fleet: &'a Fleet,
     facts: &impl Facts,
     (name, bundle): (&str, &Bundle),
@@ -63,7 +64,7 @@ pub(crate) fn awaited_rendering<'a>(
     }
 }
 
-pub(crate) fn find_possible_transfer<'a>(
+pub fn find_possible_transfer<'a>(
     fleet: &'a Fleet,
     facts: &impl Facts,
     (name, bundle): (&str, &Bundle),

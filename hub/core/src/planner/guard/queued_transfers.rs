@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::removals::Identities;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::{Facts, Identities, identities};
+use super::{Facts, identities};
 use crate::state::{Bundle, Column, Fleet};
 
 /// Interned pairs, by cluster number.
@@ -19,15 +20,15 @@ type Pairs = Column<u32>;
 
 /// An object that a bundle's outdated goal would add, although another bundle keeps it.
 #[derive(Debug)]
-pub(crate) struct Claim {
-    pub(crate) object: Identity,
-    pub(crate) owner: String,
-    pub(crate) clusters: RoaringBitmap,
+pub struct Claim {
+    pub object: Identity,
+    pub owner: String,
+    pub clusters: RoaringBitmap,
 }
 
 /// A cache that never changes the results.
 #[derive(Debug, Default)]
-pub(crate) struct QueuedTransfers {
+pub struct QueuedTransfers {
     /// Per bundle, the changes from its active goal to its goal at Git's head.
     queued: BTreeMap<String, ObjectChanges>,
     /// Per bundle, the changes from its assignments to its active goal.

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use hub_desired::removals::{Identities, Removals};
 use proto_model::{Digest, Identity};
 
-use super::{Facts, Identities, Removals, identities};
+use super::{Facts, identities};
 use crate::limits;
-use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
 /// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
@@ -275,11 +276,11 @@ fn common(named: &Identities, removed: &BTreeSet<&Identity>) -> BTreeSet<Identit
 
 #[cfg(test)]
 mod tests {
+    use hub_desired::goal::Pair;
     use proto_model::GroupKind;
 
     use super::super::ObjectSet;
     use super::*;
-    use crate::state::command::Pair;
 
     /// The first bits of a variant's digest select its objects.
     struct Subsets;

@@ -6,16 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::removals::Removals;
+use hub_desired::source::catalog::Guard;
 use proto_model::Identity;
 use proto_model::verdict::{APPLY_RULES, KEPT_OBJECTS_MAX};
 use roaring::RoaringBitmap;
 
 use super::{
-    Facts, PossibleTransfer, Removals, find_possible_transfer, fleet_allowance, fleet_recently_deleted, guarded,
-    identities, is_approved,
+    Facts, PossibleTransfer, find_possible_transfer, fleet_allowance, fleet_recently_deleted, guarded, identities,
+    is_approved,
 };
-use crate::feature::Feature;
-use crate::source::catalog::Guard;
 use crate::state::{Bundle, Fleet};
 
 /// Spares the protected objects or, if the guard would hold the others too, all.

@@ -2,13 +2,13 @@
 
 use std::ops::Bound;
 
+use hub_desired::source::catalog::spec::OnFailure;
+use hub_desired::waves::WaveGroup;
 use roaring::RoaringBitmap;
 
 use super::Evaluator;
 use crate::limits;
 use crate::planner::decision::Reason;
-use crate::source::catalog::spec::OnFailure;
-use crate::state::rollout::WaveGroup;
 
 impl Evaluator<'_> {
     /// The clusters in which the change works.

@@ -1,23 +1,23 @@
 //! The reasons that a rollout's state and position add to a bundle's holds.
 
+use hub_desired::waves::{GroupMembers, WaveGroup};
 use roaring::RoaringBitmap;
 
-use super::GroupMembers;
 use crate::planner::Connectivity;
 use crate::planner::decision::{Holds, Reason};
-use crate::state::rollout::{Rollout, State, WaveGroup};
+use crate::state::rollout::{Rollout, State};
 
 /// The clusters in question, and their circumstances.
 #[derive(Clone, Copy)]
-pub(crate) struct GateInputs<'a> {
-    pub(crate) off_goal: &'a RoaringBitmap,
-    pub(crate) groups: &'a GroupMembers,
-    pub(crate) window_closed: &'a RoaringBitmap,
-    pub(crate) connectivity: &'a Connectivity,
+pub struct GateInputs<'a> {
+    pub off_goal: &'a RoaringBitmap,
+    pub groups: &'a GroupMembers,
+    pub window_closed: &'a RoaringBitmap,
+    pub connectivity: &'a Connectivity,
 }
 
 /// Replaces the reasons from any earlier position of the rollout.
-pub(crate) fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
+pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     let GateInputs { off_goal, groups, window_closed, connectivity } = inputs;
     let all_if = |applies: bool| if applies { off_goal.clone() } else { RoaringBitmap::new() };
     let in_groups = |is_selected: &dyn Fn(&WaveGroup) -> bool| {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use hub_desired::waves::{Candidate, assign_groups};
 use proto_model::Digest;
 
 use super::*;

@@ -1,11 +1,11 @@
 //! Tests of the CA rotation's state.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::Role;
 use proto_model::Digest;
 
 use super::*;
-use crate::feature::Feature;
-use crate::source::catalog::spec::Role;
 use crate::state::command::{
     AccessAction, Entry, OperatorAction, OperatorRequest, PreviousCa, SealedCa, Subject, Token,
 };

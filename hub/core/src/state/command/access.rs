@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use hub_desired::source::catalog::spec::{BindingSubjectKind, Role};
 use serde::{Deserialize, Serialize};
-
-use crate::source::catalog::spec::{BindingSubjectKind, Role};
 
 /// Someone who can call the hub. Each kind has its own names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Changes to the hub's certificate authority, as stored in the log.
 
+use hub_desired::source::catalog::spec::Role;
 use serde::{Deserialize, Serialize};
 
 use super::Subject;
-use crate::source::catalog::spec::Role;
 
 /// One CA. Its key is encrypted with a secret that all replicas have and that is not in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,8 @@
 //! The commands of change freezes. From level 9.
 
+use hub_desired::source::catalog::spec::FreezeSpec;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
-
-use crate::source::catalog::spec::FreezeSpec;
 
 /// A freeze's `id` is its key in [`Fleet::freezes`](crate::state::Fleet).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

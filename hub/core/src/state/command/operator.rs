@@ -1,9 +1,10 @@
 //! Operator requests, as stored in the log.
 
+use hub_desired::goal::Bits;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessAction, Bits, CaAction, Token};
+use super::{AccessAction, CaAction, Token};
 
 /// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::waves::WaveGroup;
+
 use super::{Candidate, Outcome};
 use crate::limits;
 use crate::state::command::RolloutAction;
-use crate::state::rollout::{Attribution, Rollout, State, WaveGroup};
+use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, Column, Fleet, Refused, results};
 
 impl Fleet {
@@ -167,7 +169,7 @@ impl Fleet {
 impl Bundle {
     /// Whether `approve --commit` accepts the commit of the running rollout. A force-push or a hub recovery drops a
     /// later stage's candidates.
-    pub(crate) fn can_approve_by_commit(&self, commit: &str) -> bool {
+    pub fn can_approve_by_commit(&self, commit: &str) -> bool {
         let promoted = self.stage.as_ref().map(|stage| stage.promoted);
         self.promoted_from().is_none()
             || with_commit(self, commit).iter().any(|candidate| Some(candidate.number) == promoted)

@@ -33,7 +33,7 @@ impl Bundle {
     }
 
     /// Whether a rollback is under way or pinned.
-    pub(crate) fn is_held_back(&self) -> bool {
+    pub fn is_held_back(&self) -> bool {
         self.pinned.is_some()
             || self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback && rollout.is_in_progress())
     }
@@ -106,13 +106,13 @@ impl Fleet {
     }
 
     /// Why the goal in force must reach no more clusters.
-    pub(crate) fn withdrawal(&self, bundle: &Bundle) -> Option<String> {
+    pub fn withdrawal(&self, bundle: &Bundle) -> Option<String> {
         let force_pushed = || bundle.is_force_pushed().then(|| stored_text::FORCE_PUSHED.to_owned());
         self.withdrawn_by(bundle).map(stored_text::rolled_back_in).or_else(force_pushed)
     }
 
     /// The earlier stage that rolled back the goal in force before this stage had proven it.
-    pub(crate) fn withdrawn_by<'a>(&'a self, bundle: &'a Bundle) -> Option<&'a str> {
+    pub fn withdrawn_by<'a>(&'a self, bundle: &'a Bundle) -> Option<&'a str> {
         let current = bundle.current_candidate()?;
         if current.outcome == Outcome::Proven || current.hotfix.is_some() {
             return None;

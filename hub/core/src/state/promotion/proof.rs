@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
-use crate::feature::Feature;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 

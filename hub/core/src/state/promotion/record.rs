@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::goal::StageRole;
+
 use super::{Candidate, CandidateContent, Stage};
-use crate::state::command::{BundleHead, Publish, StageRole};
+use crate::state::command::{BundleHead, Publish};
 use crate::state::{Bundle, Column, Fleet};
 
 impl BundleHead {

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use roaring::RoaringBitmap;
 
-use crate::feature::Feature;
 use crate::state::{Bundle, Fleet};
 
 impl Bundle {

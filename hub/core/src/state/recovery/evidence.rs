@@ -13,7 +13,8 @@
 
 use std::sync::Arc;
 
-use crate::feature::Feature;
+use hub_desired::feature::Feature;
+
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Cluster, Fleet};
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+
 use super::{Content, Revisions};
-use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
 impl Fleet {

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::{Goal, Revision, Revisions};
-use crate::state::command::Pair;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Column, Fleet, Grouped};
 

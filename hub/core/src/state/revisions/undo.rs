@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::goal::{Bits, Pair};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::Grouped;
-use crate::state::command::{Bits, Pair};
 
 /// A cluster's content, and the commit that last changed it.
 pub(crate) type Content<'a> = (Pair, &'a str);

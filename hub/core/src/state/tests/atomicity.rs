@@ -98,7 +98,7 @@ fn many_fallbacks_stay_within_entry_limits() {
 #[test]
 fn large_cluster_sets_round_trip() {
     // Use every other number, so that the set cannot be stored as ranges.
-    let clusters = command::Bits((0..60_000).filter(|number| number % 2 == 0).collect());
+    let clusters = Bits((0..60_000).filter(|number| number % 2 == 0).collect());
     let moves = command::BundleMoves { bundle: "main/web".into(), clusters, ..Default::default() };
     let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![Command::Move(moves)] };
     assert_eq!(Entry::decode(&entry.encode()).unwrap(), entry);

@@ -1,6 +1,6 @@
 //! Tests of transfers between bundles and of the keep, confirm and orphan prune policies.
 
-use crate::feature::Feature;
+use hub_desired::feature::Feature;
 use proto_model::Permit;
 use proto_model::annotations::Prune;
 
@@ -175,11 +175,8 @@ fn validation_rejects_a_move_before_the_new_owner() {
         let entry = Entry { parent: hub.fleet.revision, at_unix_millis: hub.now, commands: vec![command] };
         hub.fleet.apply(&entry).unwrap();
     }
-    let one = |bundle: &str| command::BundleMoves {
-        bundle: bundle.into(),
-        clusters: command::Bits([0].into()),
-        ..Default::default()
-    };
+    let one =
+        |bundle: &str| command::BundleMoves { bundle: bundle.into(), clusters: Bits([0].into()), ..Default::default() };
     let lint = |moves: &[command::BundleMoves]| {
         guard::validate(&Guard::default(), &mut guard::RemovalCache::new(&hub.fleet, &hub.facts), moves)
     };

@@ -5,7 +5,7 @@ use crate::state::command::RolloutAction;
 use crate::state::rollout::State;
 
 /// The clusters that have a pair, and then all others.
-fn split(fixture: &RolloutFixture, pair: crate::state::command::Pair) -> (Vec<String>, Vec<String>) {
+fn split(fixture: &RolloutFixture, pair: hub_desired::goal::Pair) -> (Vec<String>, Vec<String>) {
     let have: Vec<String> = fixture.clusters_with(pair).into_iter().map(str::to_owned).collect();
     let others = ["a", "b", "c"].into_iter().filter(|one| !have.iter().any(|cluster| cluster == one));
     let others = others.map(str::to_owned).collect();

@@ -1,10 +1,10 @@
 //! Tests of pre-pulls, from the scheduler's checks to their effect on the rollout.
 
+use hub_desired::goal::Pair;
 use proto_model::prepull::{APPLY_RULES, Cause, Problem, Progress};
 
 use super::rollout::RolloutFixture;
 use crate::prepull::{PrepullScheduler, Task};
-use crate::state::command::Pair;
 use crate::state::rollout::State;
 
 const WAVES: &str = r#""waves": [{"take": 1}, {"prepull": true, "maxConcurrent": 1}]"#;

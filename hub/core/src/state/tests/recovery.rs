@@ -1,6 +1,6 @@
 //! Tests of hub recovery from an older state.
 
-use crate::feature::Feature;
+use hub_desired::feature::Feature;
 use proto_model::Permit;
 
 use super::*;

@@ -1,10 +1,11 @@
 //! Tests of suspensions and cluster removal.
 
+use hub_desired::goal::Bits;
 use proto_model::suspend::CLUSTER;
 
 use super::*;
 use crate::planner::guard::InvalidMove;
-use crate::state::command::{Bits, BulkSuspension, BundleMoves, RolloutAction};
+use crate::state::command::{BulkSuspension, BundleMoves, RolloutAction};
 
 const HOUR: u64 = 3_600_000;
 

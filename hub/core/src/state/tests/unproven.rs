@@ -61,7 +61,7 @@ fn running_rollout_does_not_adopt_rejected_content() {
     fixture.publish("c3", 4);
     // Pretend that the only updated cluster no longer has the bundle.
     let bundle = Arc::make_mut(&mut fixture.hub.fleet.bundles["main/web"]);
-    Arc::make_mut(bundle.rollout.as_mut().unwrap()).moved = command::Bits([99].into());
+    Arc::make_mut(bundle.rollout.as_mut().unwrap()).moved = Bits([99].into());
     fixture.publish("c4", 3);
     assert_eq!((fixture.clusters_with(bad).len(), matches!(fixture.rollout().state, State::Aborted(_))), (0, true));
 }

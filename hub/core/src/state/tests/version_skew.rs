@@ -1,7 +1,8 @@
 //! Spokes that are older than the hub.
 
+use hub_desired::feature::Feature;
+
 use super::*;
-use crate::feature::Feature;
 use crate::sync::admission;
 
 impl Hub {

@@ -1,7 +1,7 @@
 //! Replaces the symbolic links of vendored collections with copies of their targets. Collections use links as aliases of plugins.
 
-use hub_core::desired::AnsibleFile;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::AnsibleFile;
+use hub_desired::source::catalog::Defect;
 use proto_model::limits;
 
 use crate::engine::input::{self, Files};

@@ -1,9 +1,9 @@
 //! Refuses files that have SOPS metadata and no encrypted value, whichever engine reads them.
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted;
-use hub_core::source::tree::is_vendored;
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted;
+use hub_desired::source::tree::is_vendored;
 
 use crate::engine::input::Read;
 use crate::error::{at_file, hold_bundle, ok_if_empty};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::{Chart, Engine, Helm, RenderInput, Values, sops};
-use hub_core::source::catalog::Defect;
-use hub_core::source::encrypted::{self, Format};
-use hub_core::source::tree::is_vendored;
-use hub_core::source::yaml;
+use hub_desired::desired::{Chart, Engine, Helm, RenderInput, Values, sops};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::encrypted::{self, Format};
+use hub_desired::source::tree::is_vendored;
+use hub_desired::source::yaml;
 use proto_sops::{EncryptedFile, JsonStyle, Node, Plaintext};
 
 use crate::engine::input::{self, Read, join};

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{RenderInput, VariantMeta};
+use hub_desired::desired::{RenderInput, VariantMeta};
 use proto_model::decrypted::{ANNOTATION, ANY_ITEM, child};
 use proto_model::{Identity, Object};
 use serde_json::{Value as Json, json};

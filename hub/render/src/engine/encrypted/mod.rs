@@ -14,8 +14,8 @@ mod placeholders;
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
 use proto_model::Digest;
 use proto_sops::{Node, Plaintext};
 

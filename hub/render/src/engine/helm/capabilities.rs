@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{Helm, RenderInput};
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{self, Node};
+use hub_desired::desired::{Helm, RenderInput};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{self, Node};
 use serde_json::Value as Json;
 
 use super::builtin_apis::{self, is_builtin};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::source::catalog::{Defect, DefectReason};
-use hub_core::source::yaml::{self, Node};
+use hub_desired::source::catalog::{Defect, DefectReason};
+use hub_desired::source::yaml::{self, Node};
 
 use super::archive::{ChartBudget, unpack};
 use crate::engine::input::{Files, below, join, resolve};

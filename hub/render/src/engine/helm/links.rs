@@ -1,7 +1,7 @@
 //! Decides whether a chart can be rendered without its broken symbolic links.
 
-use hub_core::desired::{Helm, RenderInput, Values};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{Helm, RenderInput, Values};
+use hub_desired::source::catalog::Defect;
 
 use super::chart::Chart;
 use crate::engine::input::{Files, join};

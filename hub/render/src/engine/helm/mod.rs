@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use hub_core::desired::{Chart as Where, Helm, HelmIgnore, RenderInput, Values, sops};
-use hub_core::source::catalog::Defect;
-use hub_core::source::catalog::spec::Lookup;
-use hub_core::source::yaml::{self, Data};
+use hub_desired::desired::{Chart as Where, Helm, HelmIgnore, RenderInput, Values, sops};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::catalog::spec::Lookup;
+use hub_desired::source::yaml::{self, Data};
 
 use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Files, Read, archive_path, below};

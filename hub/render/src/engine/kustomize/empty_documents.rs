@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::source::encrypted::is_only_metadata;
-use hub_core::source::yaml;
+use hub_desired::source::encrypted::is_only_metadata;
+use hub_desired::source::yaml;
 
 use crate::engine::input::Files;
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::sops;
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::Node;
+use hub_desired::desired::sops;
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::Node;
 
 use super::graph::Kustomization;
 use crate::engine::early_binding::EarlyVariables;

@@ -1,8 +1,8 @@
 //! Parses the kustomizations of an input, and finds the file and line of a name in them.
 
-use hub_core::desired::KUSTOMIZATION_NAMES;
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{self, Data, Node};
+use hub_desired::desired::KUSTOMIZATION_NAMES;
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{self, Data, Node};
 
 use crate::engine::input::{Files, resolve};
 use crate::error::{at_file, ok_if_empty};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
 use serde_json::{Map, Value as Json};
 
 use super::graph;

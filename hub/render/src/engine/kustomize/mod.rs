@@ -7,8 +7,8 @@ mod graph;
 mod localize;
 mod plugins;
 
-use hub_core::desired::RenderInput;
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::RenderInput;
+use hub_desired::source::catalog::Defect;
 use proto_model::bind::is_flux;
 
 use crate::engine::early_binding::EarlyVariables;

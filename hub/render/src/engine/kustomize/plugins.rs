@@ -1,9 +1,9 @@
 //! Removes the generator plugins that Drover replaces. The files of KSOPS become resources, whose Secrets the spoke
 //! decrypts, and charts are rendered like `helmCharts`.
 
-use hub_core::desired::{is_chart_generator, is_ksops};
-use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{self, Node};
+use hub_desired::desired::{is_chart_generator, is_ksops};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml::{self, Node};
 use serde_json::Value as Json;
 
 use super::graph::{self, Kustomization};

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::desired::LateValues;
-use hub_core::source::yaml::{Data, Node};
+use hub_desired::desired::LateValues;
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::generated::GENERATED;
 use proto_model::{Settings, bind};
 use serde_json::Value as Json;

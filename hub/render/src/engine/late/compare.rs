@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-use hub_core::desired::{Engine, RenderInput};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{Engine, RenderInput};
+use hub_desired::source::catalog::Defect;
 use proto_model::bind::{self, BindError, Form};
 use proto_model::hook::Hook;
 use proto_model::{Value, Variables};

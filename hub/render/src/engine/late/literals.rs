@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use hub_core::desired::{Engine, RenderInput, Values};
-use hub_core::source::tree::is_declaration;
+use hub_desired::desired::{Engine, RenderInput, Values};
+use hub_desired::source::tree::is_declaration;
 use regex::{Regex, RegexBuilder};
 
 use crate::engine::helm;

@@ -21,8 +21,8 @@ mod samples;
 use std::collections::BTreeSet;
 use std::{panic, thread};
 
-use hub_core::desired::{LateValues, Purpose, RefusedValues, RenderInput, listed_name};
-use hub_core::source::catalog::Defect;
+use hub_desired::desired::{LateValues, Purpose, RefusedValues, RenderInput, listed_name};
+use hub_desired::source::catalog::Defect;
 use proto_model::Digest;
 
 use crate::engine::input::Read;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::desired::LateValues;
-use hub_core::source::yaml::{Data, Node};
+use hub_desired::desired::LateValues;
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::Digest;
 use proto_model::bind::Form;
 

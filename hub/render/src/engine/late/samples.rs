@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::mem::{Discriminant, discriminant};
 
-use hub_core::desired::LateValues;
-use hub_core::source::yaml::{self, Data};
+use hub_desired::desired::LateValues;
+use hub_desired::source::yaml::{self, Data};
 
 use super::literals::{Literals, numbers};
 use crate::limits;

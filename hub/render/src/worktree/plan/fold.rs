@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::PairContent;
+use hub_desired::desired::PairContent;
 use proto_model::{Digest, GroupKind, Identity, Value};
 use serde_json::Value as Json;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{PairContent, layers};
-use hub_core::source::selector::Index;
+use hub_desired::desired::{PairContent, layers};
+use hub_desired::source::selector::Index;
 use proto_model::difference::MASK;
 use proto_model::generated::GENERATED;
 use proto_model::{Identity, Settings, Variables, apply_order, decrypted, object};

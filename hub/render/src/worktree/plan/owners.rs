@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::guard::{Identities, Removals};
+use hub_desired::removals::{Identities, Removals};
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_core::state::command::{CaAction, MovedOperator, OperatorAction, OperatorRequest};
+use hub_desired::feature::Feature;
 use proto_wire::access::rotate_ca_request::Step;
 use proto_wire::{access as wire, timestamp};
 use tonic::Status;

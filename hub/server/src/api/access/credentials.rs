@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use hub_core::access::{Bearer, Subject, SubjectKind};
-use hub_core::feature::Feature;
 use hub_core::state::Credential;
 use hub_core::state::command::{AccessAction, OperatorAction, OperatorRequest};
+use hub_desired::feature::Feature;
 use proto_model::Digest;
 use proto_wire::access as wire;
 use tonic::Status;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
 use hub_core::access::{Action, Claims, Denial, Rights, Role, Scope, Visible, authorize};
-use hub_core::status::{NameError, resolve_bundle, unknown_cluster};
+use hub_views::status::{NameError, resolve_bundle, unknown_cluster};
 use proto_wire::access::Authentication;
 use tokio::time::{sleep, timeout};
 use tonic::Status;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use hub_core::access::{Action, Bearer, Claims, Principal, Subject, SubjectKind, authorize};
-use hub_core::source::catalog::spec::BindingSubjectKind;
+use hub_desired::source::catalog::spec::BindingSubjectKind;
 use tonic::Status;
 
 use super::{Authenticator, Caller, to_status};

@@ -6,7 +6,7 @@ use hub_core::access::Role;
 use hub_core::planner::guard;
 use hub_core::state::command::{FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
 use hub_core::state::{CommandResult, Fleet};
-use hub_core::status::StatusSource as _;
+use hub_views::status::StatusSource as _;
 use proto_model::Digest;
 use proto_model::replica_token::ReplicaToken;
 use proto_model::token::JoinToken;

@@ -1,11 +1,11 @@
 //! Converts the commands of freezes to operator actions.
 
 use hub_core::access::Role;
-use hub_core::feature::Feature;
-use hub_core::source::catalog::spec::FreezeSpec;
-use hub_core::source::selector::Selector;
 use hub_core::state::command::{FreezeAction, OperatorAction};
 use hub_core::state::{Fleet, Freeze};
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::FreezeSpec;
+use hub_desired::source::selector::Selector;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::{EndFreeze, ExpediteThroughFreeze, StartFreeze};
 use tonic::Status;

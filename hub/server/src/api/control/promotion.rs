@@ -1,8 +1,8 @@
 //! Converts a `PromoteCommit` request to an operator action.
 
-use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, RolloutAction};
+use hub_desired::feature::Feature;
 use proto_wire::control::PromoteCommit;
 use tonic::Status;
 

@@ -4,7 +4,7 @@ use hub_core::planner;
 use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::rollout::State;
-use hub_core::status::StatusSource;
+use hub_views::status::StatusSource;
 use proto_model::Digest;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::steer_rollout::Order as Wanted;
@@ -79,7 +79,7 @@ pub(super) fn action(
 /// Text to append to the result of an approval of a reverted commit. `fleet` is the state before the action.
 pub(super) fn warning(fleet: &Fleet, action: &OperatorAction) -> Option<String> {
     let OperatorAction::Rollout { bundle, action, .. } = action else { return None };
-    Some(format!("; {}", hub_core::status::action_warning(fleet, bundle, action)?))
+    Some(format!("; {}", hub_views::status::action_warning(fleet, bundle, action)?))
 }
 
 fn no_rollout(bundle: &str, promoted_from: Option<&str>) -> Status {

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use hub_core::access::{NoTargets, SuspensionQuery, SuspensionTargets};
-use hub_core::feature::Feature;
-use hub_core::source::selector::Selector;
-use hub_core::state::command::{Bits, BulkSuspension, OperatorAction};
-use hub_core::status::StatusSource as _;
+use hub_core::state::command::{BulkSuspension, OperatorAction};
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::source::selector::Selector;
+use hub_views::status::StatusSource as _;
 use proto_model::plural::counted;
 use proto_wire::control::{
     PreviewSuspensionRequest, PreviewSuspensionResponse, ResumeClusters, SuspendClusters, SuspensionTarget,

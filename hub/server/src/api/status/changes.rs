@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::access::Coverage;
-use hub_core::source::commit_link::commit_url;
 use hub_core::state::{Bundle, Column, Fleet};
-use hub_core::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
-use hub_core::status::preview::{Preview, Subject, preview};
-use hub_core::status::{RollbackCheck, UnrestoredCluster};
+use hub_desired::source::commit_link::commit_url;
+use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
+use hub_views::status::preview::{Preview, Subject, preview};
+use hub_views::status::{RollbackCheck, UnrestoredCluster};
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
 use tonic::Status;
@@ -170,7 +170,7 @@ fn rollout_changes(
         is_rollback,
         has_queued: bundle.queued.is_some(),
         notes: if matches!(subject, Subject::CurrentRollout) {
-            hub_core::status::review_notes(fleet, &name, bundle)
+            hub_views::status::review_notes(fleet, &name, bundle)
         } else {
             Vec::new()
         },

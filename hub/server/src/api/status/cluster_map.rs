@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::status::index::{ClusterState, Selection};
+use hub_views::status::index::{ClusterState, Selection};
 use proto_wire::status as wire;
 
 use super::fleet_wire::{convert_enum, count};

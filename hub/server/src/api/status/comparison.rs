@@ -1,7 +1,7 @@
 //! Serves `CompareCluster`: relays one page from the spoke, and adds what Git has but the spoke was not sent.
 
-use hub_core::status::page_token::InvalidPageToken;
-use hub_core::status::unknown_cluster;
+use hub_views::status::page_token::InvalidPageToken;
+use hub_views::status::unknown_cluster;
 use proto_model::comparison::{CURSOR_BYTES_MAX, Compared, Verdict};
 use proto_model::live_diff::FieldDiff;
 use proto_model::query::{Answer, Query, Question};

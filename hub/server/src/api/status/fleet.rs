@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub_core::source::selector::check_label;
-use hub_core::status::index::{ClusterRow, Filter, Group, GroupKey, ScopedIndex, Severity, StatusIndex};
+use hub_desired::source::selector::check_label;
+use hub_views::status::index::{ClusterRow, Filter, Group, GroupKey, ScopedIndex, Severity, StatusIndex};
 use proto_model::printable::truncate;
 use proto_wire::status as wire;
 use proto_wire::status::get_summary_request::GroupBy;

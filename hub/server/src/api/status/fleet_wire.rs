@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
-use hub_core::status::index::{
+use hub_views::status::index::{
     ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, FieldGroup, Filter, Kind, ScopedIndex, StatusIndex,
 };
-use hub_core::status::{Hold, HoldKind};
+use hub_views::status::{Hold, HoldKind};
 use proto_model::ansible::Backend;
 use proto_model::printable::truncate;
 use proto_model::{Health, Sync};

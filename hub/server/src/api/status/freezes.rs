@@ -2,7 +2,7 @@
 
 use hub_core::leader::freezes::phase_at;
 use hub_core::state::command::FreezePhase;
-use hub_core::status::{self, FreezeView};
+use hub_views::status::{self, FreezeView};
 use proto_wire::status::{Freeze, FreezeState, ListFreezesResponse};
 use proto_wire::timestamp;
 

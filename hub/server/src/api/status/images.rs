@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub_core::image_polling::{PolicyState, PolicyStatus};
-use hub_core::source::catalog::sanitize;
+use hub_desired::image_polling::{PolicyState, PolicyStatus};
+use hub_desired::source::catalog::sanitize;
 use hub_raft::Leader;
 use prost::Message as _;
 use proto_wire::{peer, status as wire};

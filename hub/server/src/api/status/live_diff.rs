@@ -1,6 +1,6 @@
 //! Serves `GetLiveDiff`.
 
-use hub_core::status::preview::{self, Waiting};
+use hub_views::status::preview::{self, Waiting};
 use proto_model::protocol_text::DIFF_PENDING;
 use proto_wire::control::object_diff::Kind;
 use proto_wire::{control, status as wire};

@@ -1,7 +1,7 @@
 //! Checks the live fields that a request names, and converts their values to protobuf messages.
 
-use hub_core::status::LiveField;
-use hub_core::status::index::{FieldCondition, Filter, StatusIndex};
+use hub_views::status::LiveField;
+use hub_views::status::index::{FieldCondition, Filter, StatusIndex};
 use proto_model::live_fields::check_name;
 use proto_wire::{status as wire, timestamp};
 use tonic::Status;

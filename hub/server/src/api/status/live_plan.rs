@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::access::{Role, Visible};
-use hub_core::live_plan::Merged;
 use hub_core::state::Cluster;
+use hub_desired::live_plan::Merged;
 use proto_model::dry_run::{Finding, Verdict};
 use proto_model::name::check_full_bundle;
 use proto_model::query::{Answer, Query, QueryKind, Question};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use hub_core::access::{Claims, authorize};
-use hub_core::feature::Feature;
 use hub_core::state::command::{OperatorAction, OperatorRequest};
+use hub_desired::feature::Feature;
 use proto_model::printable;
 use proto_wire::status::{LogSource, StreamLogsRequest};
 use tokio::time::sleep;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use hub_core::access::Visible;
-use hub_core::source::selector::Selector;
 use hub_core::state::Fleet;
-use hub_core::status::{NameError, resolve_bundle, unknown_cluster};
+use hub_desired::source::selector::Selector;
+use hub_views::status::{NameError, resolve_bundle, unknown_cluster};
 use tonic::Status;
 
 use crate::api::auth::Caller;

@@ -1,6 +1,6 @@
 //! Serves `ListObjects`: asks a cluster's spoke for one page of a deployment's objects.
 
-use hub_core::status::page_token::InvalidPageToken;
+use hub_views::status::page_token::InvalidPageToken;
 use proto_model::object_list::{self, Cursor, ObjectHealth, ObjectQuery};
 use proto_model::query::{Answer, Question};
 use proto_wire::status as wire;

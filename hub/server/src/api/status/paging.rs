@@ -1,6 +1,6 @@
 //! Cuts a sorted list into pages.
 
-use hub_core::status::page_token;
+use hub_views::status::page_token;
 use prost::Message;
 use proto_model::Digest;
 use serde::Serialize;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hub_core::source::selector::Selector;
 use hub_core::state::Bundle;
-use hub_core::status::{
+use hub_desired::source::selector::Selector;
+use hub_views::status::{
     self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary, scoped,
 };
 use proto_model::Digest;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Coverage;
-use hub_core::source::selector::Selector;
 use hub_core::state::Eligibility;
-use hub_core::status::{self, CandidateView, StageView};
+use hub_desired::source::selector::Selector;
+use hub_views::status::{self, CandidateView, StageView};
 use proto_wire::status as wire;
 use tonic::Status;
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use hub_core::status::StatusSource;
-use hub_core::status::changes::{Transition, compare};
-use hub_core::status::versions::{Bodies, Cell, Grouping, ImagePattern, VersionCount, VersionIndex};
+use hub_core::bodies::Bodies;
+use hub_views::status::StatusSource;
+use hub_views::status::changes::{Transition, compare};
+use hub_views::status::versions::{Cell, Grouping, ImagePattern, VersionCount, VersionIndex};
 use parking_lot::Mutex;
 use proto_model::{Digest, Variables};
 use proto_wire::status as wire;

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::status::index::{Change, Filter, Kind, Progress, StatusIndex, Watcher};
+use hub_views::status::index::{Change, Filter, Kind, Progress, StatusIndex, Watcher};
 use prost::Message as _;
 use proto_model::Digest;
 use proto_wire::status as wire;

@@ -5,10 +5,10 @@
 use std::fs;
 use std::process::Command;
 
-use hub_core::desired::{
+use hub_core::state::Fleet;
+use hub_desired::desired::{
     ClusterFacts, CommitInputs, Inputs, PreviousPlan, RenderPlan, Renderings, SharedDeclarations, Tools,
 };
-use hub_core::state::Fleet;
 use proto_model::Digest;
 
 use super::*;

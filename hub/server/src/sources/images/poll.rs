@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use hub_core::image_polling::{Found, Poll, Polled};
-use hub_core::image_updates::Image;
-use hub_core::source::catalog::spec::ImagePolicySpec;
-use hub_core::source::image::PublicKey;
+use hub_desired::image_polling::{Found, Poll, Polled};
+use hub_desired::image_updates::Image;
+use hub_desired::source::catalog::spec::ImagePolicySpec;
+use hub_desired::source::image::PublicKey;
 use hub_registry::{Client, Error, ImageDigest, Session};
 use hub_render::Renderer;
 use tokio::task::spawn_blocking;

@@ -5,9 +5,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use hub_core::image_polling::{Query, Write};
-use hub_core::image_updates::{Image, Outcome, PolicyReport};
 use hub_core::state::Fleet;
+use hub_desired::image_polling::{Query, Write};
+use hub_desired::image_updates::{Image, Outcome, PolicyReport};
 use hub_git::{Fetcher, ImageUpdate, PolicyUpdate, WriteOptions};
 use tracing::{info, warn};
 

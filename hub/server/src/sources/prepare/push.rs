@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::desired::{CommitInputs, VariantMeta};
+use hub_desired::desired::{CommitInputs, VariantMeta};
 use tokio::task::spawn_blocking;
 
 use super::Preparer;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hub_core::history::{
     Assigned, ClusterChange, ClusterChanges, Event, Missing, Segment, Span, Spans, Wanted, decode,
 };
-use hub_core::state::command::Bits;
+use hub_desired::goal::Bits;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _};
 
 use super::store::{

@@ -9,7 +9,7 @@ use std::path::Path;
 use hub_core::history::{
     self, Assigned, ClusterChanges, DecodeError, Event, Record, Segment, Span, Spans, decode, encode,
 };
-use hub_core::state::command::Bits;
+use hub_desired::goal::Bits;
 use redb::{Database, Key, ReadableDatabase as _, ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::desired::publish::{self, DesiredBundle};
 use hub_core::history::{Assigned, ClusterChange, Event, EventKind, HOUR_MILLIS, Record, Segment, Span, Wanted};
+use hub_core::publish::{self, DesiredBundle};
 use hub_core::state::Fleet;
 use hub_core::state::command::{
-    Bits, BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Pair,
+    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest,
 };
+use hub_desired::goal::{Bits, Pair};
 use proto_model::{Digest, Health, Sync};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use tempfile::TempDir;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hub_core::desired::Tools;
-use hub_core::desired::backfill::{EarlierCommit, Heads, Progress};
 use hub_core::state::backfill::BackfillRequest;
-use hub_core::state::command::Pair;
+use hub_desired::desired::Tools;
+use hub_desired::desired::backfill::{EarlierCommit, Heads, Progress};
+use hub_desired::goal::Pair;
 
 use crate::guarantees::git::commit_number;
 use crate::repo::SOURCE;

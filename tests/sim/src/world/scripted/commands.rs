@@ -2,11 +2,11 @@
 
 use hub_core::planner::rollout::WaveState;
 use hub_core::planner::{self, guard};
-use hub_core::source::catalog::spec::FreezeSpec;
 use hub_core::state::CommandResult;
 use hub_core::state::command::{Command as LogCommand, FreezeAction, OperatorAction, OperatorRequest, RolloutAction};
 use hub_core::state::rollout::State;
-use hub_core::status::{self, StatusSource};
+use hub_desired::source::catalog::spec::FreezeSpec;
+use hub_views::status::{self, StatusSource};
 
 use super::views::Replica;
 use crate::guarantees::command::{Command, Verb};

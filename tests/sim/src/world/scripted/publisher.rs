@@ -3,17 +3,18 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
-use hub_core::desired::{
+use hub_core::leader::freezes;
+use hub_core::per_cluster::PerClusterPlan;
+use hub_core::publish::{self, BundleUpdate, DesiredBundle, Head};
+use hub_core::state::backfill::BackfillRequest;
+use hub_core::state::command::{Command, OperatorAction};
+use hub_desired::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, RenderPlan, Renderings, SharedDeclarations,
     SourceRecipes, Tools,
 };
-use hub_core::leader::freezes;
-use hub_core::per_cluster::PerClusterPlan;
-use hub_core::source::catalog::{self, Catalog, Defect, Guard};
-use hub_core::source::tree::{File, Mode, Snapshot, is_declaration};
-use hub_core::state::backfill::BackfillRequest;
-use hub_core::state::command::{Command, OperatorAction, Pair};
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::{self, Catalog, Defect, Guard};
+use hub_desired::source::tree::{File, Mode, Snapshot, is_declaration};
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
@@ -137,7 +138,7 @@ impl World {
 
     pub(super) fn assignable_clusters(&self) -> Vec<ClusterFacts> {
         let assignable = self.hub.committed.clusters.iter().filter(|(_, cluster)| cluster.is_assignable());
-        assignable.map(|(name, cluster)| ClusterFacts::of(name, cluster)).collect()
+        assignable.map(|(name, cluster)| publish::cluster_facts(name, cluster)).collect()
     }
 
     /// With the fills that precede their publish.

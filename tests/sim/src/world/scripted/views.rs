@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, Identities, ObjectSet};
-use hub_core::state::command::Pair;
-use hub_core::status::{
+use hub_core::planner::guard::{Facts, ObjectSet};
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_views::status::{
     self, CommitQuery, CommitState, Connection, Defect, HeadDefects, RollbackCheck, RolloutSummary, StatusSource,
 };
 use proto_model::variant::Dependency;

@@ -283,7 +283,7 @@ impl Shop {
         let status = self.fleet.status()?;
         let bundles = status["clusters"].as_array().into_iter().flatten().filter_map(|row| row["bundles"].as_array());
         let is_applied = bundles.flatten().all(|bundle| bundle["sync"] == "Applied" || !bundle["hold"].is_null());
-        let is_rendered = !status["sources"].to_string().contains(hub_core::status::STILL_RENDERING);
+        let is_rendered = !status["sources"].to_string().contains(hub_core::per_cluster::STILL_RENDERING);
         let generations = Vec::from_iter(clusters.iter().map(|cluster| &cluster["generation"]));
         Ok((is_delivered && is_applied && is_rendered).then(|| json!(generations)))
     }

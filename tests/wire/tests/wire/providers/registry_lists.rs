@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::source::credentials::Access;
+use hub_desired::source::credentials::Access;
 use hub_registry::{ImageDigest, Session};
 use rcgen::{KeyPair, SigningKey as _};
 use serde_json::json;

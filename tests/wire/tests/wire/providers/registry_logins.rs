@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_core::source::credentials::{Access, basic_auth};
+use hub_desired::source::credentials::{Access, basic_auth};
 use hub_registry::{Client, Session};
 use serde_json::{Value as Json, json};
 use tests_tools::process;

@@ -1,9 +1,9 @@
-//! Converts the views of `hub_core::status` and the fleet's records to the messages of `details.proto`.
+//! Converts the views of `hub_views::status` and the fleet's records to the messages of `details.proto`.
 
 use hub_core::access::Visible;
-use hub_core::source::catalog::Defect;
 use hub_core::state::Fleet;
-use hub_core::status::{self, BundleView, ClusterView};
+use hub_desired::source::catalog::Defect;
+use hub_views::status::{self, BundleView, ClusterView};
 use proto_model::Digest;
 use proto_wire::{status as wire, timestamp};
 

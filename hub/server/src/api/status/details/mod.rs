@@ -10,8 +10,8 @@ mod views;
 
 use std::sync::Arc;
 
-use hub_core::source::selector::Selector;
-use hub_core::status::{RolloutState, StatusSource as _};
+use hub_desired::source::selector::Selector;
+use hub_views::status::{RolloutState, StatusSource as _};
 use proto_wire::{status as wire, timestamp};
 use tokio::sync::Semaphore;
 use tonic::Status;

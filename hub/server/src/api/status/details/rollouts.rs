@@ -2,10 +2,11 @@
 
 use hub_core::access::Coverage;
 use hub_core::planner::rollout::WaveState;
-use hub_core::source::catalog::spec::OnFailure;
-use hub_core::state::rollout::{Attribution, State, title};
+use hub_core::state::rollout::{Attribution, State};
 use hub_core::state::{Bundle, FailedCluster, Fleet, Release, RolloutRecord};
-use hub_core::status::{self, RollbackCheck, RolloutState, RolloutSummary, RolloutView, UnrestoredCluster, WaveView};
+use hub_desired::source::catalog::spec::OnFailure;
+use hub_desired::waves::title;
+use hub_views::status::{self, RollbackCheck, RolloutState, RolloutSummary, RolloutView, UnrestoredCluster, WaveView};
 use proto_wire::status::{self as wire, PastRollout, PastWave, RolloutDetails, RolloutPhase, Wave};
 use proto_wire::timestamp;
 

@@ -2,7 +2,7 @@
 
 use hub_core::access::{Coverage, Visible};
 use hub_core::state::Fleet;
-use hub_core::status;
+use hub_views::status;
 use proto_wire::status::{ClusterIssue, PastRollout, RolloutDetails, SourceDetails};
 
 use super::rollouts::{all_at_once, rollout, with_unrestored};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_core::source::selector::Selector;
-use hub_core::status::index::Filter;
+use hub_desired::source::selector::Selector;
+use hub_views::status::index::Filter;
 use prost::Message as _;
 use proto_wire::status::{FleetStatus, GetFleetStatusRequest, GetFleetStatusResponse};
 use tonic::Request;

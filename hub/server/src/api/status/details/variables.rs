@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::desired::{ClusterFacts, Resolved, SharedDeclarations, layers};
-use hub_core::source::catalog::spec::BundleSpec;
-use hub_core::source::catalog::{Catalog, Declared};
-use hub_core::source::selector::Index;
-use hub_core::state::command::Pair;
+use hub_core::publish;
 use hub_core::state::{Cluster, Fleet, Source};
-use hub_core::status::ClusterView;
+use hub_desired::desired::{Resolved, SharedDeclarations, layers};
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::spec::BundleSpec;
+use hub_desired::source::catalog::{Catalog, Declared};
+use hub_desired::source::selector::Index;
+use hub_views::status::ClusterView;
 use proto_model::Variables;
 use proto_model::bind::CLUSTER;
 use proto_wire::status as wire;
@@ -23,7 +24,7 @@ pub(super) fn origins(
     known: &Cluster,
     view: &ClusterView,
 ) -> Vec<wire::VariableOrigin> {
-    let facts = ClusterFacts::of(&view.cluster, known);
+    let facts = publish::cluster_facts(&view.cluster, known);
     let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
     let decode = |source: &Source| bodies.catalog(&source.head.as_ref()?.catalog);
     let catalogs: BTreeMap<&str, Catalog> =

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use hub_core::access::Visible;
 use hub_core::state::Fleet;
-use hub_core::status::{self, BundleView, ClusterView, StatusSource as _};
 use hub_raft::{Leader, Member};
+use hub_views::status::{self, BundleView, ClusterView, StatusSource as _};
 use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 

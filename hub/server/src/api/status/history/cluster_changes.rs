@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hub_core::history::{ClusterChange, Reported};
-use hub_core::state::command::Bits;
+use hub_desired::goal::Bits;
 use proto_wire::{status as wire, timestamp};
 
 use super::events::Query;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use hub_core::access::Visible;
 use hub_core::history::{Event, EventKind, EventScope, Search};
-use hub_core::source::commit_link::commit_url;
-use hub_core::source::selector::Selector;
 use hub_core::state::Fleet;
 use hub_core::state::command::PushedCommit;
+use hub_desired::source::commit_link::commit_url;
+use hub_desired::source::selector::Selector;
 use proto_model::time::utc;
 use proto_wire::status::EventKind as Kind;
 use proto_wire::{Timestamp, status as wire, timestamp};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::lock::Origin;
-use hub_core::image_polling::{Found, Poll};
-use hub_core::image_updates::Image;
-use hub_core::source::catalog::spec::ImagePolicySpec;
-use hub_core::source::image::index::{self, Index};
+use hub_desired::desired::lock::Origin;
+use hub_desired::image_polling::{Found, Poll};
+use hub_desired::image_updates::Image;
+use hub_desired::source::catalog::spec::ImagePolicySpec;
+use hub_desired::source::image::index::{self, Index};
 use hub_registry::Error;
 use hub_render::Renderer;
 use tokio::task::spawn_blocking;

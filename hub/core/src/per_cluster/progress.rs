@@ -1,0 +1,22 @@
+//! Words the progress of a bundle that is rendered for each cluster, for its defect and for the status views.
+
+use proto_model::plural::counted;
+
+/// The message of a `DefectReason::Rendering`. Do not reword it: below level 9, it is stored without the reason.
+pub const STILL_RENDERING: &str = "is still being rendered";
+
+/// The progress of a chart that is rendered for each cluster.
+#[must_use]
+pub fn describe_rendering(unrendered: u64, clusters: u64) -> String {
+    format!(
+        "generated values are ready for {} of {}",
+        clusters.saturating_sub(unrendered),
+        counted(clusters, "cluster")
+    )
+}
+
+/// The progress of the check of a bundle's late values.
+#[must_use]
+pub fn describe_late_checks(unchecked: u64, clusters: u64) -> String {
+    format!("late values are checked for {} of {}", clusters.saturating_sub(unchecked), counted(clusters, "cluster"))
+}

@@ -1,0 +1,372 @@
+//! Turns a source's goals into log commands, including only what differs from the Fleet.
+//!
+//! For a commit that adds the cluster `edge-7` and changes the image of `web`, but leaves `db` as it is:
+//!
+//! 1. [`declare`] returns a `Declare` command. Once that is applied, the cluster has a number, and [`cluster_facts`]
+//!    describes it for the computation of the goals.
+//! 2. [`publish`] returns `Goal` commands for each bundle whose goal differs, each small enough for one log entry. That
+//!    includes `db` only if it targets `edge-7`.
+//! 3. The last command, `Publish`, makes all of those goals take effect together.
+
+mod clusters;
+pub mod live_fields;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::desired::{DeployedBundles, Goals};
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Pair, SiteDependency, StageRole, UnrenderedGap};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use proto_model::{Digest, limits};
+use roaring::RoaringBitmap;
+
+pub use clusters::cluster_facts;
+
+use crate::state::Fleet;
+use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
+
+/// A source's goal for one bundle.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DesiredBundle {
+    pub path: String,
+    pub guard: Guard,
+    /// `None` updates all clusters at once.
+    pub policy: Option<Arc<RolloutPolicySpec>>,
+    /// Each pair with the numbers of the clusters that should run it.
+    pub goal: Vec<(Pair, RoaringBitmap)>,
+    pub site_dependencies: Vec<SiteDependency>,
+    pub stage: Option<StageRole>,
+    /// The full names of the bundles that it takes over from.
+    pub replaces: Vec<String>,
+}
+
+/// A [`DesiredBundle`] that has been compared with the Fleet. If it is unchanged, it takes almost no memory.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BundleUpdate {
+    clusters: RoaringBitmap,
+    /// The parts get their publish id in [`publish_updates`].
+    change: Option<(BundleHead, Vec<GoalPart>)>,
+}
+
+/// A source's desired state at one commit.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Head<B = DesiredBundle> {
+    pub source: String,
+    pub commit: String,
+    /// The digest of the catalog's body.
+    pub catalog: Digest,
+    /// The digest of the body that lists the defects.
+    pub defects: Digest,
+    /// By full name.
+    pub bundles: BTreeMap<String, B>,
+    /// Bundles that keep their goal, because they have a defect or did not change.
+    pub held: BTreeSet<String>,
+    /// Those of `held` that did not change.
+    pub unchanged: BTreeSet<String>,
+    /// The clusters for which the goals may be incomplete.
+    pub gap: Option<UnrenderedGap>,
+}
+
+impl DesiredBundle {
+    /// The release digest, which depends only on the set of variants.
+    #[must_use]
+    pub fn release(&self) -> Digest {
+        let variants: BTreeSet<Digest> =
+            self.goal.iter().filter(|(pair, _)| !pair.is_withheld()).map(|(pair, _)| pair.variant).collect();
+        Digest::of_parts(variants.iter().map(|digest| &digest.0[..]))
+    }
+}
+
+impl BundleUpdate {
+    #[must_use]
+    pub fn new(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Self {
+        let change = (!is_unchanged(fleet, name, desired)).then(|| {
+            let head = BundleHead {
+                bundle: name.to_owned(),
+                release: desired.release(),
+                path: desired.path.clone(),
+                guard: desired.guard.clone(),
+                policy: policy(fleet, name, desired),
+                site_dependencies: desired.site_dependencies.clone(),
+                chart: String::new(),
+                stage: desired.stage.clone(),
+                is_held: false,
+                has_late_checks: false,
+                replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
+            };
+            (head, goal_parts(name, desired))
+        });
+        Self { clusters: desired.goal.iter().flat_map(|(_, clusters)| clusters).collect(), change }
+    }
+
+    /// Names the chart that the goal was rendered from. That alone is no change.
+    #[must_use]
+    pub fn with_chart(mut self, fleet: &Fleet, chart: Option<&str>) -> Self {
+        if let Some((head, _)) = self.change.as_mut().filter(|_| fleet.supports(Feature::AppliedVersions)) {
+            head.chart = chart.unwrap_or_default().to_owned();
+        }
+        self
+    }
+
+    /// Says whether the goal's late values are all checked. That alone is no change.
+    #[must_use]
+    pub fn with_late_checks(mut self, fleet: &Fleet, has_late_checks: bool) -> Self {
+        if let Some((head, _)) = &mut self.change {
+            head.has_late_checks = has_late_checks && fleet.supports(Feature::LateChecks);
+        }
+        self
+    }
+
+    /// The clusters that should run the bundle.
+    #[must_use]
+    pub fn clusters(&self) -> RoaringBitmap {
+        self.clusters.clone()
+    }
+}
+
+/// The command that updates the Fleet's declared clusters; `None` if nothing differs. It includes only as much as fits
+/// in one log entry, so call this again after it is applied.
+#[must_use]
+pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap<String, String>>) -> Option<Command> {
+    let is_new = |name: &String, labels: &BTreeMap<String, String>| {
+        let known = fleet.clusters.get(name);
+        known.is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
+    };
+    let mut budget = EntryBudget::default();
+    let declared: BTreeMap<_, _> = clusters
+        .iter()
+        .filter(|(name, labels)| is_new(name, labels))
+        .take_while(|(name, labels)| {
+            let labels: usize = labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
+            budget.consume(name.len() + labels + 16)
+        })
+        .map(|(name, labels)| (name.clone(), labels.clone()))
+        .collect();
+    let undeclared: BTreeSet<String> = fleet
+        .clusters
+        .iter()
+        .filter(|(name, known)| {
+            known.declared_by.as_deref() == Some(source) && !known.declaration_removed && !clusters.contains_key(*name)
+        })
+        .take_while(|(name, _)| budget.consume(name.len() + 8))
+        .map(|(name, _)| name.clone())
+        .collect();
+    let changes = !declared.is_empty() || !undeclared.is_empty();
+    changes.then(|| Command::Declare { source: source.into(), declared, undeclared })
+}
+
+/// The commands that publish `head`, in order; empty if the Fleet is up to date. The bodies that they refer to must be
+/// durable before the first is proposed.
+#[must_use]
+pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
+    let Head { source, commit, catalog, defects, bundles, held, unchanged, gap } = head.clone();
+    let bundles = bundles.iter().map(|(name, one)| (name.clone(), BundleUpdate::new(fleet, name, one))).collect();
+    publish_updates(fleet, Head { source, commit, catalog, defects, bundles, held, unchanged, gap })
+}
+
+/// Like [`publish`], for bundles that were compared with the same `fleet`.
+#[must_use]
+pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Command> {
+    let mut bundles = Vec::new();
+    let mut parts = Vec::new();
+    let id = publish_id(fleet, &head);
+    let updates = head.bundles.iter_mut().filter(|(name, _)| !head.held.contains(*name));
+    for (bundle, goal) in updates.filter_map(|(_, update)| update.change.take()) {
+        bundles.push(bundle);
+        parts.extend(goal.into_iter().map(|part| Command::Goal(GoalPart { publish: id, ..part })));
+    }
+    // The goal that such a stage keeps must not pass for that of this commit.
+    for name in head.held.difference(&head.unchanged) {
+        if fleet.bundles.get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
+            bundles.push(BundleHead { bundle: name.clone(), is_held: true, ..BundleHead::default() });
+        }
+    }
+    let prefix = format!("{}/", head.source);
+    let mut held = head.held.iter().peekable();
+    let removed: Vec<String> = fleet
+        .bundles
+        .iter()
+        .filter(|(name, bundle)| {
+            while held.next_if(|other| *other < *name).is_some() {}
+            held.next_if_eq(name).is_none()
+                && name.starts_with(&prefix)
+                && (bundle.declared || bundle.stale)
+                && !head.bundles.contains_key(*name)
+        })
+        .map(|(name, _)| name.clone())
+        .collect();
+    let source = fleet.sources.get(&head.source).filter(|source| fleet.is_published(source));
+    let known = source.and_then(|source| source.head.as_ref());
+    let gap = head.gap.clone().filter(|_| fleet.supports(Feature::Rollouts));
+    let same_head = known.is_some_and(|known| {
+        known.commit == head.commit
+            && known.catalog == head.catalog
+            && known.defects == head.defects
+            && known.gap == gap
+    });
+    if same_head && bundles.is_empty() && removed.is_empty() {
+        return Vec::new();
+    }
+    let (bundles, removed, heads) = split_heads(id, bundles, removed);
+    parts.extend(heads.into_iter().map(Command::Heads));
+    parts.push(Command::Publish(Publish {
+        publish: id,
+        source: head.source,
+        commit: head.commit,
+        catalog: head.catalog,
+        defects: head.defects,
+        bundles,
+        gone: removed,
+        parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
+        gap,
+        push: Default::default(),
+    }));
+    parts
+}
+
+/// Splits bundle heads and removed bundles by size. Returns those for the final `Publish` command, and the parts that
+/// precede it.
+fn split_heads(
+    publish: Digest,
+    bundles: Vec<BundleHead>,
+    removed: Vec<String>,
+) -> (Vec<BundleHead>, Vec<String>, Vec<HeadsPart>) {
+    let (mut budget, mut full_parts) = (EntryBudget::default(), Vec::new());
+    let mut part = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
+    let mut reserve = |part: &mut HeadsPart, bytes| {
+        if !budget.consume(bytes) {
+            let next = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
+            full_parts.push(std::mem::replace(part, next));
+            budget = EntryBudget::default();
+            budget.consume(bytes);
+        }
+    };
+    for head in bundles {
+        let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
+        let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
+        let stage = head.stage.as_ref().and_then(StageRole::upstream).map_or(0, str::len);
+        let names = head.bundle.len() + stage + head.replaces.iter().map(|old| old.len() + 4).sum::<usize>();
+        reserve(&mut part, names + head.path.len() + head.chart.len() + kinds + sites + 256);
+        part.bundles.push(head);
+    }
+    for name in removed {
+        reserve(&mut part, name.len() + 8);
+        part.gone.push(name);
+    }
+    (part.bundles, part.gone, full_parts)
+}
+
+/// Limits a command to half a log entry, because sizes are estimates and the rest of the command needs space too.
+#[derive(Default)]
+struct EntryBudget {
+    bytes: usize,
+}
+
+impl EntryBudget {
+    /// Counts `bytes` and returns whether they fit. The first item always fits.
+    fn consume(&mut self, bytes: usize) -> bool {
+        let fits = self.bytes == 0 || self.bytes + bytes <= limits::ENTRY_BYTES_MAX / 2;
+        self.bytes += bytes;
+        fits
+    }
+}
+
+/// The bundles that would exceed some cluster's limit on bundles, given those that the Fleet has.
+#[must_use]
+pub fn over_bundle_limit<B>(fleet: &Fleet, goals: &Goals<B>, clusters_of: impl Fn(&B) -> RoaringBitmap) -> Vec<String> {
+    if fleet.bundles.len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
+        return Vec::new();
+    }
+    let source = |name: &str| name.split('/').next().map(str::to_owned);
+    let own = goals.bundles.keys().next().and_then(|name| source(name));
+    let mut deployed = DeployedBundles::default();
+    for (name, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.goal.is_empty()) {
+        deployed.names.insert(name);
+        if source(name) != own {
+            bundle.goal.keys().for_each(|cluster| *deployed.from_other_sources.entry(*cluster).or_default() += 1);
+        }
+    }
+    deployed.over_limit(goals, clusters_of)
+}
+
+fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
+    Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision.to_be_bytes()])
+}
+
+/// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
+/// break anything, so it skips the soak times of the built-in waves.
+fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
+    let single_wave = || Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() });
+    // A stage always has a rollout, because only that can prove a commit or be stopped.
+    let policy = match (&desired.stage, desired.policy.clone()) {
+        // Its first deployment is known only at the promotion.
+        (Some(StageRole::After(_)), policy) => return Some(policy.unwrap_or_else(single_wave)),
+        (Some(StageRole::First), policy) => policy.unwrap_or_else(single_wave),
+        (None, policy) => policy.filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?,
+    };
+    let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
+    if is_deployed || !policy.has_built_in_waves() {
+        return Some(policy);
+    }
+    Some(Arc::new(Arc::unwrap_or_clone(policy).without_soak()))
+}
+
+fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
+    let Some(bundle) = fleet.bundles.get(name) else {
+        return false;
+    };
+    let stage = bundle.stage.as_deref();
+    let (goal, guard, known_policy) = match stage.filter(|stage| stage.from.is_some()) {
+        Some(stage) => {
+            let Some(latest) = stage.latest() else { return false };
+            (&latest.goal, &latest.guard, stage.policy.as_ref())
+        }
+        None if bundle.stale || bundle.release != desired.release() => return false,
+        None => bundle.wanted(),
+    };
+    if !bundle.declared
+        || stage.is_some_and(|stage| stage.is_held)
+        || stage.map(|stage| stage.from.as_deref()) != desired.stage.as_ref().map(StageRole::upstream)
+        || bundle.path != desired.path
+        || bundle.site_dependencies != desired.site_dependencies
+        || guard != &desired.guard
+        || known_policy != policy(fleet, name, desired).as_ref()
+    {
+        return false;
+    }
+    let count: u64 = desired.goal.iter().map(|(_, clusters)| clusters.len()).sum();
+    let is_there = |cluster: u32, pair: &Pair| fleet.pair_of(goal.get(&cluster).copied()) == Some(*pair);
+    count == goal.len() as u64
+        && desired.goal.iter().all(|(pair, clusters)| clusters.iter().all(|cluster| is_there(cluster, pair)))
+}
+
+/// Clusters per goal part. Even if each has a distinct pair, the part fits in one log entry.
+const PART_CLUSTERS: usize = 400;
+
+fn goal_parts(bundle: &str, desired: &DesiredBundle) -> Vec<GoalPart> {
+    let all: Vec<(Pair, u32)> =
+        desired.goal.iter().flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (*pair, cluster))).collect();
+    all.chunks(PART_CLUSTERS)
+        .map(|chunk| {
+            let mut pairs: Vec<Pair> = chunk.iter().map(|(pair, _)| *pair).collect();
+            pairs.dedup();
+            pairs.shrink_to_fit();
+            let mut index = 0;
+            let clusters = chunk
+                .iter()
+                .map(|(pair, cluster)| {
+                    // Equal pairs are adjacent, so the index only moves forward.
+                    while pairs.get(index).is_some_and(|candidate| candidate != pair) {
+                        index += 1;
+                    }
+                    (*cluster, u32::try_from(index).unwrap_or(u32::MAX))
+                })
+                .collect();
+            GoalPart { publish: Digest::default(), bundle: bundle.to_owned(), pairs, clusters }
+        })
+        .collect()
+}
+
+const _: () = assert!(PART_CLUSTERS * 128 < limits::ENTRY_BYTES_MAX);

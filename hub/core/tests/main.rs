@@ -1,0 +1,3 @@
+//! The integration tests of this crate, in one binary so that they are linked once.
+
+mod provision_tokens;

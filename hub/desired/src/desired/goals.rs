@@ -1,0 +1,582 @@
+//! Computes goals: assigns each cluster a rendering and variable values for each bundle.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::bind::Use;
+use proto_model::{Digest, Variables, Variant};
+use roaring::RoaringBitmap;
+
+use super::combination::Clusters;
+use super::failures::Failures;
+use super::input::{Purpose, RenderInput, Tools};
+use super::meta::VariantMeta;
+use super::recipe::Recipe;
+use super::renderings::{BundleRenderings, Lookup, Rendering, Renderings, Unrendered};
+use super::resolver::{Need, Resolver};
+use super::settings::LateSettings;
+use super::source_recipes::SourceRecipes;
+use super::variable_checks::{VariableChecker, problem};
+use super::variables::{ClusterFacts, Layers, SharedDeclarations, layers};
+use super::{ansible, facts, health, site_dependencies};
+use crate::goal::{Pair, SiteDependency, StageRole, UnrenderedGap};
+use crate::goal::{pending, withheld};
+use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
+use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
+use crate::source::selector::Index;
+
+/// The clusters that have each table of variables.
+type Tables = BTreeMap<Variables, RoaringBitmap>;
+
+/// The number of similar defects listed for one bundle. The rest are only counted.
+const LISTED_DEFECTS_MAX: usize = 5;
+
+const RENDERING_IN_PROGRESS: &str = "rendering is in progress";
+
+/// The content that a cluster should run for one bundle.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PairContent {
+    pub variant: Digest,
+    /// Only the variables that the objects use.
+    pub variables: Variables,
+}
+
+/// The goals of all bundles of a source. `B` is the form in which the caller of [`goals_after`] keeps them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Goals<B = BundleGoals> {
+    /// By full name.
+    pub bundles: BTreeMap<String, B>,
+    /// Declared bundles that keep their previous goal, with the reason.
+    pub held: BTreeMap<String, String>,
+    /// The held bundles that only wait for a rendering.
+    pub rendering: BTreeSet<String>,
+    pub defects: Vec<Defect>,
+    /// The bundles that have goals although Git has errors for some of their clusters. The notes on those appear only when
+    /// a bundle is computed, so it must not be among [`PreviousGoals::bundles`].
+    pub partial: BTreeSet<String>,
+    /// The computed bundles of which the hub checks only a sample of the late values.
+    pub sampled: BTreeSet<String>,
+    /// Inputs that are not rendered yet. Their bundles are held until they are.
+    pub missing: Vec<RenderInput>,
+    /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
+    pub unchanged: BTreeSet<String>,
+    /// Replaced bundles whose successor is held, with that successor. They keep their objects until it can take them
+    /// over.
+    pub awaited: BTreeMap<String, String>,
+}
+
+impl<B> Default for Goals<B> {
+    fn default() -> Self {
+        Self {
+            bundles: BTreeMap::new(),
+            held: BTreeMap::new(),
+            rendering: BTreeSet::new(),
+            defects: Vec::new(),
+            partial: BTreeSet::new(),
+            sampled: BTreeSet::new(),
+            missing: Vec::new(),
+            unchanged: BTreeSet::new(),
+            awaited: BTreeMap::new(),
+        }
+    }
+}
+
+/// The inputs of the last goals that were published.
+#[derive(Clone, Copy, Debug)]
+pub struct PreviousGoals<'a> {
+    pub inputs: Inputs<'a>,
+    /// The bundles that had goals.
+    pub bundles: &'a BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct BundleGoals {
+    /// Each content with its clusters. The cluster sets are disjoint.
+    pub pairs: Vec<(PairContent, RoaringBitmap)>,
+    /// The hub's guard, tightened by the bundle's policy.
+    pub guard: Guard,
+    pub policy: Arc<RolloutPolicySpec>,
+    /// The bundle's folder, relative to the source's path.
+    pub path: String,
+    pub site_dependencies: Vec<SiteDependency>,
+    pub stage: Option<StageRole>,
+    /// The full names of the bundles that it takes over from.
+    pub replaces: Vec<String>,
+    /// Variants with health checks or without preflight, by digest. They must be stored before a log entry refers to
+    /// them.
+    pub checked: BTreeMap<Digest, VariantWithChecks>,
+    pub per_cluster: PerCluster,
+}
+
+/// The clusters of a bundle whose chart generates values, or whose late values are all checked.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PerCluster {
+    /// Their goals are pending.
+    pub unrendered: Vec<Unrendered>,
+    /// The pending goal that each cluster has until it is rendered.
+    pub promises: Vec<(Pair, RoaringBitmap)>,
+    pub has_late_checks: bool,
+}
+
+/// A rendered variant with its health checks and its preflight setting. They are added after rendering, so that
+/// changing them renders nothing: a chart that prints the date would otherwise restart pods and rerun hooks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VariantWithChecks {
+    /// The digest of the variant as it was rendered.
+    pub rendered: Digest,
+    pub variant: Variant,
+}
+
+/// The inputs of [`goals`].
+#[derive(Clone, Copy, Debug)]
+pub struct Inputs<'a> {
+    pub catalog: &'a Catalog,
+    /// Declarations that apply across sources.
+    pub common: &'a SharedDeclarations<'a>,
+    pub source_recipes: &'a SourceRecipes,
+    /// All clusters that can receive assignments.
+    pub clusters: &'a [ClusterFacts],
+    pub renderings: &'a Renderings,
+    pub tools: &'a Tools,
+}
+
+/// Computes the goals of a source. A bundle is held if it has a defect, or if renderings are not available yet; those
+/// are listed in `missing`. Clusters that only lack their generated values get pending goals.
+#[must_use]
+pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
+    goals_after(inputs, hub_guard, None, |_, bundle| bundle)
+}
+
+/// Like [`goals`], but skips bundles whose inputs are the same as in `last`, so that a commit to one bundle costs only
+/// that bundle. Each bundle is passed to `reduce` as soon as it is computed, because [`BundleGoals`] can take a kilobyte
+/// per cluster. It may still be held afterwards.
+#[must_use]
+pub fn goals_after<B>(
+    inputs: Inputs<'_>,
+    hub_guard: &Guard,
+    last: Option<PreviousGoals<'_>>,
+    mut reduce: impl FnMut(&str, BundleGoals) -> B,
+) -> Goals<B> {
+    let last = last.filter(|last| last.inputs.has_same_shared_inputs(&inputs));
+    let can_target = |cluster: &&ClusterFacts| inputs.catalog.can_target(&cluster.labels);
+    let (visible, excluded): (Vec<&ClusterFacts>, Vec<_>) = inputs.clusters.iter().partition(can_target);
+    let index: Index = visible.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
+    let by_number = visible.iter().map(|cluster| (cluster.number, *cluster)).collect();
+    let excluded: Index = excluded.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
+    let clusters = Clusters { index: &index, by_number: &by_number };
+    let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
+    goals.held.extend(inputs.source_recipes.held.clone());
+    let stages = inputs.catalog.stages();
+    let (mut declared, mut unchanged) = (inputs.catalog.bundles.iter().peekable(), Vec::new());
+    for (bundle_name, recipe) in &inputs.source_recipes.recipes {
+        while declared.next_if(|(name, _)| *name < bundle_name).is_some() {}
+        let Some((_, item)) = declared.next_if(|(name, _)| *name == bundle_name) else {
+            continue;
+        };
+        goals.defects.extend(excluded_target_notes(item, &index, &excluded));
+        if last.is_some_and(|last| last.is_unchanged(bundle_name, (recipe, inputs.catalog))) {
+            unchanged.push(bundle_name.clone());
+            continue;
+        }
+        let builder = BundleGoalsBuilder { inputs, item, recipe, clusters };
+        match builder.build(hub_guard, &mut goals) {
+            Ok(Some(bundle)) => {
+                let stage = stages.get(bundle_name).map(|from| from.clone().map_or(StageRole::First, StageRole::After));
+                goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, BundleGoals { stage, ..bundle }));
+            }
+            Ok(None) => {}
+            Err(defects) => {
+                let reason = defects.first().map_or("rendering failed", |defect| &defect.message);
+                goals.held.insert(bundle_name.clone(), reason.to_owned());
+                goals.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle_name)));
+            }
+        }
+    }
+    goals.unchanged = BTreeSet::from_iter(unchanged);
+    hold_dependents(&mut goals, inputs.catalog, inputs.renderings.is_preview);
+    goals.await_successors(inputs.catalog);
+    goals
+}
+
+/// Holds the bundles whose dependency is held. The planner would take its previous goal for the current one, and deploy
+/// one half of a commit. A preview may render a single bundle, so it does not wait for renderings.
+fn hold_dependents<B>(goals: &mut Goals<B>, catalog: &Catalog, is_preview: bool) {
+    let find = |goals: &Goals<B>| {
+        goals.bundles.keys().find_map(|name| {
+            let dependencies = site_dependencies::of(catalog, catalog.bundles.get(name)?);
+            let mut held = dependencies.iter().map(|on| &on.bundle).filter(|other| goals.held.contains_key(*other));
+            let other = held.find(|other| !is_preview || !goals.rendering.contains(*other))?;
+            Some((name.clone(), other.clone(), goals.rendering.contains(other)))
+        })
+    };
+    while let Some((name, other, is_rendering)) = find(goals) {
+        goals.bundles.remove(&name);
+        let mut reason = RENDERING_IN_PROGRESS.to_owned();
+        if is_rendering {
+            goals.rendering.insert(name.clone());
+        } else if let Some(item) = catalog.bundles.get(&name) {
+            reason = format!("dependency {other} has a defect; fix that bundle first");
+            goals.defects.push(item.defect("spec.dependsOn", &reason).with_held_bundle(&name));
+        }
+        goals.held.insert(name, reason);
+    }
+}
+
+impl BundleGoals {
+    /// `templates` are the contents that the clusters would have if templates could be assigned. The clusters outside
+    /// `generating` need only a check.
+    fn add_pending(&mut self, templates: Contents, generating: &RoaringBitmap, unrendered: Vec<Unrendered>) {
+        let waiting: RoaringBitmap =
+            unrendered.iter().flat_map(|part| &part.clusters).map(|(number, _)| *number).collect();
+        self.per_cluster.unrendered = unrendered;
+        for (template, clusters) in templates.pairs {
+            let (variant, body): (_, fn() -> Variant) = match clusters.is_disjoint(generating) {
+                true => (pending::unchecked_digest(), pending::unchecked_variant),
+                false => (pending::digest(), pending::variant),
+            };
+            let rendered = templates.checked.get(&template.variant).map_or(template.variant, |found| found.rendered);
+            let variables = pending::table(template.variant, rendered, &template.variables);
+            let own = &clusters & &waiting;
+            self.per_cluster.promises.push((Pair { variant, variables: variables.digest() }, clusters));
+            if !own.is_empty() {
+                self.checked.entry(variant).or_insert_with(|| VariantWithChecks { rendered: variant, variant: body() });
+                self.pairs.push((PairContent { variant, variables }, own));
+            }
+        }
+    }
+
+    /// The clusters that should run the bundle.
+    #[must_use]
+    pub fn clusters(&self) -> RoaringBitmap {
+        self.pairs.iter().flat_map(|(_, clusters)| clusters).collect()
+    }
+}
+
+impl<B> Goals<B> {
+    /// The clusters for which the goals may be incomplete, because a bundle is held or a declaration is unreadable.
+    #[must_use]
+    pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<UnrenderedGap> {
+        if self.held.is_empty() && catalog.boundaries.is_empty() {
+            return None;
+        }
+        let visible = clusters.iter().filter(|cluster| catalog.can_target(&cluster.labels));
+        let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
+        // The last valid version of a declaration does not show which clusters the invalid one selects.
+        let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
+            let targets =
+                self.held.keys().filter_map(|name| catalog.bundles.get(name)).flat_map(|item| &item.spec.targets);
+            targets.fold(RoaringBitmap::new(), |all, target| all | index.select(&target.selector))
+        } else {
+            index.all().clone()
+        };
+        let is_one = self.held.len() == 1 && catalog.boundaries.is_empty();
+        Some(UnrenderedGap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
+    }
+
+    /// Withdraws a bundle's new goal until it is fully rendered.
+    pub fn hold_for_rendering(&mut self, name: String, catalog: &Catalog) {
+        if self.bundles.remove(&name).is_some() {
+            self.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
+            self.rendering.insert(name);
+            hold_dependents(self, catalog, false);
+            self.await_successors(catalog);
+        }
+    }
+
+    /// Keeps replaced bundles whose successor is held, because it cannot take over their objects yet.
+    pub fn await_successors(&mut self, catalog: &Catalog) {
+        let held = self.held.keys().filter_map(|bundle_name| Some((bundle_name, catalog.bundles.get(bundle_name)?)));
+        for (bundle_name, item) in held {
+            let replaced = item.spec.replaces.iter().map(|old| full_name(&item.source, old));
+            let removed = replaced.filter(|old| !catalog.bundles.contains_key(old) && !catalog.held.contains_key(old));
+            self.awaited.extend(removed.map(|old| (old, bundle_name.clone())));
+        }
+    }
+}
+
+impl Inputs<'_> {
+    /// Whether the inputs that all bundles share are equal.
+    fn has_same_shared_inputs(&self, other: &Inputs<'_>) -> bool {
+        self.clusters == other.clusters
+            && self.common == other.common
+            && self.tools == other.tools
+            && self.catalog.policies == other.catalog.policies
+            && self.catalog.may == other.catalog.may
+            && (std::ptr::eq(self.catalog, other.catalog) || self.catalog.stages() == other.catalog.stages())
+    }
+}
+
+impl PreviousGoals<'_> {
+    fn is_unchanged(&self, bundle_name: &str, now: (&Arc<Recipe>, &Catalog)) -> bool {
+        self.bundles.contains(bundle_name) && self.inputs.source_recipes.has_same(self.inputs.catalog, bundle_name, now)
+    }
+}
+
+/// Notes on targets that match only clusters outside the source's `may.clusters`.
+fn excluded_target_notes(item: &Declared<BundleSpec>, visible: &Index, excluded: &Index) -> Vec<Defect> {
+    if excluded.all().is_empty() {
+        return Vec::new();
+    }
+    let targets = item.spec.targets.iter().enumerate();
+    let excluded_only = targets.filter(|(_, target)| {
+        visible.select(&target.selector).is_empty() && !excluded.select(&target.selector).is_empty()
+    });
+    let note = |(index, _)| {
+        let message = "the target matches only clusters that may.clusters of this Source excludes";
+        item.defect(&format!("spec.targets.{index}"), message).as_note()
+    };
+    excluded_only.map(note).collect()
+}
+
+/// Renderings with the variables of their clusters.
+#[derive(Default)]
+struct Contents {
+    pairs: BTreeMap<PairContent, RoaringBitmap>,
+    checked: BTreeMap<Digest, VariantWithChecks>,
+}
+
+/// Computes the goals of one bundle.
+struct BundleGoalsBuilder<'a> {
+    inputs: Inputs<'a>,
+    item: &'a Declared<BundleSpec>,
+    recipe: &'a Recipe,
+    clusters: Clusters<'a>,
+}
+
+impl BundleGoalsBuilder<'_> {
+    /// `None` while renderings are missing. The error is empty if the caller of [`goals`] reports the cause.
+    fn build<B>(&self, hub_guard: &Guard, goals: &mut Goals<B>) -> Result<Option<BundleGoals>, Vec<Defect>> {
+        let Inputs { common, renderings, tools, .. } = self.inputs;
+        let name = &self.recipe.bundle;
+        let (combinations, failures) = self.recipe.expand(self.item, common, self.clusters, tools)?;
+        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings };
+        let BundleRenderings {
+            complete,
+            mut templates,
+            mut unrendered,
+            missing,
+            has_failed,
+            late_checks,
+            mut failures,
+        } = lookup.find(combinations, failures);
+        goals.sampled.extend(late_checks.has_sampled.then(|| name.clone()));
+        let is_rendering = !missing.is_empty();
+        goals.missing.extend(missing);
+        if has_failed || is_rendering && failures.hold_bundle(common, true) {
+            return Err(failures.defects);
+        }
+        if is_rendering {
+            // The poller reports only the renderings that it has started, and a failure can lead to further ones.
+            if !failures.defects.is_empty() {
+                let defect =
+                    self.item.defect("spec.render", RENDERING_IN_PROGRESS).with_reason(DefectReason::Rendering);
+                goals.defects.push(defect.with_held_bundle(name));
+            }
+            goals.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
+            goals.rendering.insert(name.clone());
+            return Ok(None);
+        }
+        let mut contents = self.bind(&complete, &mut failures)?;
+        templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
+        let generating = templates.iter().filter(|(template, _)| template.meta.is_template());
+        let generating: RoaringBitmap = generating.flat_map(|(_, clusters)| clusters).collect();
+        let templates = self.bind(&templates, &mut failures)?;
+        // A cluster that lacks another value has no use for a check.
+        for part in unrendered.iter_mut().filter(|part| part.purpose == Purpose::LateCheck) {
+            part.clusters.retain(|(number, _)| !failures.clusters().contains(*number));
+        }
+        unrendered.retain(|part| !part.clusters.is_empty());
+        if failures.hold_bundle(common, !contents.pairs.is_empty() || !templates.pairs.is_empty()) {
+            return Err(failures.defects);
+        }
+        for (reason, clusters) in failures.by_reason() {
+            let variant = withheld::digest();
+            contents.checked.insert(variant, VariantWithChecks { rendered: variant, variant: withheld::variant() });
+            let variables = withheld::table(reason.clone());
+            contents.pairs.insert(PairContent { variant, variables }, clusters.clone());
+        }
+        if !failures.defects.is_empty() {
+            goals.partial.insert(name.clone());
+            goals.defects.extend(failures.into_notes().into_iter().map(|note| note.with_held_bundle(name)));
+        }
+        let mut bundle = self.with_policy(contents, hub_guard);
+        bundle.add_pending(templates, &generating, unrendered);
+        bundle.per_cluster.has_late_checks = late_checks.has_full;
+        Ok(Some(bundle))
+    }
+
+    /// Gives each cluster its variables, or adds it to `failures`. The error holds the bundle whichever clusters it hits.
+    fn bind(&self, rendered: &[(&Rendering, RoaringBitmap)], failures: &mut Failures) -> Result<Contents, Vec<Defect>> {
+        let mut contents = Contents::default();
+        let layers = LazyCell::new(|| layers(self.inputs.common, self.item, self.clusters.index));
+        let mut invalid = Vec::new();
+        let mut misused = Vec::new();
+        let mut forbidden = Vec::new();
+        for (rendering, clusters) in rendered {
+            let checked = &mut contents.checked;
+            let variant = self.add_checks(rendering, checked)?;
+            let mut tables = self.tables(&rendering.meta, clusters, &layers, failures);
+            misused.extend(facts::secret_variables(&self.item.spec, &rendering.meta));
+            self.check_permissions(&rendering.meta, &tables, &mut forbidden);
+            invalid.extend(self.withhold_invalid(&rendering.meta, &mut tables, failures));
+            let mut with_secrets = None;
+            for (variables, members) in tables {
+                let variant = match variables.secret_names().next() {
+                    Some(_) => *with_secrets.get_or_insert_with(|| self.require_secrets(rendering, variant, checked)),
+                    None => variant,
+                };
+                *contents.pairs.entry(PairContent { variant, variables }).or_default() |= members;
+            }
+        }
+        // Examples stand in for reports, so a failure means that no cluster could supply a usable value.
+        misused.extend(failures.unreported().iter().filter(|_| layers.uses_examples()).cloned());
+        let holds_bundle = !misused.is_empty() || !forbidden.is_empty();
+        invalid.extend(misused);
+        failures.defects.extend(self.shorten("spec.variables", invalid));
+        failures.defects.extend(self.shorten("spec.path", forbidden));
+        if holds_bundle { Err(std::mem::take(&mut failures.defects)) } else { Ok(contents) }
+    }
+
+    fn with_policy(&self, Contents { pairs, checked }: Contents, hub_guard: &Guard) -> BundleGoals {
+        let named = self.inputs.catalog.policy_of(self.item);
+        let policy = named.map(|policy| &policy.spec).or_else(|| self.inputs.common.default_policy());
+        let policy = policy.cloned().unwrap_or_else(RolloutPolicySpec::built_in);
+        BundleGoals {
+            pairs: pairs.into_iter().collect(),
+            guard: hub_guard.tightened(&policy.guard),
+            policy: Arc::new(policy),
+            path: self.recipe.path.clone(),
+            site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
+            stage: None,
+            replaces: self.item.spec.replaces.iter().map(|old| full_name(&self.item.source, old)).collect(),
+            checked,
+            per_cluster: PerCluster::default(),
+        }
+    }
+
+    /// The digest of a rendering's variant after adding the health checks that can apply to its objects, and the
+    /// [`LateSettings`].
+    fn add_checks(
+        &self,
+        rendering: &Rendering,
+        checked: &mut BTreeMap<Digest, VariantWithChecks>,
+    ) -> Result<Digest, Vec<Defect>> {
+        let checks = health::checks(self.item, self.inputs.common.health_checks(), &rendering.meta);
+        let checks = checks.map_err(|defect| vec![defect])?;
+        let late = LateSettings::of(&self.item.spec, &rendering.meta);
+        if checks.is_empty() && late == LateSettings::default() {
+            return Ok(rendering.variant);
+        }
+        let mut variant = rendering.meta.variant(&self.recipe.settings, checks);
+        late.add_to(&mut variant.settings);
+        let digest = variant.digest();
+        checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
+        Ok(digest)
+    }
+
+    /// The digest of a copy of the variant that needs a spoke which can bind values from its Secret.
+    fn require_secrets(
+        &self,
+        rendering: &Rendering,
+        variant: Digest,
+        checked: &mut BTreeMap<Digest, VariantWithChecks>,
+    ) -> Digest {
+        let plain = || rendering.meta.variant(&self.recipe.settings, Vec::new());
+        let mut variant = checked.get(&variant).map_or_else(plain, |one| one.variant.clone());
+        variant.settings.apply_rules = variant.settings.apply_rules.max(proto_model::supplied::APPLY_RULES);
+        let digest = variant.digest();
+        checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
+        digest
+    }
+
+    fn forbidden_secret(&self, table: &Variables) -> Option<String> {
+        let may = self.inputs.catalog.may.as_ref()?;
+        let name = table.secret_names().find(|name| !may.secret_variables.contains(*name))?;
+        Some(format!("this source may not use the secret variable {name}; add it to may.secretVariables of its Source"))
+    }
+
+    /// Validation has ruled out the references that cannot be bound.
+    fn extra_image_uses(&self) -> Vec<Use> {
+        let images = serde_json::json!({"spec": self.item.spec.extra_images});
+        proto_model::bind::uses(&images, &self.recipe.settings.binds).into_iter().flatten().collect()
+    }
+
+    /// Groups clusters by the values of the variables that the objects use.
+    fn tables(
+        &self,
+        meta: &VariantMeta,
+        clusters: &RoaringBitmap,
+        layers: &Layers<'_>,
+        failures: &mut Failures,
+    ) -> Tables {
+        let mut tables = Tables::new();
+        if clusters.is_empty() {
+            return tables;
+        }
+        let extra = self.extra_image_uses();
+        let uses = meta.objects.iter().flat_map(|object| &object.uses).chain(&extra);
+        let resolver = Resolver::new(layers, uses.map(Need::late));
+        if resolver.is_empty() && meta.ansible.is_none() {
+            tables.insert(Variables::default(), clusters.clone());
+            return tables;
+        }
+        for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
+            let table = match meta.ansible {
+                Some(_) => Ok(ansible::extra_vars(meta, layers, cluster)),
+                None => resolver.resolve(cluster).map(|values| values.table),
+            };
+            match table.and_then(|table| self.forbidden_secret(&table).map_or(Ok(table), Err)) {
+                Ok(table) => {
+                    tables.entry(table).or_default().insert(cluster.number);
+                }
+                Err(reason) => failures.await_report(cluster.number, reason),
+            }
+        }
+        tables
+    }
+
+    /// Removes the tables that lack a valid value for a reference or give two objects one name, and describes them.
+    fn withhold_invalid(&self, meta: &VariantMeta, tables: &mut Tables, failures: &mut Failures) -> Vec<String> {
+        let checker = VariableChecker::new(meta);
+        let extra = self.extra_image_uses();
+        let mut found = Vec::new();
+        tables.retain(|table, clusters| {
+            let mut problems = checker.problems(table);
+            problems.extend(extra.iter().filter_map(|used| Some(format!("extraImages: {}", problem(used, table)?))));
+            problems.extend(ansible::variable_problems(self.recipe, meta, table));
+            let Some(first) = problems.first() else { return true };
+            failures.withhold(clusters, format!("this cluster's variables need a change in Git: {first}"));
+            let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
+            let cluster = cluster.map_or("", |cluster| &cluster.name);
+            let more = match clusters.len() - 1 {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            found.extend(problems.iter().map(|problem| format!("cluster {cluster}{more}: {problem}")));
+            false
+        });
+        found
+    }
+
+    /// Checks the objects against the source's permissions.
+    fn check_permissions(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
+        let Some(may) = &self.inputs.catalog.may else { return };
+        // If no name contains a variable, all tables give the same result.
+        let tables = tables.keys().take(if meta.binds_identities() { usize::MAX } else { 1 });
+        for table in tables {
+            // Missing values have already been reported.
+            found.extend(meta.identities(table).iter().flatten().filter_map(|identity| may.problem(identity)));
+        }
+        found.dedup();
+    }
+
+    fn shorten(&self, field: &str, mut defects: Vec<String>) -> Vec<Defect> {
+        let rest = defects.len().saturating_sub(LISTED_DEFECTS_MAX);
+        defects.truncate(LISTED_DEFECTS_MAX);
+        if rest > 0 {
+            defects.push(format!("and {rest} more similar defects"));
+        }
+        defects.into_iter().map(|problem| self.item.defect(field, problem)).collect()
+    }
+}

@@ -1,0 +1,73 @@
+//! Lists the renderings that a source's goals need. The hub and `lint` both render a [`RenderPlan`], and then compute the
+//! goals.
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::combination::{Clusters, Combination};
+use super::goals::Inputs;
+use super::input::{Purpose, RenderInput};
+use super::renderings::{Renderings, Unrendered};
+use super::variables::ClusterFacts;
+use crate::source::selector::Index;
+
+#[derive(Debug)]
+pub struct RenderPlan {
+    combinations: Vec<Combination>,
+}
+
+impl RenderPlan {
+    /// Leaves out bundles with a defect, which computing the goals reports.
+    pub fn of(inputs: Inputs<'_>, is_selected: impl Fn(&RenderInput) -> bool) -> Self {
+        let visible = || inputs.clusters.iter().filter(|cluster| inputs.catalog.can_target(&cluster.labels));
+        let index: Index = visible().map(|cluster| (cluster.number, &cluster.labels)).collect();
+        let by_number = visible().map(|cluster| (cluster.number, cluster)).collect();
+        let clusters = Clusters { index: &index, by_number: &by_number };
+        let all = inputs.source_recipes.recipes.iter().filter_map(|(name, recipe)| {
+            recipe.combinations(inputs.catalog.bundles.get(name)?, inputs.common, clusters, inputs.tools).ok()
+        });
+        Self { combinations: all.flatten().filter(|combination| is_selected(&combination.input)).collect() }
+    }
+
+    /// One input for each combination.
+    #[must_use]
+    pub fn inputs(&self) -> Vec<RenderInput> {
+        self.combinations.iter().map(|combination| combination.input.clone()).collect()
+    }
+
+    /// The combinations whose chart generates values or whose late values are all checked, each with all its clusters.
+    #[must_use]
+    pub fn per_cluster(&self, all: &[ClusterFacts], renderings: &Renderings) -> Vec<Unrendered> {
+        let mut parts = Vec::new();
+        for Combination { input, clusters } in &self.combinations {
+            let Some(shared) = renderings.done.get(&input.digest) else { continue };
+            for purpose in renderings.purposes(input, shared) {
+                let members = all.iter().filter(|cluster| clusters.contains(cluster.number));
+                let clusters =
+                    members.map(|cluster| (cluster.number, input.digest_for(purpose, &cluster.name))).collect();
+                parts.push(Unrendered { purpose, input: input.clone(), template: shared.variant, clusters });
+            }
+        }
+        parts
+    }
+
+    /// The digests of the checks of late values. They are known before the shared rendering, and outlast a join.
+    pub fn late_checks(&self) -> impl Iterator<Item = Digest> {
+        self.fully_checked().flat_map(|input| {
+            let clusters = input.late.iter().flat_map(|late| late.clusters.keys());
+            clusters.map(|cluster| input.digest_for(Purpose::LateCheck, cluster))
+        })
+    }
+
+    /// The inputs whose late values are all checked.
+    pub fn fully_checked(&self) -> impl Iterator<Item = &RenderInput> {
+        self.combinations.iter().map(|combination| &combination.input).filter(|input| input.needs_late_checks())
+    }
+
+    /// The numbers of a bundle's clusters.
+    #[must_use]
+    pub fn targets(&self, bundle: &str) -> RoaringBitmap {
+        let own = self.combinations.iter().filter(|combination| combination.input.bundle == bundle);
+        own.fold(RoaringBitmap::new(), |numbers, combination| numbers | &combination.clusters)
+    }
+}

@@ -1,0 +1,17 @@
+//! Reads the files of a commit into a catalog of clusters, bundles and policies.
+//!
+//! This module holds only values, and imports nothing else from this crate.
+
+pub mod backend_label;
+pub mod catalog;
+pub mod commit_link;
+pub mod credentials;
+pub mod encrypted;
+pub mod image;
+pub mod kind_scope;
+pub mod links;
+pub mod remote_url;
+pub mod selector;
+pub mod tree;
+pub mod window;
+pub mod yaml;

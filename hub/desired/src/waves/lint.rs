@@ -1,0 +1,145 @@
+//! Lint warnings about a rollout policy. They never block a rollout.
+
+use roaring::RoaringBitmap;
+
+use super::{Candidate, WaveGroup, assign_groups, wave_label};
+use crate::source::catalog::Amount;
+use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec, Window, Windows};
+
+/// The maximum number of clusters named in one warning; the rest are only counted.
+const NAMED_MAX: usize = 5;
+
+/// Checks a policy against the clusters of one bundle and returns (field path, message) pairs. `maintenance` looks up a
+/// cluster's windows.
+#[must_use]
+pub fn lint_policy<'a>(
+    policy: &RolloutPolicySpec,
+    clusters: &[Candidate<'_>],
+    maintenance: impl Fn(&str) -> &'a [Window],
+) -> Vec<(String, String)> {
+    let groups = assign_groups(policy, clusters);
+    let named = |members: &RoaringBitmap| {
+        let names = clusters.iter().filter(|one| members.contains(one.number)).map(|one| one.name);
+        let names: Vec<&str> = names.collect();
+        let more = names.len().saturating_sub(NAMED_MAX);
+        let shown = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
+        if more > 0 { format!("{shown} and {more} more") } else { shown }
+    };
+    let mut found = Vec::new();
+    let unmatched_wave = u32::try_from(policy.waves.len()).unwrap_or(u32::MAX);
+    if let Some((_, members)) = groups.iter().find(|(group, _)| group.wave == unmatched_wave) {
+        let message = format!("these clusters match no wave and are updated last, 25% at a time: {}", named(members));
+        found.push(("spec.waves".to_owned(), message));
+    }
+    if let Amount::Percent(percent @ 1..) = policy.failure_budget {
+        let zero_budget = groups.iter().filter(|(_, members)| policy.failure_budget.of(members.len()) == 0);
+        let zero_budget: Vec<String> = zero_budget.map(|(group, _)| wave_label(policy, group)).collect();
+        if !zero_budget.is_empty() {
+            let message = format!(
+                "failureBudget {percent}% rounds down to 0 clusters in {}, so a single failure there exceeds \
+                     the budget",
+                zero_budget.join(" and ")
+            );
+            found.push(("spec.failureBudget".to_owned(), message));
+        }
+    }
+    found.extend(rollback_without_soak(policy).map(|message| ("spec.onFailure".to_owned(), message.to_owned())));
+    for (at, wave) in (0..).zip(&policy.waves) {
+        let path = |field: &str| format!("spec.waves.{at}{field}");
+        let name = wave_label(policy, &WaveGroup { wave: at, group: String::new() });
+        let members: RoaringBitmap =
+            groups.iter().filter(|(group, _)| group.wave == at).flat_map(|(_, members)| members).collect();
+        if members.is_empty() {
+            let message = format!(
+                "{name} is empty: its selector matches none of the bundle's clusters that earlier waves leave; check the \
+                 bundle's targets and the wave's selector"
+            );
+            found.push((path(""), message));
+            continue;
+        }
+        let own: Vec<&[Window]> = match &wave.windows {
+            None => continue,
+            Some(Windows::Own(windows)) => vec![windows],
+            Some(Windows::Cluster) => {
+                let inside = clusters.iter().filter(|one| members.contains(one.number));
+                inside.map(|one| maintenance(one.name)).filter(|windows| !windows.is_empty()).collect()
+            }
+        };
+        let is_short = |window: &Window| window.duration < policy.deadline;
+        if own.iter().any(|windows| windows.iter().all(is_short)) {
+            let message = format!(
+                "the maintenance windows of {name} are shorter than the deadline, so an update that starts \
+                     in a window may finish outside it"
+            );
+            found.push((path(".windows"), message));
+        }
+    }
+    found
+}
+
+fn rollback_without_soak(policy: &RolloutPolicySpec) -> Option<&'static str> {
+    let applies = policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0);
+    applies.then_some(if policy.is_all_at_once() {
+        "onFailure: rollback has no effect with `waves: [{}]`; give the wave a name and a soak, such as `soak: 5m`"
+    } else {
+        "onFailure: rollback has no soak, so a release that is Healthy for a moment and then crashes is not rolled \
+         back; add one to the first wave, such as `soak: 5m`"
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn warnings(policy: &str) -> Vec<String> {
+        let policy: RolloutPolicySpec = serde_json::from_str(policy).unwrap();
+        let labels = |tier: &str| BTreeMap::from([("tier".to_owned(), tier.to_owned())]);
+        let labels = [labels("canary"), labels("edge"), labels("edge")];
+        let clusters = labels.iter().zip(0_u32..).zip(["a", "b", "c"]);
+        let clusters = clusters.map(|((labels, number), name)| Candidate { number, name, labels, is_deferred: false });
+        let short = [serde_json::from_str(r#"{"schedule": "0 2 * * *", "duration": "10m"}"#).unwrap()];
+        let maintenance = |name: &str| if name == "b" { &short[..] } else { &[] };
+        let found = lint_policy(&policy, &clusters.collect::<Vec<_>>(), maintenance);
+        found.into_iter().map(|(path, message)| format!("{path} {message}")).collect()
+    }
+
+    #[test]
+    fn sound_policy_has_no_warnings() {
+        assert_eq!(warnings(r#"{"waves": [{"take": 1}, {}], "failureBudget": 0}"#), [""; 0]);
+        assert_eq!(warnings(r#"{"waves": [{"windows": "cluster"}], "deadline": "5m"}"#), [""; 0]);
+    }
+
+    #[test]
+    fn warns_about_rollback_without_a_soak() {
+        let notes = |waves: &str| warnings(&format!(r#"{{"waves": {waves}, "onFailure": "rollback"}}"#)).join("\n");
+        assert!(notes(r#"[{"take": 1}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
+        assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no effect"));
+        assert_eq!(notes(r#"[{"take": 1, "soak": "1m"}, {}]"#), "");
+    }
+
+    #[test]
+    fn warns_about_surprising_policies() {
+        assert_eq!(
+            warnings(r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#),
+            ["spec.waves these clusters match no wave and are updated last, 25% at a time: b, c"]
+        );
+        assert_eq!(
+            warnings(r#"{"waves": [{"name": "all"}, {"name": "rest"}], "failureBudget": "10%"}"#),
+            [
+                "spec.failureBudget failureBudget 10% rounds down to 0 clusters in wave \"all\", so a single \
+                     failure there exceeds the budget",
+                "spec.waves.1 wave \"rest\" is empty: its selector matches none of the bundle's clusters that earlier waves \
+                 leave; check the bundle's targets and the wave's selector",
+            ]
+        );
+        assert_eq!(
+            warnings(r#"{"waves": [{"windows": "cluster"}]}"#),
+            ["spec.waves.0.windows the maintenance windows of wave 1 are shorter than the deadline, so an \
+                     update that starts in a window may finish outside it"]
+        );
+    }
+}

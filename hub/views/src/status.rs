@@ -1,0 +1,394 @@
+//! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
+
+pub mod changes;
+mod commit;
+mod commit_bundle;
+mod commit_scope;
+#[cfg(test)]
+mod commit_tests;
+mod freeze;
+mod hold;
+mod host_holds;
+pub mod index;
+mod live_fields;
+mod names;
+pub mod page_token;
+mod prepull;
+pub mod preview;
+mod review;
+mod rollback_progress;
+mod rollout;
+pub(crate) mod rollout_cause;
+mod rollout_holds;
+mod rollout_progress;
+mod rollout_stop;
+mod rollout_summary;
+pub mod scoped;
+mod stages;
+mod summary;
+mod suspension;
+mod verdicts;
+pub mod versions;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::planner::PlannerInputs;
+use hub_core::planner::guard::Facts;
+use hub_core::state::{Bundle, Cluster, Fleet, Source};
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::DefectReason;
+use proto_model::ansible::Backend;
+use proto_model::{Digest, Health, Report, Sync};
+
+pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
+pub use commit_scope::commit_status_within;
+pub use freeze::{FreezeView, freeze_wait, freezes};
+pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use live_fields::{LiveField, ReceivedFields};
+pub use names::{NameError, resolve_bundle, unknown_cluster};
+pub use review::{action_warning, approval_warning, review_notes};
+pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
+pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
+pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
+pub use rollout_summary::{RolloutState, RolloutSummary, rollout_summaries, rollout_summaries_where};
+pub use stages::{CandidateView, StageView, stage, stages};
+pub use summary::{BundleSummary, bundles};
+pub use suspension::SuspensionView;
+
+/// A replica's unreplicated data. Everything except connections is optional.
+pub trait StatusSource: Facts {
+    /// `None` if the cluster never connected to this replica.
+    fn connection(&self, cluster: &str) -> Option<Connection>;
+    fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
+        None
+    }
+    /// A bundle's newest live fields, and the session that [`Self::connection`] describes.
+    fn live_fields(&self, _cluster: &str, _bundle: &str) -> Option<(Arc<ReceivedFields>, hub_core::state::SessionId)> {
+        None
+    }
+    /// The error of a source's last fetch; `None` if it succeeded.
+    fn source_error(&self, _source: &str) -> Option<String> {
+        None
+    }
+    /// The time of a source's last successful fetch.
+    fn fetched_unix_millis(&self, _source: &str) -> Option<u64> {
+        None
+    }
+    /// Since when a bundle has had its current sync and health. An identical report after a spoke restart does not
+    /// reset it.
+    fn since_unix_millis(&self, _cluster: &str, _bundle: &str) -> Option<u64> {
+        None
+    }
+    /// `None` while the body is missing.
+    fn variable_table(&self, _: &Digest) -> Option<Arc<proto_model::Variables>> {
+        None
+    }
+    fn planner_inputs(&self) -> PlannerInputs {
+        PlannerInputs::default()
+    }
+    /// The first defect of each bundle, by full name, read from a head's defects body.
+    fn defects(&self, _body: &Digest) -> BTreeMap<String, Defect> {
+        BTreeMap::new()
+    }
+}
+
+/// An error in Git that holds a bundle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Defect {
+    /// The file, line and problem.
+    pub message: String,
+    pub reason: Option<DefectReason>,
+    /// When the bundle first became defective, if known.
+    pub since_unix_millis: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Connection {
+    pub connected: bool,
+    /// The time of the spoke's last message.
+    pub seen_unix_millis: u64,
+    pub version: String,
+    /// The generation that the spoke has stored durably.
+    pub acked_generation: u64,
+    /// Bytes of deltas, variants and bodies sent in this session.
+    pub sent_delta_bytes: u64,
+    /// The spoke's reason for rejecting the last delta, if it did.
+    pub nack: Option<Nack>,
+    /// Whether the spoke is too old to honour suspensions set at the hub.
+    pub ignores_suspensions: bool,
+}
+
+/// A spoke's rejection of a delta.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Nack {
+    pub message: String,
+    pub is_spoke_too_old: bool,
+}
+
+impl From<String> for Nack {
+    /// A spoke that is too old can say so only in the text.
+    fn from(message: String) -> Self {
+        Self { is_spoke_too_old: message.contains(proto_model::protocol_text::SPOKE_TOO_OLD), message }
+    }
+}
+
+impl Connection {
+    /// Whether both are equal, apart from the counters and times that advance while a spoke is connected.
+    #[must_use]
+    pub fn has_same_state(&self, other: &Self) -> bool {
+        (self.connected, &self.version, &self.nack, self.ignores_suspensions)
+            == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
+            && (self.connected || self.seen_unix_millis == other.seen_unix_millis)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterView {
+    pub cluster: String,
+    pub labels: BTreeMap<String, String>,
+    pub facts: BTreeMap<String, String>,
+    pub connected: bool,
+    pub generation: u64,
+    pub incarnation: u64,
+    /// Whether Git declares it.
+    pub declared: bool,
+    pub revoked: bool,
+    /// A hold on the whole cluster.
+    pub hold: Option<Hold>,
+    /// Whether the cluster is being removed.
+    pub leaving: bool,
+    pub backend: Backend,
+    pub connection: Option<Connection>,
+    pub bundles: Vec<BundleView>,
+}
+
+/// One bundle in one cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BundleView {
+    pub bundle: String,
+    /// The newest commit that has the assigned content; `None` if nothing is assigned.
+    pub commit: Option<String>,
+    /// The commit that last changed the assigned content, if it is known.
+    pub change_commit: Option<String>,
+    /// The assigned variant.
+    pub variant: Option<Digest>,
+    /// The variant that Git requests.
+    pub goal_variant: Option<Digest>,
+    pub is_at_goal: bool,
+    /// Whether it may have been rolled back from the content in Git, in the time that a hub recovery lost.
+    pub may_be_rolled_back: bool,
+    pub sync: Sync,
+    pub health: Health,
+    /// Whether an object was changed outside Drover.
+    pub drifted: bool,
+    /// Whether the spoke has suspended the bundle, or will once it receives the hub's suspension.
+    pub suspended: bool,
+    pub suspensions: Vec<SuspensionView>,
+    pub hold: Option<Hold>,
+    /// The number of objects that the bundle owns in the cluster.
+    pub objects: u64,
+    /// Since when sync and health have been unchanged, if known.
+    pub since_unix_millis: Option<u64>,
+    /// What a rollback has left, if an approval would delete it.
+    pub kept_objects: Vec<String>,
+    /// The last report on the current assignment.
+    pub report: Option<Arc<Report>>,
+}
+
+impl BundleView {
+    /// Whether the content from Git is assigned, Applied and Healthy.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.is_at_goal && self.sync == Sync::Applied && self.health == Health::Healthy
+    }
+}
+
+/// The status of clusters and their bundles. An empty filter matches everything.
+#[must_use]
+pub fn clusters(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    only_clusters: &[String],
+    only_bundles: &[String],
+) -> Vec<ClusterView> {
+    let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
+    let defects = defects(fleet, replica);
+    let holds = rollout_holds::RolloutHolds::new(fleet, replica.planner_inputs());
+    holds.set_scope(
+        fleet.clusters.iter().filter(|(name, _)| wanted(only_clusters, name)).map(|(_, known)| known.number).collect(),
+    );
+    fleet
+        .clusters
+        .iter()
+        .filter(|(name, _)| wanted(only_clusters, name))
+        .map(|(name, known)| {
+            let connection = replica.connection(name);
+            let bundles = fleet
+                .bundles
+                .iter()
+                .filter(|(bundle, _)| wanted(only_bundles, bundle))
+                .filter_map(|(bundle_name, bundle)| {
+                    let (connection, defect) = (connection.as_ref(), defects.get(bundle_name));
+                    ClusterBundle { cluster: name, record: known, name: bundle_name, bundle, connection, defect }
+                        .view(fleet, replica, &holds)
+                })
+                .collect();
+            ClusterView {
+                cluster: name.clone(),
+                labels: known.labels(),
+                facts: known.facts().clone(),
+                connected: connection.as_ref().is_some_and(|one| one.connected),
+                generation: known.generation,
+                incarnation: known.incarnation,
+                declared: known.declared.is_some() && !known.declaration_removed,
+                revoked: known.revoked,
+                hold: cluster_hold(fleet, name, known, connection.as_ref()),
+                leaving: known.leaving.is_some(),
+                backend: known.backend(),
+                connection,
+                bundles,
+            }
+        })
+        .collect()
+}
+
+/// The hold of one cluster, apart from its place in the rollout. It costs no pass over the fleet.
+fn own_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Option<Hold> {
+    let (cluster, record) = fleet.by_number(number)?;
+    let holds = rollout_holds::RolloutHolds::without_gates(fleet, replica.planner_inputs());
+    holds.set_scope([number].into());
+    let connection = replica.connection(cluster);
+    let target = ClusterBundle { cluster, record, name, bundle, connection: connection.as_ref(), defect: None };
+    target.view(fleet, replica, &holds)?.hold
+}
+
+fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
+    hold::of_cluster(cluster, connection).or_else(|| suspension::of_cluster(fleet, name, connection))
+}
+
+/// The defects at the heads of all sources, by bundle.
+fn defects(fleet: &Fleet, replica: &impl StatusSource) -> BTreeMap<String, Defect> {
+    let heads = fleet.sources.values().filter_map(|source| source.head.as_ref());
+    heads.flat_map(|head| replica.defects(&head.defects)).collect()
+}
+
+/// One bundle in one cluster, with the state needed to explain it.
+struct ClusterBundle<'a> {
+    cluster: &'a str,
+    record: &'a Cluster,
+    name: &'a str,
+    bundle: &'a Bundle,
+    connection: Option<&'a Connection>,
+    defect: Option<&'a Defect>,
+}
+
+impl ClusterBundle<'_> {
+    /// `None` if the bundle neither targets the cluster nor is deployed there.
+    fn view(
+        &self,
+        fleet: &Fleet,
+        replica: &impl StatusSource,
+        holds: &rollout_holds::RolloutHolds<'_>,
+    ) -> Option<BundleView> {
+        let view = self.without_hold(fleet, replica)?;
+        let hold = hold::of_bundle(fleet, replica, holds, self, &view);
+        // A site that has undone its assignment runs the content before it.
+        let is_at_goal = view.is_at_goal && !self.bundle.reverted.contains(self.record.number);
+        Some(BundleView { hold, is_at_goal, ..view })
+    }
+
+    fn without_hold(&self, fleet: &Fleet, replica: &impl StatusSource) -> Option<BundleView> {
+        let Self { cluster, record: known, name, bundle, connection, defect } = *self;
+        let number = known.number;
+        let assigned = fleet.assigned(bundle, number);
+        // The goal from Git, even if it is still queued or awaits promotion.
+        let goal = fleet.pair_of(bundle.latest_goal().get(&number).copied());
+        let removing = bundle.removing.contains(number);
+        if assigned.is_none() && goal.is_none() && !removing {
+            return None;
+        }
+        // Ignore reports from before this assignment, including those of a replaced cluster.
+        let report = replica.report(cluster, name).filter(|report| match assigned {
+            Some(pair) => {
+                report.is_about(pair.variant, pair.variables) && !bundle.is_stale_report(number, report.generation)
+            }
+            None => removing,
+        });
+        let status = bundle.observed_status(number);
+        let sync = match status.0 {
+            Sync::Pending if removing => Sync::Removing,
+            other => other,
+        };
+        let connected = connection.is_some_and(|one| one.connected);
+        let reported_suspended = status.2 & 2 != 0;
+        let suspensions =
+            suspension::of_bundle(fleet, (cluster, name), connection, reported_suspended, report.as_deref());
+        // A disconnected cluster's health has been Unknown since its last message.
+        let disconnected_at = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
+        let since =
+            report.as_ref().and_then(|_| replica.since_unix_millis(cluster, name)).map(|at| at.max(disconnected_at));
+        Some(BundleView {
+            bundle: name.to_owned(),
+            commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, pair, defect.is_some())),
+            change_commit: fleet.assigned_commit(bundle, number).map(str::to_owned),
+            variant: assigned.map(|pair| pair.variant),
+            goal_variant: goal.map(|pair| pair.variant),
+            is_at_goal: assigned == goal && !removing,
+            kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
+            may_be_rolled_back: assigned != goal && bundle.rollout.is_some() && bundle.gone_back.contains(number),
+            sync,
+            // The last reported health cannot be trusted while the spoke is disconnected.
+            health: if connected { status.1 } else { Health::Unknown },
+            drifted: status.2 & 1 != 0,
+            suspended: reported_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
+            suspensions,
+            hold: None,
+            objects: report.as_ref().map_or(0, |report| report.objects),
+            since_unix_millis: since,
+            report,
+        })
+    }
+}
+
+/// The commit that a cluster runs: the head if the assignment matches it, otherwise the newest commit with the assigned
+/// content. If the head is defective its content is unknown, so this is the commit that introduced the assigned
+/// content.
+fn commit(
+    fleet: &Fleet,
+    (name, bundle): (&str, &Bundle),
+    number: u32,
+    pair: Pair,
+    is_defective: bool,
+) -> Option<String> {
+    let source = fleet.sources.get(name.split('/').next()?)?;
+    if bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
+        return source.head.as_ref().map(|head| head.commit.clone());
+    }
+    // Releases do not tell which commits had the same variables, nor which ones a later stage left out.
+    if bundle.promoted_from().is_some() || pair.has_variables() && !bundle.commits.is_empty() {
+        return fleet.assigned_commit(bundle, number).map(str::to_owned);
+    }
+    let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;
+    let first = &bundle.releases.get(at)?.commit;
+    if is_defective {
+        return Some(first.clone());
+    }
+    let superseded = bundle.releases.get(at + 1).map(|release| &release.commit);
+    Some(last_before(source, superseded).unwrap_or(first).clone())
+}
+
+/// The accepted head that preceded `commit`.
+fn last_before<'a>(source: &'a Source, commit: Option<&String>) -> Option<&'a String> {
+    match commit {
+        Some(commit) => {
+            let at = source.heads.iter().rposition(|head| head == commit)?;
+            source.heads.get(at.checked_sub(1)?)
+        }
+        // The release is the newest one, and the bundle is being removed or rolled back.
+        None => source.heads.back().filter(|_| source.heads.len() == 1),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,483 @@
+//! The changes of a rollout or a rollback: which objects, fields and variables differ, and in which clusters.
+//!
+//! **Invariant:** no value of a Secret, and no decrypted value, is part of the result.
+
+mod content;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use hub_desired::goal::Pair;
+use proto_model::printable::truncate;
+use proto_model::{Digest, Identity, Variables, Variant, decrypted, difference};
+use serde_json::Value as Json;
+
+use self::content::{Content, Form, concerns_pods};
+use crate::limits;
+
+/// Unchanged bytes that are kept before the first difference of a long value.
+const CONTEXT_BYTES: usize = 200;
+
+/// Reads a body by its digest; `None` if it is not stored.
+pub type ReadBody<'a> = &'a dyn Fn(&Digest) -> Option<Arc<[u8]>>;
+
+/// One cluster's content before and after. `None`: the bundle is not deployed there.
+#[derive(Clone, Copy, Debug)]
+pub struct Transition {
+    pub cluster: u32,
+    pub before: Option<Pair>,
+    pub after: Option<Pair>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    pub sets: Vec<ChangeSet>,
+    /// The number of clusters whose set is not listed.
+    pub clusters_omitted: usize,
+    /// Each with its clusters. The path is the variable's name.
+    pub variables: Vec<(FieldChange, Vec<u32>)>,
+    pub variables_omitted: usize,
+}
+
+/// The changes in the clusters that go from the same variant to the same variant, with the same changes to variables.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ChangeSet {
+    pub clusters: Vec<u32>,
+    pub objects: Vec<ObjectChange>,
+    pub objects_omitted: usize,
+    pub settings: Vec<FieldChange>,
+    /// The workloads whose Pods are replaced.
+    pub restarts: Vec<Identity>,
+    pub restarts_omitted: usize,
+    /// Set if the objects are bound with this cluster's variables, and those of the others differ.
+    pub values_from: Option<u32>,
+    /// Whether some content was missing or beyond the limit on reading.
+    pub is_incomplete: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangeKind {
+    Removed,
+    Changed,
+    Added,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct ObjectChange {
+    pub object: Identity,
+    pub kind: ChangeKind,
+    pub fields: Vec<FieldChange>,
+    pub fields_omitted: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FieldChange {
+    pub path: String,
+    pub before: Option<String>,
+    pub after: Option<String>,
+}
+
+/// The transitions of the bundle's current rollout, including those that it has made already.
+#[must_use]
+pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
+    let earlier = bundle.releases.iter().rev().nth(1);
+    let completed = bundle.rollout.is_none().then(|| fleet.last_completed_pairs(bundle)).flatten();
+    let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
+    let clusters: BTreeSet<u32> = bundle.goal.keys().chain(bundle.assigned.keys()).chain(moved).copied().collect();
+    let transition = |cluster: u32| {
+        let (assigned, after) = (fleet.assigned(bundle, cluster), fleet.goal(bundle, cluster));
+        let before = match (&bundle.rollout, assigned) {
+            // `previous_pairs` reaches back over unfinished rollouts, whose content this cluster may have.
+            _ if assigned != after => assigned,
+            (Some(rollout), _) => match rollout.previous_pairs.get(&cluster) {
+                Some(previous) => previous.and_then(|pair| fleet.pairs.pair(pair)),
+                None => assigned,
+            },
+            (None, Some(_)) if completed.is_some() => completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied(),
+            // Without revisions, only the earlier release remembers what an updated cluster had, and not its variables.
+            (None, Some(pair)) => {
+                let mut variants = earlier.iter().flat_map(|release| &release.clusters);
+                variants.find(|(_, members)| members.contains(cluster)).map(|(was, _)| Pair { variant: *was, ..pair })
+            }
+            (None, None) => None,
+        };
+        Transition { cluster, before, after }
+    };
+    clusters.into_iter().map(transition).filter(is_known).collect()
+}
+
+/// A withheld goal has no objects, which must not look like their deletion.
+fn is_known(transition: &Transition) -> bool {
+    !transition.after.is_some_and(|pair| pair.is_withheld())
+}
+
+/// The transitions that a rollback would make.
+#[must_use]
+pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTarget) -> Vec<Transition> {
+    let transition = |&(cluster, pair): &(u32, Pair)| Transition {
+        cluster,
+        before: fleet.assigned(bundle, cluster),
+        after: Some(pair),
+    };
+    let has_joined = |cluster| fleet.by_number(cluster).is_some_and(|(_, known)| known.key.is_some());
+    target.pairs.iter().map(transition).filter(|one| one.before.is_some() || has_joined(one.cluster)).collect()
+}
+
+/// The transitions from the clusters' assignments to a goal that has not started.
+#[must_use]
+pub fn transitions_to(fleet: &Fleet, bundle: &Bundle, wanted: &Column<u32>) -> Vec<Transition> {
+    let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned.keys()).copied().collect();
+    let transition = |cluster: u32| Transition {
+        cluster,
+        before: fleet.assigned(bundle, cluster),
+        after: fleet.pair_of(wanted.get(&cluster).copied()),
+    };
+    clusters.into_iter().map(transition).filter(is_known).collect()
+}
+
+#[must_use]
+pub fn compare(transitions: &[Transition], read: ReadBody<'_>) -> Changes {
+    let pairs: BTreeMap<u32, Pairs> = transitions.iter().map(|one| (one.cluster, [one.before, one.after])).collect();
+    let mut by_pairs: BTreeMap<Pairs, Vec<u32>> = BTreeMap::new();
+    for (cluster, both) in pairs.iter().filter(|(_, [before, after])| before != after) {
+        by_pairs.entry(*both).or_default().push(*cluster);
+    }
+    let (read_bytes, text_bytes) = (limits::CHANGES_READ_BYTES_MAX, limits::CHANGES_TEXT_BYTES_MAX);
+    let mut comparer = Comparer { read, read_bytes, text_bytes, counted: BTreeSet::new(), inert: BTreeSet::new() };
+    let mut by_variable: BTreeMap<FieldChange, Vec<u32>> = BTreeMap::new();
+    let mut by_edit: BTreeMap<Edit, Vec<u32>> = BTreeMap::new();
+    for (both, clusters) in by_pairs {
+        let mut values = comparer.variables(both).unwrap_or_default();
+        values.iter().for_each(|change| by_variable.entry(change.clone()).or_default().extend(&clusters));
+        values.retain(|change| change.before.is_some() && change.after.is_some());
+        let variants = both.map(|pair| pair.map(|pair| pair.variant));
+        by_edit.entry(Edit { variants, values }).or_default().extend(clusters);
+    }
+    let (variables, omitted) = largest(by_variable, limits::CHANGED_VARIABLES_MAX);
+    let variables_omitted = omitted.len();
+    let (listed, omitted) = largest(by_edit, limits::CHANGE_SETS_MAX);
+    let sets = listed.into_iter().filter_map(|(edit, clusters)| {
+        let (example, both) = pairs.get_key_value(clusters.first()?)?;
+        let is_uniform = clusters.iter().all(|cluster| pairs.get(cluster) == Some(both));
+        let form = if edit.values.is_empty() { Form::Unbound } else { Form::Bound };
+        let set = comparer.contents(*both, form, is_uniform);
+        let set = set.unwrap_or(ChangeSet { is_incomplete: true, ..ChangeSet::default() });
+        let values_from = (form == Form::Bound && !is_uniform).then_some(*example);
+        let is_change = edit.variants[0] != edit.variants[1] || set != ChangeSet::default();
+        is_change.then_some(ChangeSet { clusters, values_from, ..set })
+    });
+    let clusters_omitted = omitted.iter().map(|(_, clusters)| clusters.len()).sum();
+    Changes { sets: sets.collect(), clusters_omitted, variables, variables_omitted }
+}
+
+/// Before and after.
+type Pairs = [Option<Pair>; 2];
+
+/// The part of a transition that the clusters of a [`ChangeSet`] share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Edit {
+    variants: [Option<Digest>; 2],
+    values: Vec<FieldChange>,
+}
+
+type Groups<K> = Vec<(K, Vec<u32>)>;
+
+/// Splits off the `max` groups with the most clusters.
+fn largest<K>(groups: BTreeMap<K, Vec<u32>>, max: usize) -> (Groups<K>, Groups<K>) {
+    let mut listed: Groups<K> = groups.into_iter().collect();
+    listed.iter_mut().for_each(|(_, clusters)| clusters.sort_unstable());
+    listed.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
+    let omitted = listed.split_off(max.min(listed.len()));
+    (listed, omitted)
+}
+
+/// Holds what is left of the limits of one request.
+struct Comparer<'a> {
+    read: ReadBody<'a>,
+    read_bytes: usize,
+    text_bytes: usize,
+    /// Bodies count against the limit once.
+    counted: BTreeSet<Digest>,
+    /// Manifests that have no variables and restart nothing, so they matter only where they change.
+    inert: BTreeSet<Digest>,
+}
+
+impl Comparer<'_> {
+    fn body(&mut self, digest: &Digest) -> Option<Arc<[u8]>> {
+        let body = (self.read_bytes > 0).then(|| (self.read)(digest))??;
+        if self.counted.insert(*digest) {
+            self.read_bytes = self.read_bytes.saturating_sub(body.len());
+        }
+        Some(body)
+    }
+
+    fn table(&mut self, pair: Option<Pair>) -> Option<Variables> {
+        match pair {
+            Some(pair) if pair.has_variables() => Variables::decode(&self.body(&pair.variables)?).ok(),
+            _ => Some(Variables::default()),
+        }
+    }
+
+    fn variables(&mut self, [before, after]: Pairs) -> Option<Vec<FieldChange>> {
+        if before?.variables == after?.variables {
+            return None;
+        }
+        let (Variables(old), Variables(new)) = (self.table(before)?, self.table(after)?);
+        let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        let changes = names.into_iter().filter(|name| old.get(*name) != new.get(*name)).map(|name| {
+            let [before, after] = [&old, &new].map(|table| table.get(name).map(ToString::to_string));
+            shortened(name.clone(), before, after)
+        });
+        Some(changes.collect())
+    }
+
+    /// `None` if content is missing. A part of it would show objects as added or removed that are not.
+    fn contents(&mut self, [before, after]: Pairs, form: Form, is_uniform: bool) -> Option<ChangeSet> {
+        let mut variant = |pair: Option<Pair>| match pair {
+            Some(pair) => Variant::decode(&self.body(&pair.variant)?).ok(),
+            None => Some(Variant::default()),
+        };
+        let (old, new) = (variant(before)?, variant(after)?);
+        let mut set = ChangeSet::default();
+        if before.is_some() && after.is_some() {
+            let [was, now] = [&old, &new].map(|variant| serde_json::to_value(&variant.settings).unwrap_or_default());
+            set.settings = self.listed(difference::fields(&was, &now));
+        }
+        let (old, new) = (self.content(&old, &new, before)?, self.content(&new, &old, after)?);
+        let mut restarts = new.restarts(&old, Form::Bound);
+        if !is_uniform {
+            // An edit that one cluster's variables cancel out can still restart the others.
+            restarts.extend(new.restarts(&old, Form::Unbound));
+        }
+        set.restarts_omitted = restarts.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
+        set.restarts = restarts.into_iter().take(limits::CHANGED_OBJECTS_MAX).collect();
+        let (old, new) = (old.objects(form)?, new.objects(form)?);
+        let kind = |object: &Identity| match (old.contains_key(object), new.contains_key(object)) {
+            (true, true) => ChangeKind::Changed,
+            (true, false) => ChangeKind::Removed,
+            (false, _) => ChangeKind::Added,
+        };
+        let differing = old.keys().chain(new.keys()).filter(|object| old.get(*object) != new.get(*object));
+        let objects: BTreeSet<_> = differing.map(|object| (kind(object), object)).collect();
+        set.objects_omitted = objects.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
+        for (kind, object) in objects.into_iter().take(limits::CHANGED_OBJECTS_MAX) {
+            let replaced = || old.iter().find(|(was, _)| is_regenerated(was, object) && !new.contains_key(*was));
+            let both = old.get(object).or_else(|| Some(replaced()?.1)).zip(new.get(object));
+            let all = both.map(|(old, new)| decrypted::fields(old, new)).unwrap_or_default();
+            let all = if object.kind.is("", "Secret") { difference::masked(all) } else { all };
+            let (total, fields) = (all.len(), self.listed(all));
+            let fields_omitted = total - fields.len();
+            set.objects.push(ObjectChange { object: object.clone(), kind, fields, fields_omitted });
+        }
+        Some(set)
+    }
+
+    /// Leaves out the inert manifests that `other` has too.
+    fn content<'v>(&mut self, variant: &'v Variant, other: &Variant, pair: Option<Pair>) -> Option<Content<'v>> {
+        let shared: BTreeSet<&Digest> = other.objects.iter().collect();
+        let mut manifests = Vec::new();
+        for digest in &variant.objects {
+            let is_shared = shared.contains(digest);
+            if is_shared && (variant.settings.ansible.is_some() || self.inert.contains(digest)) {
+                continue;
+            }
+            let body = self.body(digest)?;
+            let manifest: Json = serde_json::from_slice(&body).ok()?;
+            if is_shared && !concerns_pods(&manifest) && !body.windows(2).any(|bytes| bytes == b"${") {
+                self.inert.insert(*digest);
+            } else {
+                manifests.push(manifest);
+            }
+        }
+        Content::new(&variant.settings, manifests, &self.table(pair)?)
+    }
+
+    /// The fields that fit within the limits, as text.
+    fn listed(&mut self, fields: Vec<difference::Field>) -> Vec<FieldChange> {
+        let mut listed = Vec::new();
+        for difference::Field { path, before, after } in fields.into_iter().take(limits::CHANGED_FIELDS_MAX) {
+            // Quotes are needed to tell "1" from 1.
+            let are_strings = before.iter().chain(&after).all(Json::is_string);
+            let text = |value: Json| match value {
+                Json::String(text) if are_strings => text,
+                other => serde_json::to_string_pretty(&other).unwrap_or_default(),
+            };
+            let change = shortened(path, before.map(text), after.map(text));
+            let bytes = change.before.iter().chain(&change.after).chain([&change.path]).map(String::len).sum();
+            let Some(rest) = self.text_bytes.checked_sub(bytes) else { break };
+            self.text_bytes = rest;
+            listed.push(change);
+        }
+        listed
+    }
+}
+
+/// Whether two ConfigMaps differ in name only by the hash that a Kustomize generator appends.
+fn is_regenerated(old: &Identity, new: &Identity) -> bool {
+    let [was, now] = [old, new].map(|object| {
+        let (stem, hash) = object.name.rsplit_once('-')?;
+        (object.kind.is("", "ConfigMap") && hash.len() == 10).then_some((&object.namespace, stem))
+    });
+    was.is_some() && was == now
+}
+
+/// Cuts long values so that they start shortly before their first difference.
+fn shortened(path: String, before: Option<String>, after: Option<String>) -> FieldChange {
+    let start = match (&before, &after) {
+        (Some(old), Some(new)) if old.len().max(new.len()) > limits::CHANGED_VALUE_BYTES_MAX => {
+            let common = old.bytes().zip(new.bytes()).take_while(|(old, new)| old == new).count();
+            old.floor_char_boundary(common.saturating_sub(CONTEXT_BYTES))
+        }
+        _ => 0,
+    };
+    let cut = |text: String| {
+        let rest = text.get(start..).filter(|_| start > 0).map(|rest| format!("…{rest}"));
+        truncate(rest.unwrap_or(text), limits::CHANGED_VALUE_BYTES_MAX)
+    };
+    FieldChange { path: truncate(path, limits::STATUS_TEXT_BYTES_MAX), before: before.map(cut), after: after.map(cut) }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use proto_model::variant::Binds;
+    use proto_model::{Settings, Value};
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Store(BTreeMap<Digest, Arc<[u8]>>);
+
+    impl Store {
+        fn put(&mut self, body: Vec<u8>) -> Digest {
+            let digest = Digest::of(&body);
+            self.0.insert(digest, body.into());
+            digest
+        }
+
+        /// Objects are (kind, name, value).
+        fn pair(&mut self, objects: &[(&str, &str, &str)], size: &str) -> Option<Pair> {
+            let objects = objects.iter().map(|(kind, name, value)| {
+                let manifest =
+                    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "data": {"k": value}});
+                self.put(manifest.to_string().into_bytes())
+            });
+            let variant = Variant { objects: objects.collect(), ..Variant::default() }.encode();
+            let variables = Variables::from_iter([("size".to_owned(), Value::Text(size.into()))]).encode();
+            Some(Pair { variant: self.put(variant), variables: self.put(variables) })
+        }
+
+        /// A Deployment that reads a ConfigMap with this text and a Secret, and one that reads neither.
+        fn shop(&mut self, text: &str, [banner, site]: [&str; 2]) -> Option<Pair> {
+            let deployment = |name: &str, volumes: Json| {
+                let spec = json!({"template": {"spec": {"volumes": volumes}}});
+                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec})
+            };
+            let manifests = [
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"k": text}}),
+                json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"k": text}}),
+                deployment("web", json!([{"configMap": {"name": "c"}}, {"secret": {"secretName": "s"}}])),
+                deployment("other", json!([])),
+            ];
+            let objects = manifests.iter().map(|manifest| self.put(manifest.to_string().into_bytes())).collect();
+            let values = [("banner", banner), ("site", site)];
+            let binds = values.map(|(name, _)| (name.to_owned(), Binds::default())).into();
+            let settings = Settings { namespace: Some("shop".into()), binds, ..Settings::default() };
+            let table = Variables::from_iter(values.map(|(name, value)| (name.to_owned(), Value::Text(value.into()))));
+            Some(Pair {
+                variant: self.put(Variant { settings, objects }.encode()),
+                variables: self.put(table.encode()),
+            })
+        }
+
+        fn compare(&self, transitions: &[(Option<Pair>, Option<Pair>)]) -> Changes {
+            let all =
+                transitions.iter().zip(0..).map(|(&(before, after), cluster)| Transition { cluster, before, after });
+            compare(&all.collect::<Vec<_>>(), &|digest| self.0.get(digest).cloned())
+        }
+    }
+
+    fn field(path: &str, before: &str, after: &str) -> FieldChange {
+        FieldChange { path: path.into(), before: Some(before.into()), after: Some(after.into()) }
+    }
+
+    #[test]
+    fn groups_clusters_lists_removals_first_and_masks_secrets() {
+        let mut store = Store::default();
+        let old = [("ConfigMap", "a", "1"), ("ConfigMap", "same", "1"), ("Secret", "s", "old"), ("Service", "z", "1")];
+        let new = [("ConfigMap", "a", "2"), ("ConfigMap", "same", "1"), ("Secret", "s", "new"), ("Pod", "b", "1")];
+        let (before, after, resized) = (store.pair(&old, "s"), store.pair(&new, "s"), store.pair(&new, "l"));
+        let changes =
+            store.compare(&[(before, after), (before, after), (None, after), (after, after), (after, resized)]);
+        let [updated, installed] = &changes.sets[..] else { unreachable!("{changes:?}") };
+        assert_eq!((&updated.clusters[..], &installed.clusters[..]), (&[0, 1][..], &[2][..]));
+        let listed: Vec<_> = updated.objects.iter().map(|one| (one.kind, &*one.object.name, &one.fields[..])).collect();
+        let expected = [
+            (ChangeKind::Removed, "z", &[][..]),
+            (ChangeKind::Changed, "a", &[field("/data/k", "1", "2")]),
+            (ChangeKind::Changed, "s", &[field("/data/k", "***", "***")]),
+            (ChangeKind::Added, "b", &[]),
+        ];
+        assert_eq!(listed, expected);
+        assert_eq!(installed.objects.len(), 4);
+        assert_eq!(changes.variables, [(field("size", "s", "l"), vec![4])]);
+    }
+
+    #[test]
+    fn a_variable_changes_its_objects_and_restarts_their_readers() {
+        let mut store = Store::default();
+        let text = "${banner} in ${site}";
+        let transitions = ["a", "b"].map(|site| (store.shop(text, ["Hi", site]), store.shop(text, ["Sale", site])));
+        let changes = store.compare(&transitions);
+        let [set] = &changes.sets[..] else { unreachable!("{changes:?}") };
+        assert_eq!((&set.clusters[..], set.values_from), (&[0, 1][..], Some(0)));
+        let fields: Vec<_> = set.objects.iter().flat_map(|one| one.fields.clone()).collect();
+        assert_eq!(fields, [field("/data/k", "Hi in a", "Sale in a"), field("/stringData/k", "***", "***")]);
+        assert_eq!(set.restarts.iter().map(ToString::to_string).collect::<Vec<_>>(), ["Deployment.apps shop/web"]);
+    }
+
+    #[test]
+    fn restarts_follow_the_bound_content() {
+        let mut store = Store::default();
+        let mut restarts = |old: &str, new: &str, sites: &[&str]| {
+            let both = sites.iter().map(|&site| (store.shop(old, ["a", site]), store.shop(new, ["a", site])));
+            let transitions: Vec<_> = both.collect();
+            store.compare(&transitions).sets[0].restarts.len()
+        };
+        assert_eq!(restarts("one", "two", &["a"]), 0, "a ConfigMap without variables restarts nothing");
+        assert_eq!(restarts("one ${site}", "two ${site}", &["a"]), 1);
+        assert_eq!(restarts("${banner}", "${site}", &["a"]), 0, "the result is the same");
+        assert_eq!(restarts("${banner}", "${site}", &["a", "b"]), 1, "it differs in the second cluster");
+    }
+
+    #[test]
+    fn missing_content_is_reported_instead_of_a_partial_list() {
+        let mut store = Store::default();
+        let (before, after) = (store.pair(&[("Pod", "a", "1")], "s"), store.pair(&[("Pod", "a", "2")], "s"));
+        let variant = Variant::decode(&store.0[&before.unwrap().variant]).unwrap();
+        store.0.remove(&variant.objects[0]);
+        let expected = ChangeSet { clusters: vec![0], is_incomplete: true, ..ChangeSet::default() };
+        assert_eq!(store.compare(&[(before, after)]).sets, [expected]);
+    }
+
+    #[test]
+    fn generated_config_map_is_compared_with_the_one_that_it_replaces() {
+        let mut store = Store::default();
+        let before = store.pair(&[("ConfigMap", "app-c924h26289", "1")], "s");
+        let after = store.pair(&[("ConfigMap", "app-d97mm4kgbm", "2")], "s");
+        let added = &store.compare(&[(before, after)]).sets[0].objects[1];
+        assert_eq!((added.kind, &added.fields[0]), (ChangeKind::Added, &field("/data/k", "1", "2")));
+    }
+
+    #[test]
+    fn long_values_keep_their_difference() {
+        let text = |middle: &str| Some(format!("{0}{middle}{0}", "é".repeat(5_000)));
+        let change = shortened("/data/k".into(), text("old"), text("newer"));
+        let (before, after) = (change.before.unwrap(), change.after.unwrap());
+        assert!(before.starts_with('…') && before.contains("old") && after.contains("newer"));
+        assert!(after.len() <= limits::CHANGED_VALUE_BYTES_MAX);
+    }
+}

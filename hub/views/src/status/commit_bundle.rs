@@ -1,0 +1,325 @@
+//! Decides how far one bundle is with a commit, and whether the commit failed in it.
+
+use hub_core::state::backfill::GoalId;
+use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
+use roaring::RoaringBitmap;
+
+use super::StatusSource;
+use super::rollout_progress::{
+    Availability, Progress, compare, describe_clusters, describe_hold, describe_soak, is_wave_assigned,
+};
+use super::rollout_stop::{
+    active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content, with_more,
+};
+use super::rollout_summary::operator_wait;
+use super::stages::unpromoted;
+
+/// A commit's place among the accepted heads of a source.
+pub(super) struct Position<'a> {
+    pub(super) source: &'a Source,
+    pub(super) commit: &'a str,
+    /// The index of the first head that includes the commit.
+    pub(super) at: usize,
+}
+
+impl Position<'_> {
+    /// Whether `other` is this commit or a later one.
+    fn is_included_in(&self, other: &str) -> bool {
+        self.source.heads.iter().skip(self.at).any(|head| head == other)
+    }
+
+    fn is_before(&self, other: &str) -> bool {
+        self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
+    }
+
+    /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
+    pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
+        let own = fleet.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        let releases = own.flat_map(|(_, bundle)| &bundle.releases);
+        releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
+    }
+
+    /// Whether a later commit changed the bundle.
+    fn is_replaced_in(&self, bundle: &Bundle) -> bool {
+        let queued = bundle.queued.iter().map(|queued| &queued.commit);
+        let rollout = bundle.rollout.iter().filter(|rollout| !rollout.is_rollback).map(|rollout| &rollout.commit);
+        let release = bundle.releases.back().map(|release| &release.commit);
+        queued.chain(rollout).chain(release).any(|commit| self.is_before(commit))
+    }
+
+    /// Whether the commit changed the bundle, and no rollout has delivered that change.
+    fn is_only_queued_in(&self, bundle: &Bundle) -> bool {
+        bundle.queued.as_ref().is_some_and(|queued| self.is_included_in(&queued.commit))
+            && !bundle.history.iter().any(|record| self.is_included_in(&record.commit))
+    }
+
+    /// Those of `clusters` that the commit changed, and for which Git has returned to the older content that they run.
+    fn reverted_in(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
+        let is_own = |commit: &String| self.is_included_in(commit) && !self.is_before(commit);
+        let changed = bundle.behind_since.clusters_where(is_own) & clusters;
+        let unreached = changed - bundle.commits.clusters_where(|commit| self.is_included_in(commit));
+        let is_reverted = |cluster: &u32| {
+            let is_kept = [bundle.latest_goal(), &bundle.goal]
+                .iter()
+                .all(|goal| goal.get(cluster) == bundle.assigned.get(cluster));
+            is_kept && self.at + 1 < self.source.heads.len()
+        };
+        unreached.iter().filter(is_reverted).collect()
+    }
+
+    /// The clusters that have never had the commit's change, which Git has reverted, whatever they have had since.
+    fn passed_over_in(&self, bundle: &Bundle) -> RoaringBitmap {
+        let own = bundle
+            .reverted_changes
+            .iter()
+            .filter(|change| self.is_included_in(&change.commit) && !self.is_before(&change.commit));
+        own.fold(RoaringBitmap::new(), |all, change| all | &change.clusters.0)
+    }
+
+    /// Clusters that are assigned content of this commit or a later one, other than the newest.
+    fn assigned_meanwhile(&self, fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
+        let mut assigned = RoaringBitmap::new();
+        let rollout = bundle.rollout.as_deref();
+        if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
+            assigned |= compare(bundle, bundle.goal.iter()).1;
+        }
+        let last_done = records(fleet, bundle).into_iter().rfind(|record| record.state == State::Done);
+        if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
+            let proven = compare(bundle, bundle.proven.iter()).1;
+            // A rollback leaves the clusters alone that its target had not reached.
+            let target =
+                done.revision.filter(|_| done.is_rollback).map(|id| fleet.retained_pairs(bundle, GoalId::Revision(id)));
+            let has_target = |cluster: &u32| {
+                target
+                    .as_ref()
+                    .and_then(|pairs| pairs.get(cluster))
+                    .is_none_or(|pair| fleet.assigned(bundle, *cluster) == Some(*pair))
+            };
+            assigned.extend(proven.iter().filter(has_target));
+        }
+        assigned
+    }
+}
+
+/// One bundle's progress with a commit, in the selected clusters.
+pub(super) struct BundleOutcome<'a> {
+    name: &'a str,
+    bundle: &'a Bundle,
+    pub(super) deployments: u64,
+    pub(super) ready: u64,
+    pub(super) offline: RoaringBitmap,
+    /// Connected clusters that are not ready.
+    pending: RoaringBitmap,
+    /// Set while selected clusters soak, because the rollout can still fail them.
+    soak: Option<String>,
+    /// Set while the commit awaits promotion to this bundle.
+    promotion: Option<String>,
+    pub(super) failure: Option<String>,
+    /// Whether the bundle has clusters that the caller must not learn of.
+    is_partial: bool,
+}
+
+/// The selected clusters, and the state that all bundles are judged against.
+pub(super) struct Scope<'a, S> {
+    fleet: &'a Fleet,
+    replica: &'a S,
+    availability: Availability,
+    selected: RoaringBitmap,
+    /// Fleet time.
+    now_millis: u64,
+}
+
+impl<'a, S: StatusSource> Scope<'a, S> {
+    pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
+        let now_millis = replica.planner_inputs().now_millis.max(fleet.clock_millis);
+        Self { fleet, replica, availability, selected, now_millis }
+    }
+
+    pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
+        let outcome = self.outcome_of_goal(position, name, bundle);
+        let head = position.source.heads.get(position.at).map_or(position.commit, String::as_str);
+        let waiting = unpromoted(self.fleet, (name, bundle), head, |other| position.is_included_in(other));
+        let Some(waiting) = waiting.filter(|waiting| !waiting.clusters.is_disjoint(&self.selected)) else {
+            return outcome;
+        };
+        let (progress, pending) = (Progress::of(bundle, &self.availability), waiting.clusters & &self.selected);
+        BundleOutcome {
+            deployments: (progress.all | &pending).intersection_len(&self.selected),
+            ready: (progress.ready - &pending).intersection_len(&self.selected),
+            pending,
+            soak: None,
+            failure: waiting.has_failed.then(|| format!("{name}: {}", waiting.message)),
+            promotion: Some(waiting.message),
+            ..outcome
+        }
+    }
+
+    fn outcome_of_goal(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
+        let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
+        let is_replaced = position.is_replaced_in(bundle);
+        if is_replaced {
+            ready |= settled & position.assigned_meanwhile(self.fleet, bundle);
+            // A later commit does not count while it is being rolled back.
+            if bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) {
+                ready &= compare(bundle, bundle.goal.iter()).1;
+            }
+        }
+        let all = all & &self.selected;
+        ready &= &all;
+        let offline = &all & &self.availability.disconnected;
+        let pending = (&all - &ready) - &offline;
+        let failed = (failed & &all) - &ready;
+        let rollout = active_rollout(bundle);
+        // Once a later commit or a revert has replaced the content, only the history knows how it fared.
+        let recorded = match is_replaced || rollout.is_none() {
+            true => self.recorded_failure(position, (name, bundle), is_replaced),
+            false => None,
+        };
+        let current = || {
+            let is_affected = !is_replaced || !pending.is_empty();
+            let stop = self.blocking_stop(name, bundle).filter(|_| is_affected).map(|message| {
+                let is_behind_pin = bundle.pinned.is_some() && position.is_only_queued_in(bundle);
+                if is_behind_pin { format!("not deployed, because an earlier release was {message}") } else { message }
+            });
+            let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
+            Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
+        };
+        let reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
+        ready -= &reverted;
+        let never_deployed = || {
+            let cluster = self.fleet.names.get(&reverted.min()?)?;
+            Some(with_more(
+                format!("a later commit reverted the change before it reached {cluster}"),
+                reverted.len() - 1,
+            ))
+        };
+        let failure = recorded
+            .or_else(current)
+            .or_else(never_deployed)
+            .filter(|_| !all.is_empty())
+            .map(|cause| format!("{name}: {cause}"));
+        let soak = rollout
+            .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
+            .and_then(|rollout| describe_soak(bundle, rollout, self.now_millis));
+        BundleOutcome {
+            name,
+            bundle,
+            deployments: all.len(),
+            ready: ready.len(),
+            offline,
+            pending,
+            soak,
+            promotion: None,
+            failure,
+            is_partial: false,
+        }
+    }
+
+    /// Like [`Self::outcome`], for a caller who may see only the `covered` clusters of the bundle.
+    pub(super) fn partial_outcome(
+        &self,
+        position: &Position<'_>,
+        (name, bundle): (&'a str, &'a Bundle),
+        covered: &RoaringBitmap,
+    ) -> BundleOutcome<'a> {
+        let narrowed = Self { availability: self.availability.clone(), selected: &self.selected & covered, ..*self };
+        let outcome = narrowed.outcome(position, name, bundle);
+        let failure = outcome.failure.as_ref().map(|_| {
+            let failed = Progress::of(bundle, &self.availability).failed & &narrowed.selected;
+            let cause = describe_clusters(self.fleet, self.replica, (name, bundle), &failed);
+            format!("{name}: {}", cause.as_deref().unwrap_or(super::scoped::STOPPED))
+        });
+        BundleOutcome { failure, is_partial: true, ..outcome }
+    }
+
+    /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
+    fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<String> {
+        let has_fix = bundle.pinned.is_none() && bundle.is_rolling_back() && !wants_rejected_content(bundle);
+        stop_with_clusters(self.fleet, self.replica, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
+    }
+
+    /// The failure of the last rollout that delivered the commit's content.
+    fn recorded_failure(
+        &self,
+        position: &Position<'_>,
+        (name, bundle): (&str, &Bundle),
+        is_replaced: bool,
+    ) -> Option<String> {
+        let records = records(self.fleet, bundle);
+        let is_attempt = |record: &RolloutRecord| {
+            let never_started = record.state.is_refused();
+            !record.is_rollback && !never_started && !position.is_before(&record.commit)
+        };
+        let at = records.iter().rposition(is_attempt)?;
+        let last = records.get(at)?;
+        // A commit that left the bundle unchanged shares the outcome of the commit before it.
+        let release = bundle.releases.iter().rfind(|release| !position.is_before(&release.commit));
+        let is_shared = is_replaced && release.is_some_and(|release| release.release == last.release);
+        // A later stage has no release for the commits that it left out.
+        let is_left_out = bundle.stage.as_ref().filter(|stage| stage.from.is_some()).is_some_and(|stage| {
+            !stage
+                .candidates
+                .iter()
+                .any(|candidate| candidate.has_commit(position.commit) && !candidate.revisions.is_empty())
+        });
+        if !position.is_included_in(&last.commit) && (!is_shared || is_left_out) {
+            return None;
+        }
+        if let Some(stop) = recorded_stop(self.fleet, name, &records, at) {
+            return Some(stop.message);
+        }
+        // A cluster that joins starts another rollout of the same content, which must not hide tolerated failures.
+        let same = records.iter().take(at + 1).rev().take_while(|record| record.commit == last.commit);
+        let mut same = same.filter(|record| record.number == last.number || record.state == State::Done);
+        same.find_map(|record| {
+            let is_selected = |failed: &&FailedCluster| {
+                self.fleet.clusters.get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
+            };
+            let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".to_owned());
+            record.failed.iter().find(is_selected).map(describe_failure).or_else(unnamed)
+        })
+    }
+
+    /// What the bundles wait for, preferring one that needs an operator; `None` if all are finished.
+    pub(super) fn describe_wait(&self, bundles: &[BundleOutcome<'_>]) -> Option<String> {
+        let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
+        let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
+        let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
+        let operator = pending.find_map(|one| Some((one.name, operator_wait(self.fleet, one.name, one.bundle)?.1)));
+        let frozen = waiting.iter().filter(|_| operator.is_none()).find_map(|one| {
+            let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
+            let earlier_wave = || super::freeze_wait(self.fleet, one.name, one.bundle);
+            let has_waves = active_rollout(one.bundle).is_some_and(|rollout| rollout.state == State::Running);
+            Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?))
+        });
+        let is_frozen = frozen.is_some();
+        let (name, reason) = operator
+            .or(frozen)
+            .unwrap_or_else(|| (first.name, first.promotion.clone().unwrap_or_else(|| self.describe_pending(first))));
+        let is_partial = !is_frozen && waiting.iter().any(|one| one.name == name && one.is_partial);
+        let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
+        Some(match waiting.len() - 1 {
+            0 => format!("{name}: {reason}"),
+            1 => format!("{name}: {reason}; 1 more bundle is in progress"),
+            more => format!("{name}: {reason}; {more} more bundles are in progress"),
+        })
+    }
+
+    fn describe_pending(&self, BundleOutcome { name, bundle, pending, soak, .. }: &BundleOutcome<'_>) -> String {
+        if let Some(soak) = soak.as_ref().filter(|_| pending.is_empty()) {
+            return soak.clone();
+        }
+        let rollout = active_rollout(bundle);
+        let soaking = rollout.filter(|rollout| is_wave_assigned(bundle, rollout));
+        if let Some(soak) = soaking.and_then(|rollout| describe_soak(bundle, rollout, self.now_millis)) {
+            return soak;
+        }
+        // Explain one cluster: preferably one that is updating, then one of the current wave.
+        let candidates = rollout.into_iter().flat_map(|rollout| [&rollout.moved.0, &rollout.members.0]);
+        let mut candidates = candidates.map(|clusters| clusters & pending);
+        let candidates = candidates.find(|clusters| !clusters.is_empty()).unwrap_or_else(|| pending.clone());
+        let hold = candidates.min().and_then(|number| describe_hold(self.fleet, self.replica, name, number));
+        hold.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &candidates)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests that flapping and crashing clusters fail in time, and that slow ones do not fail early.
+
+use hub_desired::feature::LEVEL;
+
+use super::*;
+
+impl Hub {
+    /// The canary has just been assigned commit 2. The deadline is 15 minutes.
+    fn updating(soak: &str, policy: &str) -> Self {
+        let mut hub = Self::at_level(LEVEL);
+        hub.waves(&format!(r#", "soak": "{soak}""#), "", policy).commit(2, "two");
+        hub
+    }
+
+    fn unready(&mut self) -> &mut Self {
+        self.report("a", WEB, Sync::Applied, Health::Progressing)
+    }
+
+    fn crash(&mut self, installed: bool) -> &mut Self {
+        self.report_with("a", WEB, (Sync::Applied, Health::Degraded), |report| {
+            report.installed = installed;
+            report.problems[0].is_crashing_update = true;
+        })
+    }
+
+    fn has_failed(&self) -> bool {
+        !self.fleet.bundles[WEB].rollout.as_ref().unwrap().failed.is_empty()
+    }
+}
+
+#[test]
+fn flapping_cluster_fails_at_its_deadline() {
+    let mut hub = Hub::updating("5m", "");
+    for _ in 0..7 {
+        assert!(!hub.healthy("a").advance(1).unready().advance(1).has_failed());
+    }
+    assert!(hub.advance(1).has_failed());
+}
+
+#[test]
+fn cluster_that_is_mostly_healthy_but_never_completes_its_soak_fails_too() {
+    let mut hub = Hub::updating("5m", "");
+    for _ in 0..3 {
+        assert!(!hub.healthy("a").advance(4).unready().has_failed());
+    }
+    assert!(hub.healthy("a").advance(4).unready().has_failed());
+}
+
+#[test]
+fn brief_relapse_late_in_a_long_soak_is_tolerated() {
+    let mut hub = Hub::updating("1h", "");
+    assert!(!hub.healthy("a").advance(30).unready().healthy("a").has_failed());
+    assert!(!hub.advance(30).offline(&["a"]).advance(10).offline(&[]).has_failed());
+    assert_eq!(hub.advance(60).settle().status(2).state, Succeeded);
+
+    let mut hub = Hub::updating("1h", "");
+    assert!(hub.healthy("a").advance(30).unready().advance(1).has_failed());
+}
+
+#[test]
+fn crashing_update_fails_after_the_grace_period_even_if_it_flaps() {
+    let mut hub = Hub::updating("5m", "");
+    assert!(!hub.crash(true).advance(1).healthy("a").crash(true).has_failed());
+    assert!(hub.advance(1).has_failed());
+    assert!(hub.status(2).message.contains("a was Degraded: bad image"));
+    // A retry asks for the whole deadline.
+    assert!(!hub.act(RolloutAction::Retry { cluster: None }).advance(14).has_failed());
+
+    let mut hub = Hub::updating("5m", r#", "crashGrace": "10m""#);
+    assert!(!hub.crash(true).advance(9).has_failed());
+    assert!(hub.advance(1).has_failed());
+}
+
+#[test]
+fn first_installation_may_crash_until_the_deadline() {
+    let mut hub = Hub::empty(LEVEL);
+    assert!(!hub.waves("", "", "").commit(1, "one").crash(false).advance(7).has_failed());
+    assert!(!hub.commit(2, "two").crash(false).advance(14).has_failed());
+    assert!(hub.advance(1).has_failed());
+}
+
+#[test]
+fn other_troubles_have_until_the_deadline() {
+    let scenarios: [Scenario; 3] = [
+        |hub| hub.unready(),
+        |hub| hub.report("a", WEB, Sync::Applied, Health::Degraded),
+        |hub| hub.crash(true).unready(),
+    ];
+    for scenario in scenarios {
+        let mut hub = Hub::updating("5m", "");
+        assert!(!scenario(&mut hub).advance(14).has_failed());
+        assert_eq!(hub.healthy("a").advance(5).settle().status(2).state, Succeeded);
+    }
+}
+
+#[test]
+fn running_rollout_gets_the_new_rules_with_the_level() {
+    let mut hub = Hub::at_level(8);
+    assert!(!hub.waves(SOAK, "", "").commit(2, "two").crash(true).advance(5).has_failed());
+    assert!(hub.apply(Command::Level(LEVEL)).crash(true).advance(2).has_failed());
+}

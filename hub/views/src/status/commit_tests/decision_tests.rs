@@ -1,0 +1,239 @@
+//! One scenario for each row of the decision table. Each must end as expected with its row, and differently without it.
+
+use hub_core::planner::decision::Reason;
+use hub_desired::goal::SiteDependency;
+use proto_model::variant::{Dependency, Until};
+use proto_model::verdict::Verdict;
+
+use super::*;
+
+const DB: &str = "main/db";
+
+/// What `web` is assigned in the end, where the canary `a` is the cluster that is held.
+const WAITS: [&str; 3] = ["one", "one", "one"];
+const GOES_ON: [&str; 3] = ["one", "two", "two"];
+
+struct Case {
+    play: Scenario,
+    assigned: [&'static str; 3],
+    /// The hold that `explain` shows for the first cluster that has one.
+    shown: Option<HoldKind>,
+}
+
+fn case(reason: Reason) -> Case {
+    let case = |play: Scenario, assigned, shown| Case { play, assigned, shown: Some(shown) };
+    match reason {
+        Reason::Recovery => case(restore_without_a, GOES_ON, HoldKind::Recovery),
+        Reason::Guard => case(delete_everything, WAITS, HoldKind::Guard),
+        Reason::Rendering => case(|hub| release_for_a(hub, "pending/two"), WAITS, HoldKind::Rendering),
+        Reason::LateCheck => case(|hub| release_for_a(hub, "unchecked/two"), WAITS, HoldKind::Rendering),
+        Reason::ClusterValue => case(|hub| release_for_a(hub, "withheld"), GOES_ON, HoldKind::ClusterValue),
+        Reason::WrongBackend => case(release_playbook, GOES_ON, HoldKind::WrongBackend),
+        Reason::SpokeTooOld => case(release_new_feature, GOES_ON, HoldKind::SpokeTooOld),
+        Reason::Undeclared => case(undeclare_a, GOES_ON, HoldKind::DeclarationRemoved),
+        Reason::Suspended => case(|hub| release(suspend(hub, WEB)), GOES_ON, HoldKind::Suspended),
+        Reason::SuspendedOnSite => {
+            case(|hub| release(suspend_on_site(hub, Sync::Applied)), GOES_ON, HoldKind::Suspended)
+        }
+        Reason::SuspendedAfterAssignment => {
+            case(|hub| suspend_on_site(release(hub), Sync::Pending), ["two"; 3], HoldKind::Suspended)
+        }
+        Reason::NoEvidence => case(
+            |hub| verdict_tests::soak(hub).judge("a", Verdict::NoEvidence).advance(16),
+            ["two", "one", "one"],
+            HoldKind::NoEvidence,
+        ),
+        Reason::Interrupted => case(
+            |hub| verdict_tests::soak(hub).judge("a", Verdict::Passing).offline(&["a"]).advance(16).offline(&[]),
+            ["two", "one", "one"],
+            HoldKind::Wave,
+        ),
+        Reason::Observing => case(observe_a, ["two", "one", "one"], HoldKind::Observing),
+        Reason::Skipped => {
+            case(|hub| before_approval(hub, RolloutAction::Skip { cluster: "a".into() }), GOES_ON, HoldKind::Skipped)
+        }
+        Reason::Stopped => case(abort_in_freeze, WAITS, HoldKind::Aborted),
+        Reason::Paused => case(|hub| before_approval(hub, RolloutAction::Pause), WAITS, HoldKind::Paused),
+        Reason::GoneBack => case(lose_a_rollback, WAITS, HoldKind::Recovery),
+        Reason::Approval => case(|hub| release(hub.waves(APPROVAL, "", "")), WAITS, HoldKind::Approval),
+        Reason::Frozen => case(|hub| release(freeze_tests::freeze(hub, "name=a")), WAITS, HoldKind::Frozen),
+        Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
+        Reason::Offline => case(|hub| release(hub.offline(&["a"])), GOES_ON, HoldKind::Offline),
+        Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
+        Reason::Window => case(|hub| release(hub.waves(WINDOW, "", "")), WAITS, HoldKind::Window),
+        Reason::Images => case(|hub| release(hub.waves(r#", "prepull": true"#, "", "")), WAITS, HoldKind::Images),
+        Reason::Dependency => case(|hub| approve_only_web(depend(hub, Until::Current)), WAITS, HoldKind::Dependency),
+        Reason::SiteDependency => case(depend_at_site, WAITS, HoldKind::Dependency),
+        Reason::DependencyLeftBehind => {
+            case(|hub| release(suspend(depend(hub, Until::Current), DB)), GOES_ON, HoldKind::Dependency)
+        }
+        Reason::DependencyInCluster => case(outlast_deadline, ["two", "one", "one"], HoldKind::Wave),
+        Reason::Owned => case(roll_back_a_hand_over, ["two"; 3], HoldKind::Owner),
+        Reason::Transfer => case(|hub| approve_only_web(take_over(hub)), WAITS, HoldKind::Owner),
+        Reason::TransferLeftBehind => case(|hub| release(suspend(take_over(hub), DB)), GOES_ON, HoldKind::Owner),
+        Reason::MissingContent => Case { play: release_unloaded, assigned: GOES_ON, shown: None },
+    }
+}
+
+fn release(hub: &mut Hub) -> &mut Hub {
+    hub.commit(3, "two")
+}
+
+fn release_for_a<'a>(hub: &'a mut Hub, content: &'static str) -> &'a mut Hub {
+    hub.overrides.insert("a", content);
+    release(hub)
+}
+
+fn restore_without_a(hub: &mut Hub) -> &mut Hub {
+    release(hub.restore(hub.fleet.clone(), &["b", "c"]).operate(OperatorAction::ResumeHub))
+}
+
+fn lose_a_rollback(hub: &mut Hub) -> &mut Hub {
+    let backup = hub.fleet.clone();
+    release(hub).settle().roll_back().settle();
+    release(hub.restore(backup, &CLUSTERS)).operate(OperatorAction::ResumeHub)
+}
+
+fn delete_everything(hub: &mut Hub) -> &mut Hub {
+    hub.content("one", &["1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12"]);
+    hub.content("two", &[]);
+    release(hub)
+}
+
+fn release_playbook(hub: &mut Hub) -> &mut Hub {
+    hub.apply(Command::Attach {
+        cluster: "a".into(),
+        session: 1,
+        presented: 0,
+        uid: "a".into(),
+        incarnation: 0,
+        backend: Backend::Kubernetes,
+    });
+    hub.content("playbook", &["web"]).backend = Some(Backend::Ansible);
+    release_for_a(hub, "playbook")
+}
+
+fn release_new_feature(hub: &mut Hub) -> &mut Hub {
+    hub.content("new", &["web"]).apply_rules = 2;
+    release_for_a(hub, "new")
+}
+
+fn release_unloaded(hub: &mut Hub) -> &mut Hub {
+    hub.content("unloaded", &[]).objects = None;
+    release_for_a(hub, "unloaded")
+}
+
+fn undeclare_a(hub: &mut Hub) -> &mut Hub {
+    release(hub.apply(Command::Declare {
+        source: "main".into(),
+        declared: BTreeMap::new(),
+        undeclared: ["a".into()].into(),
+    }))
+}
+
+fn suspend<'a>(hub: &'a mut Hub, bundle: &str) -> &'a mut Hub {
+    hub.operate(OperatorAction::Suspend {
+        cluster: "a".into(),
+        bundle: Some(bundle.into()),
+        duration_millis: 3_600_000,
+    })
+}
+
+fn suspend_on_site(hub: &mut Hub, sync: Sync) -> &mut Hub {
+    hub.report_with("a", WEB, (sync, Health::Healthy), |report| report.suspended = true)
+}
+
+fn observe_a(hub: &mut Hub) -> &mut Hub {
+    observer_tests::observe(hub, "a", true);
+    release(hub.waves(SOAK, "", ""))
+}
+
+fn before_approval(hub: &mut Hub, action: RolloutAction) -> &mut Hub {
+    release(hub.waves(APPROVAL, "", "")).act(action).act(RolloutAction::Approve { wave: 0 })
+}
+
+fn abort_in_freeze(hub: &mut Hub) -> &mut Hub {
+    release(freeze_tests::freeze(hub, "name=a")).act(RolloutAction::Abort).advance(180)
+}
+
+fn approve_while_impaired(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves(APPROVAL, "", ""));
+    hub.queue.update_inputs(
+        &hub.fleet,
+        Connectivity { is_impaired: true, ..<_>::default() },
+        Arc::default(),
+        Some(hub.unix_millis / 60_000),
+    );
+    hub.act(RolloutAction::Approve { wave: 0 })
+}
+
+/// Installs `db`, which the next commit changes.
+fn add_db(hub: &mut Hub) -> &mut Hub {
+    hub.content("db1", &["db", "shared"]);
+    hub.content("db2", &["db", "shared"]);
+    hub.bundles.insert(DB, "db1");
+    hub.publish(2).settle().bundles.insert(DB, "db2");
+    hub
+}
+
+fn depend(hub: &mut Hub, until: Until) -> &mut Hub {
+    hub.content("two", &["web"]).dependencies.push(Dependency { bundle: DB.into(), until });
+    add_db(hub)
+}
+
+fn take_over(hub: &mut Hub) -> &mut Hub {
+    hub.content("db2", &["db"]);
+    hub.content("two", &["web", "shared"]);
+    add_db(hub)
+}
+
+fn roll_back_a_hand_over(hub: &mut Hub) -> &mut Hub {
+    hub.content("one", &["web", "moved"]);
+    hub.content("db2", &["db", "shared", "moved"]);
+    release(add_db(hub)).settle().roll_back()
+}
+
+fn approve_only_web(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves(APPROVAL, "", "")).act(RolloutAction::Approve { wave: 0 })
+}
+
+fn depend_at_site(hub: &mut Hub) -> &mut Hub {
+    release(add_db(hub).waves(APPROVAL, "", ""));
+    let dependency = SiteDependency { bundle: DB.into(), label: "name".into(), backend: Backend::Kubernetes };
+    Arc::make_mut(hub.fleet.bundles.get_mut(WEB).unwrap()).site_dependencies.push(dependency);
+    hub.act(RolloutAction::Approve { wave: 0 })
+}
+
+fn outlast_deadline(hub: &mut Hub) -> &mut Hub {
+    release(depend(hub, Until::Healthy)).advance(16)
+}
+
+fn check_row(reason: Reason) -> Result<(), String> {
+    let Case { play, assigned, shown } = case(reason);
+    let mut hub = Hub::new();
+    play(hub.waves("", "", ""));
+    let views = clusters(&hub.fleet, &hub.replica, &[], &[WEB.into()]);
+    let hold = views.iter().flat_map(|cluster| &cluster.bundles).find_map(|view| view.hold.as_ref());
+    if !hub.assigns(assigned) {
+        return Err(format!("not assigned {assigned:?}; the first hold is {hold:?}"));
+    }
+    if hold.map(|hold| hold.kind) == shown { Ok(()) } else { Err(format!("shows {hold:?}")) }
+}
+
+#[test]
+fn each_reason_has_its_effect_and_is_shown() {
+    let wrong: Vec<_> =
+        Reason::ALL.iter().filter_map(|(reason, _)| Some((reason, check_row(*reason).err()?))).collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn switching_off_any_row_fails_its_scenario() {
+    use hub_core::planner::decision::testing::SWITCHED_OFF;
+
+    for (reason, _) in Reason::ALL {
+        SWITCHED_OFF.set(Some(*reason));
+        assert!(check_row(*reason).is_err(), "{reason:?} makes no difference");
+    }
+}

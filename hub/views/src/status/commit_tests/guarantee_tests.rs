@@ -1,0 +1,113 @@
+//! The guarantees in a bundle with waves, where two controls meet.
+
+use super::*;
+
+fn summary(hub: &Hub) -> RolloutSummary {
+    rollout_summaries(&hub.fleet, &hub.replica).pop().unwrap()
+}
+
+fn change_only<'a>(hub: &'a mut Hub, clusters: &[&'static str], content: &'static str) -> &'a mut Hub {
+    hub.overrides.extend(clusters.iter().map(|cluster| (*cluster, content)));
+    hub
+}
+
+#[test]
+fn approval_gates_later_waves_when_its_own_is_unchanged() {
+    let mut hub = Hub::new();
+    change_only(hub.waves(APPROVAL, "", ""), &["c"], "one/tag").publish(2).settle();
+    assert!(hub.assigns(["one"; 3]));
+    assert_eq!(summary(&hub).state, RolloutState::AwaitingApproval);
+    assert!(hub.act(RolloutAction::Approve { wave: 0 }).assigns(["one", "one", "one/tag"]));
+    assert!(summary(&hub).message.ends_with("untested: no earlier wave has run this change"));
+}
+
+#[test]
+fn approval_of_an_empty_wave_is_given_in_the_next_and_recorded() {
+    let mut hub = Hub::new();
+    hub.policy = r#"{"waves": [{"selector": {"matchLabels": {"name": "x"}}, "approval": "required"}, {}]}"#.into();
+    assert!(hub.commit(2, "two").assigns(["one"; 3]));
+    assert!(hub.act(RolloutAction::Approve { wave: 1 }).assigns(["two"; 3]));
+    assert!(rollout_records(&hub.fleet, &hub.fleet.bundles[WEB])[0].waves[0].approved.is_some());
+}
+
+#[test]
+fn upgrade_brings_a_running_rollout_under_the_approval() {
+    let mut hub = Hub::at_level(9);
+    hub.waves(APPROVAL, "", "").commit(2, "two").apply(Command::Level(10));
+    assert!(hub.act(RolloutAction::Skip { cluster: "a".into() }).assigns(["one"; 3]));
+}
+
+#[test]
+fn take_chooses_among_the_clusters_that_change() {
+    for changed in [["a", "b"], ["a", "c"], ["b", "c"]] {
+        let mut hub = Hub::new();
+        hub.policy = r#"{"waves": [{"take": 1, "soak": "10m"}, {}]}"#.into();
+        change_only(&mut hub, &changed, "one/tag").publish(2).settle();
+        assert_eq!(hub.fleet.bundles[WEB].rollout.as_ref().unwrap().moved.0.len(), 1, "{changed:?}");
+    }
+}
+
+#[test]
+fn new_cluster_needs_no_approval_and_gets_no_unapproved_variable() {
+    for (head, state) in [("one", RolloutState::Succeeded), ("one/tag", RolloutState::AwaitingApproval)] {
+        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        change_only(&mut hub, &["c"], "").commit(1, "one").settle().overrides.clear();
+        assert!(hub.waves(APPROVAL, "", "").commit(2, head).settle().assigns(["one"; 3]));
+        assert_eq!(summary(&hub).state, state);
+    }
+}
+
+#[test]
+fn rollback_passes_over_a_rollout_that_moved_nobody_and_withdraws_what_ran() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").settle().waves(APPROVAL, "", "").commit(3, "three");
+    assert!(hub.roll_back().settle().assigns(["one"; 3]));
+    assert!(hub.waves("", "", "").commit(4, "two").act(RolloutAction::Unpin).settle().assigns(["one"; 3]));
+}
+
+#[test]
+fn rollback_names_the_clusters_that_its_target_never_reached() {
+    let mut hub = Hub::new();
+    hub.waves("", APPROVAL, "").commit(2, "two").settle().commit(3, "three").settle();
+    let bundle = &hub.fleet.bundles[WEB];
+    let to = hub.fleet.find_rollback_target(bundle, &id(2)).unwrap();
+    let check = RollbackCheck { fleet: &hub.fleet, replica: &hub.replica, name: WEB, bundle, covered: None };
+    let named = check.preview(&hub.fleet.rollback_target(bundle, &to).unwrap()).clusters;
+    assert_eq!(
+        Vec::from_iter(named.iter().map(|left| (&*left.cluster, left.obstacle))),
+        [("b", Obstacle::NotCleared), ("c", Obstacle::NotCleared)]
+    );
+    assert!(hub.act(RolloutAction::RollBack { to }).settle().assigns(["two", "one", "one"]));
+}
+
+#[test]
+fn restore_starts_the_soak_again() {
+    let mut hub = Hub::new();
+    let backup = hub.fleet.clone();
+    hub.waves(SOAK, "", "").commit(2, "two").settle().advance(9);
+    hub.restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub);
+    assert!(hub.settle().advance(9).assigns(["two", "one", "one"]));
+    assert!(hub.advance(2).assigns(["two"; 3]));
+}
+
+#[test]
+fn lost_rollback_is_lifted_by_a_retry_or_a_fix() {
+    let ways: [(Scenario, &str); 2] =
+        [(|hub| hub.act(RolloutAction::Retry { cluster: None }), "two"), (|hub| hub.commit(3, "three"), "three")];
+    for (way_out, content) in ways {
+        let mut hub = Hub::new();
+        let backup = hub.fleet.clone();
+        hub.waves("", "", "").commit(2, "two").settle().roll_back().settle();
+        hub.restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub).settle();
+        assert!(summary(&hub).message.ends_with("`drover rollout retry main/web`") && hub.assigns(["one"; 3]));
+        assert!(way_out(&mut hub).settle().assigns([content; 3]));
+    }
+}
+
+#[test]
+fn wait_fails_for_a_commit_that_was_reverted_before_it_arrived() {
+    let mut hub = Hub::new();
+    freeze_tests::freeze(&mut hub, "name=c").commit(2, "two").settle().commit(3, "one").settle();
+    assert_eq!((hub.status(2).state, hub.status(3).state), (Failed, Succeeded));
+    assert!(hub.status(2).message.contains("reverted the change before it reached c"));
+}

@@ -1,0 +1,692 @@
+//! Holds: the words for the planner's reasons, and for what a spoke reports about its assignment.
+//!
+//! **Invariant:** holds are derived from `Fleet` and spoke reports. Only those of the deletion guard and of operators
+//! are stored.
+
+use hub_core::planner::decision::Reason;
+use hub_core::planner::guard::{self, PossibleTransfer};
+use hub_core::planner::holds::Decision;
+use hub_core::state::command::Quarantine;
+use hub_core::state::{Cluster, Fleet, Leaving};
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Goal, UnrenderedGap, withheld};
+use hub_desired::source::catalog::DefectReason;
+use proto_model::plural::counted;
+use proto_model::report::{ObjectProblem, ProblemReason};
+use proto_model::{Health, Sync, time};
+
+use super::rollout_holds::{RolloutHolds, pinned_hold};
+use super::{BundleView, ClusterBundle, Connection, Defect, Nack, StatusSource, host_holds};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Hold {
+    pub kind: HoldKind,
+    /// The explanation for operators, with the next step.
+    pub message: String,
+    pub since_unix_millis: Option<u64>,
+    /// Set for holds that end on their own: soaks, windows and suspensions.
+    pub until_unix_millis: Option<u64>,
+    /// The operator who caused the hold.
+    pub by: Option<String>,
+    /// For rollout holds: the cluster's wave and group.
+    pub wave: Option<String>,
+    /// For `Wave` and `Failed`: the wave that is running or has failed.
+    pub blocking_wave: Option<String>,
+    /// For `Defect`: its reason.
+    pub defect: Option<DefectReason>,
+    /// For `Slot`: the concurrency limit.
+    pub slots: Option<u64>,
+    /// For `Dependency` and `Owner`: the full name of the other bundle.
+    pub bundle: Option<String>,
+    /// For `Guard`: the objects that would be deleted, at most [`OBJECTS_SHOWN`].
+    pub objects: Vec<String>,
+    /// For `Guard`: the total number of those objects.
+    pub objects_total: u64,
+}
+
+/// The maximum number of objects listed in a hold.
+pub const OBJECTS_SHOWN: usize = 50;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HoldKind {
+    /// The deletion guard needs an approval.
+    Guard,
+    /// A bundle in `dependsOn` is not ready.
+    Dependency,
+    Offline,
+    /// Git no longer declares the cluster.
+    DeclarationRemoved,
+    /// The cluster's identity is quarantined.
+    DuplicateIdentity,
+    /// The spoke does not support the apply rules that the release needs.
+    SpokeTooOld,
+    /// The spoke rejected its assignments.
+    Refused,
+    Revoked,
+    /// An object belongs to another bundle or to none, or is waiting to be transferred.
+    Owner,
+    Suspended,
+    Leaving,
+    /// The bundle has an error in Git.
+    Defect,
+    Recovery,
+    /// The cluster's wave has not started.
+    Wave,
+    /// The wave's concurrency limit is reached.
+    Slot,
+    Approval,
+    Window,
+    Frozen,
+    /// An operator excluded the cluster from the rollout.
+    Skipped,
+    /// The rollout exceeded its failure budget.
+    Failed,
+    Paused,
+    Aborted,
+    /// The hub itself may be the cause of disconnections.
+    Impaired,
+    Pinned,
+    /// The bundle is for Kubernetes and the spoke runs Ansible, or the other way round.
+    WrongBackend,
+    /// A value that the cluster must supply is missing or invalid.
+    ClusterValue,
+    /// The spoke runs with `--observe`.
+    Observing,
+    /// The newest commit has not been promoted to this stage.
+    Promotion,
+    /// The cluster is pulling the release's images, or cannot.
+    Images,
+    /// The cluster's generated or late values are not rendered yet, for this bundle or one that may take over its objects.
+    Rendering,
+    /// The cluster has the release, and cannot try it.
+    NoEvidence,
+}
+
+impl HoldKind {
+    /// The value used in JSON output and tables.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Guard => "guard",
+            Self::Dependency => "dependency",
+            Self::Offline => "offline",
+            Self::DeclarationRemoved => "declarationRemoved",
+            Self::DuplicateIdentity => "duplicateIdentity",
+            Self::SpokeTooOld => "spokeTooOld",
+            Self::Refused => "refused",
+            Self::Revoked => "revoked",
+            Self::Owner => "owner",
+            Self::Suspended => "suspended",
+            Self::Leaving => "leaving",
+            Self::Defect => "defect",
+            Self::Recovery => "recovery",
+            Self::Wave => "wave",
+            Self::Slot => "slot",
+            Self::Approval => "approval",
+            Self::Window => "window",
+            Self::Frozen => "frozen",
+            Self::Skipped => "skipped",
+            Self::Failed => "failed",
+            Self::Paused => "paused",
+            Self::Aborted => "aborted",
+            Self::Impaired => "impaired",
+            Self::Pinned => "pinned",
+            Self::WrongBackend => "wrongBackend",
+            Self::ClusterValue => "clusterValue",
+            Self::Observing => "observing",
+            Self::Promotion => "promotion",
+            Self::Images => "images",
+            Self::Rendering => "rendering",
+            Self::NoEvidence => "noEvidence",
+        }
+    }
+}
+
+pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String>) -> Hold {
+    Hold {
+        kind,
+        message: message.into(),
+        since_unix_millis: since,
+        until_unix_millis: None,
+        by: None,
+        wave: None,
+        blocking_wave: None,
+        defect: None,
+        slots: None,
+        bundle: None,
+        objects: Vec::new(),
+        objects_total: 0,
+    }
+}
+
+pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
+    if cluster.revoked {
+        return Some(hold(
+            HoldKind::Revoked,
+            None,
+            "the cluster's certificates were revoked; join it again with a new token",
+        ));
+    }
+    if let Some(reason) = cluster.quarantine {
+        let message = match reason {
+            Quarantine::DuplicateIdentity => {
+                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
+            }
+            Quarantine::OtherCluster => {
+                "reinstalled or cloned: a different Kubernetes cluster connected under this name; run \
+                     `drover cluster replace`"
+            }
+            Quarantine::ForeignFence => {
+                "the spoke presented assignments that this hub never issued; run `drover cluster replace`"
+            }
+        };
+        return Some(hold(HoldKind::DuplicateIdentity, None, message));
+    }
+    if let Some(leaving) = &cluster.leaving {
+        return Some(of_leaving(leaving, connection));
+    }
+    if cluster.declaration_removed {
+        return Some(hold(
+            HoldKind::DeclarationRemoved,
+            None,
+            "the cluster is no longer declared in Git; it keeps its labels and bundles until you run `drover \
+                 cluster remove`",
+        ));
+    }
+    if cluster.key.is_none() {
+        return Some(hold(
+            HoldKind::Offline,
+            Some(cluster.since_unix_millis),
+            "the cluster has not joined yet; create a token with `drover cluster join-token`",
+        ));
+    }
+    if !connection.is_some_and(|one| one.connected) {
+        let since = connection.map(|one| one.seen_unix_millis).filter(|at| *at > 0);
+        if let Some(expired) = cluster.expired_unix_millis {
+            let message = format!(
+                "the spoke is not connected: its certificate expired at {}, too long ago for the hub to renew it; restart the spoke with a new token from `drover cluster join-token`",
+                time::utc(expired)
+            );
+            return Some(hold(HoldKind::Offline, since, message));
+        }
+        return Some(hold(HoldKind::Offline, since, "the spoke is not connected"));
+    }
+    None
+}
+
+fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
+    let progress = if leaving.deletes_objects {
+        "the cluster is being removed: its bundles and their objects are deleted first, subject to the \
+             deletion guard"
+    } else {
+        "the cluster is being removed: its objects stay, and Drover's owner labels are removed from them first"
+    };
+    let next_step = if connection.is_some_and(|one| one.connected) {
+        "; `drover cluster remove --now` skips this and leaves the labels in place"
+    } else {
+        "; the spoke is not connected, so this waits until it reconnects. `drover cluster remove --now` \
+             skips it and leaves the labels in place"
+    };
+    hold(HoldKind::Leaving, Some(leaving.since_unix_millis), format!("{progress}{next_step}"))
+}
+
+pub(super) fn of_bundle(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
+    let number = target.record.number;
+    let found = if target.bundle.has_goal(number) {
+        at_goal(fleet, replica, holds, target, view)
+    } else {
+        let decision = holds.decision(replica, target.name, target.bundle);
+        let mut reasons = decision.holds.reasons(number);
+        let first = reasons.find_map(|reason| describe(fleet, replica, holds, &decision, target, view, reason));
+        first.or_else(|| when_admitted(fleet, replica, holds, target, view))
+    };
+    found.or_else(|| of_defect(target))
+}
+
+/// `None` if a later reason says more.
+fn describe(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    decision: &Decision,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+    reason: Reason,
+) -> Option<Hold> {
+    let number = target.record.number;
+    match reason {
+        Reason::Recovery => of_recovery(fleet, target),
+        Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
+        Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target),
+        Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
+        Reason::SpokeTooOld => of_old_spoke(fleet, replica, target),
+        Reason::Undeclared
+        | Reason::Suspended
+        | Reason::SuspendedOnSite
+        | Reason::SuspendedAfterAssignment
+        | Reason::NoEvidence
+        | Reason::Interrupted
+        | Reason::Observing
+        | Reason::DependencyInCluster => of_state(target, view),
+        Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
+        Reason::Frozen => of_freeze(fleet, target),
+        // The hold of a later wave names the approval that the current one waits for.
+        Reason::Approval if decision.holds.has(Reason::Wave, number) => None,
+        Reason::Skipped
+        | Reason::Stopped
+        | Reason::Paused
+        | Reason::Approval
+        | Reason::Impaired
+        | Reason::Offline
+        | Reason::Wave
+        | Reason::Window
+        | Reason::Images => {
+            // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is
+            // the real cause.
+            let is_handed_over = view.goal_variant.is_none() && !matches!(reason, Reason::Stopped | Reason::Paused);
+            let transfer = || {
+                holds
+                    .queued_transfer_hold(decision, number)
+                    .or_else(|| of_outgoing_transfer(fleet, replica, holds, target))
+            };
+            // A problem with the cluster itself is more useful than its position in the rollout.
+            is_handed_over
+                .then(transfer)
+                .flatten()
+                .or_else(|| of_state(target, view))
+                .or_else(|| holds.gate_hold(replica, target, reason))
+        }
+        Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
+            of_state(target, view).or_else(|| of_dependency(decision, target))
+        }
+        Reason::Owned => of_claim(decision, target),
+        Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
+        // Only the leader knows what it has loaded.
+        Reason::MissingContent => None,
+    }
+}
+
+/// A cluster that its own bundle admits can still wait for a free slot, or for the other side of a transfer.
+fn when_admitted(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
+    let slot = holds.slot_hold(target);
+    let outgoing =
+        (slot.is_none() || view.goal_variant.is_none()).then(|| of_outgoing_transfer(fleet, replica, holds, target));
+    let found = outgoing.flatten().or_else(|| of_state(target, view)).or(slot);
+    found
+        .or_else(|| of_incoming_transfer(fleet, replica, holds, target))
+        .or_else(|| holds.first_install_hold(replica, target))
+        .or_else(|| pinned_hold(target).filter(|_| !view.is_at_goal))
+}
+
+/// The cluster is assigned the goal in force, so it can wait only for its spoke or for a newer goal.
+fn at_goal(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
+    let recovery = (!view.is_at_goal || target.bundle.stale).then(|| of_recovery(fleet, target)).flatten();
+    let unusable = recovery
+        .or_else(|| of_withheld(fleet, replica, target))
+        .or_else(|| host_holds::of_backend(fleet, replica, target));
+    if unusable.is_some() {
+        return unusable;
+    }
+    if let Some(hold) = super::stages::promotion_hold(target) {
+        return of_state(target, view).or_else(|| of_defect(target)).or_else(|| pinned_hold(target)).or(Some(hold));
+    }
+    of_freeze(fleet, target)
+        .or_else(|| of_state(target, view))
+        .or_else(|| (!view.is_at_goal).then(|| holds.queued_goal_hold(target)).flatten())
+}
+
+fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let hold = super::freeze::hold_in(fleet, (target.name, target.bundle), target.record.number)?;
+    of_cluster(target.record, target.connection).filter(|own| own.kind != HoldKind::Offline).or(Some(hold))
+}
+
+/// The message names no other cluster, because the caller may be allowed to see only this one.
+fn of_dependency(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let wait = decision.dependencies.iter().find(|wait| wait.clusters.contains(target.record.number))?;
+    let bundle = &wait.bundle;
+    let message = match &wait.site_label {
+        Some(label) => {
+            let site = format!("{label}={}", target.record.label(label)?);
+            format!(
+                "waiting for bundle {bundle} to be current and healthy on the spokes with {site}; see `drover status -l {site}`"
+            )
+        }
+        None => format!(
+            "waiting for bundle {bundle} to be updated first (dependsOn); run `drover explain {} {bundle}` to see why it is not",
+            target.cluster
+        ),
+    };
+    Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
+}
+
+fn of_claim(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let guard::Claim { object, owner, .. } =
+        decision.claims.iter().find(|claim| claim.clusters.contains(target.record.number))?;
+    let next_step = match target.bundle.is_rolling_back() {
+        true => "roll that bundle back too, or push a fix",
+        false => "the cluster waits for the newer commit, which leaves it there",
+    };
+    let message = format!("this older release has {object}, which now belongs to bundle {owner}; {next_step}");
+    Some(Hold { bundle: Some(owner.clone()), ..hold(HoldKind::Owner, None, message) })
+}
+
+pub(super) fn gone_back_message(bundle: &str) -> String {
+    format!(
+        "the hub was recovered and may have lost a rollback of the release in Git, so it does not deploy that \
+         release by itself; push a fix, or run `drover rollout retry {bundle}`"
+    )
+}
+
+fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let Defect { message, reason, since_unix_millis } = target.defect?;
+    let message = format!("{message} (the cluster keeps its current release until this is fixed)");
+    Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
+}
+
+fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let number = target.record.number;
+    let lacks_value =
+        |reason: &str| hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs"));
+    let found = match fleet.goal_in(target.bundle.latest_goal(), number) {
+        Goal::Pending { .. } => {
+            let message =
+                "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
+            of_defect(target).unwrap_or_else(|| hold(HoldKind::Rendering, None, message))
+        }
+        Goal::Unchecked { .. } => {
+            let message = "the hub has not checked this cluster's late values yet. The cluster keeps what it runs";
+            of_defect(target).unwrap_or_else(|| hold(HoldKind::Rendering, None, message))
+        }
+        Goal::Withheld { reason } => {
+            let table = replica.variable_table(&reason);
+            lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
+        }
+        Goal::Run(_) | Goal::Remove if fleet.is_withheld(target.bundle.goal.get(&number)) => {
+            lacks_value("the current rollout began without this cluster's values, and its update is queued")
+        }
+        Goal::Run(_) | Goal::Remove => return None,
+    };
+    of_cluster(target.record, target.connection).or(Some(found))
+}
+
+/// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
+fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let number = target.record.number;
+    let is_connected = target.connection.is_some_and(|one| one.connected);
+    let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
+    let for_policy = Some(target.bundle.required_rules()).filter(|rules| *rules > target.record.supported_rules());
+    let required = guard::unsupported_rules(fleet, replica, number, &goal.variant).max(for_policy)?;
+    let next_step = if !fleet.supports(Feature::SpokeRules) {
+        "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
+    } else {
+        format!("the spoke supports version {}; upgrade drover-spoke in this cluster", target.record.supported_rules())
+    };
+    let message =
+        format!("the new release needs apply rules version {required}: {next_step}. Other bundles are not held");
+    Some(hold(HoldKind::SpokeTooOld, None, message))
+}
+
+fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
+    if let Some(recovery) = &fleet.recovery {
+        let state = time::utc(recovery.state_unix_millis);
+        let message = format!(
+            "the hub was recovered from its state of {state} and changes no assignments until you run \
+                 `drover hub resume`; the cluster keeps its current release"
+        );
+        return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
+    }
+    let message = if let Some(from) = target.bundle.promoted_from().filter(|_| target.bundle.stale) {
+        format!(
+            "the hub was recovered and has promoted nothing from {from} since; the cluster keeps its current release"
+        )
+    } else if target.bundle.stale {
+        let source = target.name.split('/').next().unwrap_or_default();
+        format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
+    } else if target.record.key.is_some() && !fleet.is_resynced(target.record) {
+        "the hub was recovered and the spoke has not reported its assignments since; the cluster keeps its \
+             current release"
+            .into()
+    } else {
+        return None;
+    };
+    Some(hold(HoldKind::Recovery, None, message))
+}
+
+/// The hold caused by the cluster's own state or its spoke's report.
+pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
+    // During a rollback, a cluster that is Healthy on the release in Git still has to move.
+    let lacks_evidence = target.bundle.verdicts.no_evidence.contains(target.record.number);
+    if view.is_settled() && target.bundle.has_goal(target.record.number) && !lacks_evidence {
+        return None;
+    }
+    let of_cluster = || of_cluster(target.record, target.connection);
+    let suspended = || view.suspensions.first().map(super::suspension::hold_of);
+    // Off the goal, a suspension is what blocks the update. At the goal, a cluster hold better explains the unknown
+    // health.
+    let found = if view.is_at_goal { of_cluster().or_else(suspended) } else { suspended().or_else(of_cluster) };
+    if found.is_some() {
+        return found;
+    }
+    if let Some(Nack { message, is_spoke_too_old }) = target.connection.and_then(|one| one.nack.as_ref()) {
+        let kind = if *is_spoke_too_old { HoldKind::SpokeTooOld } else { HoldKind::Refused };
+        return Some(hold(kind, None, format!("the spoke rejected the update: {message}")));
+    }
+    if target.record.observing {
+        // Off the goal, the rollout has the cause.
+        let is_current = view.is_at_goal || view.sync == Sync::Removing;
+        return is_current.then(|| hold(HoldKind::Observing, None, proto_model::comparison::OBSERVING));
+    }
+    let number = target.record.number;
+    if lacks_evidence && target.bundle.has_goal(number) && target.bundle.rollout.is_some() {
+        return Some(hold(
+            HoldKind::NoEvidence,
+            view.since_unix_millis,
+            super::verdicts::no_evidence(view.report.as_deref()),
+        ));
+    }
+    of_report(view)
+}
+
+fn of_report(view: &BundleView) -> Option<Hold> {
+    let report = view.report.as_ref()?;
+    let first = report.problems.first()?;
+    let since = Some(report.since_unix_millis);
+    if report.sync == Sync::Waiting && first.object.is_none() {
+        return Some(Hold {
+            bundle: first.other_bundle.clone(),
+            ..hold(HoldKind::Dependency, since, first.message.clone())
+        });
+    }
+    let foreign = report.sync == Sync::Failed && report.health != Health::Healthy;
+    let is_owned = |problem: &&ObjectProblem| {
+        matches!(problem.reason, Some(ProblemReason::NotOwned | ProblemReason::OwnedByBundle))
+    };
+    if !foreign || !is_owned(&first) {
+        return None;
+    }
+    // Some messages already name the object.
+    let object = first.object.as_ref().map(ToString::to_string).filter(|object| !first.message.contains(object));
+    let object = object.map(|object| format!("{object}: ")).unwrap_or_default();
+    let more = match report.problems.iter().filter(is_owned).count() - 1 {
+        0 => String::new(),
+        more => format!(" (and {})", counted(more, "more object")),
+    };
+    Some(Hold {
+        bundle: first.other_bundle.clone(),
+        ..hold(HoldKind::Owner, since, format!("{object}{}{more}", first.message))
+    })
+}
+
+/// The hold for objects that move to a bundle that is not updated yet.
+fn of_outgoing_transfer(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+) -> Option<Hold> {
+    let (bundle, number) = (target.bundle, target.record.number);
+    if bundle.has_goal(number) || guard::keeps_assignment(target.record, bundle) {
+        return None;
+    }
+
+    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
+    if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
+        let awaited = match fleet.bundles.get(other).map(|other| fleet.goal_in(other.latest_goal(), number)) {
+            Some(Goal::Unchecked { .. }) => "check of the late values",
+            _ => "generated values",
+        };
+        let message = format!(
+            "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
+        );
+        return Some(Hold { bundle: Some(other.to_owned()), ..hold(HoldKind::Rendering, None, message) });
+    }
+    let new_owner = removals.pending_owners.first()?;
+    let objects = removals.transferred.get(new_owner).map_or(0, Vec::len);
+    let more = match removals.pending_owners.len() - 1 {
+        0 => String::new(),
+        more => format!(" (and {more} more)"),
+    };
+    let (objects, them) =
+        if objects == 1 { ("1 object moves".to_owned(), "it") } else { (format!("{objects} objects move"), "them") };
+    let message = format!(
+        "{objects} to bundle {new_owner}{more}, which must be updated first to avoid deleting and recreating \
+             {them}; {}",
+        holds.next_step(replica, target, new_owner)
+    );
+    Some(Hold { bundle: Some(new_owner.clone()), ..hold(HoldKind::Owner, None, message) })
+}
+
+/// The hold for objects that another bundle has not released yet.
+fn of_incoming_transfer(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+) -> Option<Hold> {
+    let number = target.record.number;
+    let gives = |(name, bundle): &(&String, &std::sync::Arc<hub_core::state::Bundle>)| {
+        let is_off = !bundle.has_goal(number);
+        is_off
+            && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)
+                .is_some_and(|removals| removals.pending_owners.contains(target.name))
+    };
+    let (old_owner, old) = fleet.bundles.iter().find(gives)?;
+    if hub_core::planner::is_step_back(fleet, old, target.name, target.bundle, number) {
+        return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
+    }
+    let message = format!(
+        "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
+        holds.next_step(replica, target, old_owner)
+    );
+    Some(Hold { bundle: Some(old_owner.clone()), ..hold(HoldKind::Owner, None, message) })
+}
+
+fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
+    let (bundle, number) = (target.bundle, target.record.number);
+    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica).unwrap_or_default();
+    let total = removals.objects.len() as u64;
+    let all = if removals.objects.iter().any(|object| object.kind.group == proto_model::ansible::GROUP) {
+        ", which runs the bundle's removal playbook"
+    } else if fleet.is_stray(bundle, number) {
+        ", which the spoke found although the bundle is not meant for this cluster, as after a restore"
+    } else if removals.empties {
+        ", which is everything the bundle has in this cluster"
+    } else if removals.is_last_workload {
+        ", including the bundle's last workload"
+    } else {
+        ""
+    };
+    let (objects, them) = if total == 1 { ("object", "it") } else { ("objects", "them") };
+    let confirm_note = match removals.confirms {
+        0 => String::new(),
+        confirms => format!(" (drover.dev/prune: confirm on {confirms} of them)"),
+    };
+    let surviving = match removals.surviving() {
+        0 => String::new(),
+        surviving => format!("; {surviving} more would be kept or moved to another bundle"),
+    };
+    let transfer = guard::find_possible_transfer(fleet, replica, (target.name, bundle), number, &removals);
+    let transfer = transfer
+        .map(|transfer| format!("{}. Otherwise, ", describe_possible_transfer(target, transfer, them)))
+        .unwrap_or_default();
+    let approved = if guard::is_approved(bundle, number) { " (approved)" } else { "" };
+    Hold {
+        objects: removals.objects.iter().take(OBJECTS_SHOWN).map(ToString::to_string).collect(),
+        objects_total: total,
+        ..hold(
+            HoldKind::Guard,
+            Some(since),
+            format!(
+                "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}; \
+                     {transfer}review {them}, then run `drover rollout approve {} --deletions`",
+                target.name
+            ),
+        )
+    }
+}
+
+/// Explains why the objects may still be wanted, and how to keep them.
+fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTransfer<'_>, them: &str) -> String {
+    let name = target.name;
+    match transfer {
+        PossibleTransfer::Unrendered(UnrenderedGap { only: Some(other), .. }) => {
+            format!(
+                "bundle {other} is not rendered yet and may now declare {them}; `drover status` shows why it \
+                     is not rendered"
+            )
+        }
+        PossibleTransfer::Unrendered(_) => format!(
+            "some bundles of this source are not rendered yet and may now declare {them}; `drover status` \
+                 shows why they are not rendered"
+        ),
+        PossibleTransfer::Pending(other) => {
+            format!("bundle {other} is not rendered for this cluster yet and may now declare {them}; wait until it is")
+        }
+        PossibleTransfer::Withheld(other) => format!(
+            "bundle {other} lacks a value from this cluster and may now declare {them}; see `drover explain {} {other}`",
+            target.cluster
+        ),
+        PossibleTransfer::Unpromoted(object, other) => {
+            format!(
+                "{object} moves to bundle {other} once the newest commit is promoted there, or deployed as a hotfix"
+            )
+        }
+        PossibleTransfer::WantedAgain(object) => {
+            format!(
+                "a newer commit declares {object} again; run `drover rollout supersede {name}` to roll that \
+                     commit out now"
+            )
+        }
+        PossibleTransfer::TakenOver(object) => {
+            let unpin = target.bundle.pinned.as_ref().map(|_| format!(" and run `drover rollback {name} --unpin`"));
+            format!(
+                "{object} may have been taken over from another bundle. To keep it, revert the commit that \
+                     added it, or commit a fix{}",
+                unpin.unwrap_or_default()
+            )
+        }
+        PossibleTransfer::WantedBy(object, other) => format!(
+            "{object} moves to bundle {other} once that bundle follows Git again; run `drover explain {} \
+                 {other}` to see why it does not",
+            target.cluster
+        ),
+    }
+}

@@ -1,0 +1,244 @@
+//! Derives rows from the status views.
+
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_core::state::{Bundle, Cluster, Fleet};
+use proto_model::ObjectProblem;
+use proto_model::printable::truncate;
+use roaring::RoaringBitmap;
+
+use super::errors;
+use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
+use super::staleness::{BundleTracker, set_membership};
+use super::tables::BundleTable;
+use crate::limits;
+use crate::status::hold::hold;
+use crate::status::rollout_holds::{RolloutHolds, slot_message};
+use crate::status::{ClusterBundle, Connection, Defect, Hold, HoldKind, StatusSource, cluster_hold};
+
+/// Unused values are dropped when their total has doubled, but not below this many.
+const SWEEP_VALUES_MIN: usize = 1_024;
+
+/// The values that rows share.
+#[derive(Debug, Default)]
+pub(super) struct SharedValues {
+    texts: BTreeSet<Arc<str>>,
+    holds: BTreeSet<Arc<Hold>>,
+    problems: BTreeSet<Arc<Problem>>,
+    kept: usize,
+}
+
+fn share<T: Ord + ?Sized>(all: &mut BTreeSet<Arc<T>>, value: impl Borrow<T> + Into<Arc<T>>) -> Arc<T> {
+    if let Some(known) = all.get::<T>(value.borrow()) {
+        return Arc::clone(known);
+    }
+    let new: Arc<T> = value.into();
+    all.insert(Arc::clone(&new));
+    new
+}
+
+impl SharedValues {
+    pub(super) fn sweep(&mut self) {
+        if self.len() > SWEEP_VALUES_MIN.max(2 * self.kept) {
+            self.holds.retain(|value| Arc::strong_count(value) > 1);
+            self.problems.retain(|value| Arc::strong_count(value) > 1);
+            self.texts.retain(|value| Arc::strong_count(value) > 1);
+            self.kept = self.len();
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.texts.len() + self.holds.len() + self.problems.len()
+    }
+
+    /// Leaves out what is large, or changes with the progress of other clusters.
+    fn hold(&mut self, hold: Hold) -> Arc<Hold> {
+        let message = truncate(hold.message, limits::STATUS_TEXT_BYTES_MAX);
+        share(&mut self.holds, Hold { message, objects: Vec::new(), blocking_wave: None, slots: None, ..hold })
+    }
+
+    fn problem(&mut self, problem: &ObjectProblem, cluster: &str) -> Arc<Problem> {
+        // Some messages already name the object.
+        let object = problem.object.as_ref().map(ToString::to_string).filter(|name| !problem.message.contains(name));
+        let message = object.map_or_else(|| problem.message.clone(), |object| format!("{object}: {}", problem.message));
+        let message = truncate(message, limits::STATUS_TEXT_BYTES_MAX);
+        let folded = share(&mut self.texts, errors::fold(&message, problem.reason, cluster));
+        share(&mut self.problems, Problem { message, reason: problem.reason, folded })
+    }
+}
+
+/// A cluster's name, record and connection.
+type ClusterState<'a> = (&'a str, &'a Cluster, Option<Connection>);
+
+/// Derives the rows of one update.
+pub(super) struct Deriver<'a, 'f, R> {
+    fleet: &'f Fleet,
+    replica: &'a R,
+    holds: &'a RolloutHolds<'f>,
+    shared: &'a mut SharedValues,
+    /// Read once, so that all rows of a cluster show the same connection.
+    clusters: BTreeMap<u32, Option<Arc<ClusterState<'f>>>>,
+}
+
+/// The roll-up of one cluster's deployments.
+#[derive(Default)]
+struct Totals<'a> {
+    deployments: u32,
+    unhealthy: u32,
+    worst: Option<(&'a str, &'a DeploymentRow)>,
+}
+
+impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
+    pub(super) fn new(
+        fleet: &'f Fleet,
+        replica: &'a R,
+        holds: &'a RolloutHolds<'f>,
+        shared: &'a mut SharedValues,
+    ) -> Self {
+        Self { fleet, replica, holds, shared, clusters: BTreeMap::new() }
+    }
+
+    fn cluster_state(&mut self, number: u32) -> Option<Arc<ClusterState<'f>>> {
+        let (fleet, replica) = (self.fleet, self.replica);
+        let read = || fleet.by_number(number).map(|(name, record)| Arc::new((name, record, replica.connection(name))));
+        self.clusters.entry(number).or_insert_with(read).clone()
+    }
+
+    /// Derives the stale rows of a bundle, and returns those that changed.
+    pub(super) fn update_deployments(
+        &mut self,
+        name: &str,
+        defect: Option<&Defect>,
+        stale: &RoaringBitmap,
+        table: &mut BundleTable,
+        tracker: &mut BundleTracker,
+    ) -> RoaringBitmap {
+        let (fleet, mut changed) = (self.fleet, RoaringBitmap::new());
+        let bundle = fleet.bundles.get(name).map(|bundle| &**bundle);
+        self.holds.set_scope(stale.clone());
+        for number in stale {
+            let row = bundle.zip(self.cluster_state(number)).and_then(|(bundle, state)| {
+                let (cluster, record, connection) = (state.0, state.1, state.2.as_ref());
+                self.deployment(&ClusterBundle { cluster, record, name, bundle, connection, defect }, tracker)
+            });
+            let is_incomplete =
+                bundle.zip(row.as_ref()).is_some_and(|(bundle, row)| self.lacks_body(bundle, number, row));
+            set_membership(&mut tracker.incomplete, number, is_incomplete);
+            if table.set(number, row) {
+                changed.insert(number);
+            }
+        }
+        changed
+    }
+
+    fn deployment(&mut self, target: &ClusterBundle<'_>, tracker: &BundleTracker) -> Option<DeploymentRow> {
+        let view = target.view(self.fleet, self.replica, self.holds)?;
+        let slot = || {
+            let slots = tracker.slots_awaited_by(target.record.number).filter(|_| !view.is_at_goal)?;
+            Some(hold(HoldKind::Slot, None, slot_message(slots)))
+        };
+        // The views show a defect or a pin only if the cluster does not wait for a slot.
+        let hold = match view.hold {
+            Some(specific) if !matches!(specific.kind, HoldKind::Defect | HoldKind::Pinned) => Some(specific),
+            other => slot().or(other),
+        };
+        let problem = view.report.as_ref().and_then(|report| report.problems.first());
+        Some(DeploymentRow {
+            sync: view.sync,
+            health: view.health,
+            commit: view.change_commit.map(|commit| share(&mut self.shared.texts, &*commit)),
+            is_up_to_date: view.is_at_goal,
+            drifted: view.drifted,
+            suspended: view.suspended,
+            hold: hold.map(|hold| self.shared.hold(hold)),
+            problem: problem.map(|problem| self.shared.problem(problem, target.cluster)),
+            objects: u32::try_from(view.objects).unwrap_or(u32::MAX),
+            changed_unix_millis: view.since_unix_millis.unwrap_or_default(),
+            fields: crate::status::live_fields::of(self.fleet, self.replica, target),
+        })
+    }
+
+    /// Whether a row's hold may change once this replica has fetched a body.
+    fn lacks_body(&self, bundle: &Bundle, number: u32, row: &DeploymentRow) -> bool {
+        let reads_objects = |hold: &Arc<Hold>| matches!(hold.kind, HoldKind::Guard | HoldKind::Slot | HoldKind::Defect);
+        if row.is_up_to_date {
+            return false;
+        }
+        let (assigned, goal) = (self.fleet.assigned(bundle, number), self.fleet.goal(bundle, number));
+        let mut pairs = assigned.iter().chain(&goal);
+        let wanted = self.fleet.pair_of(bundle.latest_goal().get(&number).copied());
+        if let Some(pair) = wanted.filter(|pair| pair.is_withheld()) {
+            self.replica.variable_table(&pair.variables).is_none()
+        } else if row.hold.as_ref().is_none_or(reads_objects) {
+            pairs
+                .any(|pair| self.replica.object_set(&pair.variant).is_none() && self.replica.identities(pair).is_none())
+        } else {
+            goal.is_some_and(|pair| self.replica.required_rules(&pair.variant).is_none())
+        }
+    }
+
+    /// The rows of these clusters; `None` for those that were removed.
+    pub(super) fn clusters<'t>(
+        &mut self,
+        stale: &RoaringBitmap,
+        tables: impl Iterator<Item = (&'t str, &'t BundleTable)>,
+    ) -> Vec<(u32, Option<ClusterRow>)> {
+        let mut all: BTreeMap<u32, Totals<'t>> = stale.iter().map(|number| (number, Totals::default())).collect();
+        for (name, table) in tables {
+            for number in stale & &table.all {
+                let Some((totals, row)) = all.get_mut(&number).zip(table.rows.get(&number)) else { continue };
+                totals.deployments += 1;
+                totals.unhealthy += u32::from(row.is_unhealthy());
+                let rank = |row: &DeploymentRow| (row.severity(), row.problem.is_none());
+                if totals.worst.is_none_or(|(_, worst)| rank(row) < rank(worst)) {
+                    totals.worst = Some((name, row));
+                }
+            }
+        }
+        all.into_iter().map(|(number, totals)| (number, self.cluster(number, &totals))).collect()
+    }
+
+    fn cluster(&mut self, number: u32, totals: &Totals<'_>) -> Option<ClusterRow> {
+        let state = self.cluster_state(number)?;
+        let (name, record, connection) = (state.0, state.1, state.2.as_ref());
+        let connection_state = match connection {
+            Some(Connection { connected: true, .. }) => ConnectionState::Connected,
+            _ if record.key.is_none() => ConnectionState::NotJoined,
+            _ => ConnectionState::Offline,
+        };
+        let hold = cluster_hold(self.fleet, name, record, connection).map(|hold| self.shared.hold(hold));
+        let own = match (connection_state, &hold) {
+            (ConnectionState::Connected, None) => Severity::Settled,
+            (ConnectionState::Connected, Some(_)) => Severity::Behind,
+            _ => Severity::Unknown,
+        };
+        let last_seen = connection.filter(|_| connection_state == ConnectionState::Offline);
+        Some(ClusterRow {
+            name: name.into(),
+            labels: record.labels(),
+            profile: record.profile.clone(),
+            connection: connection_state,
+            severity: totals.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
+            hold,
+            suspended: self.fleet.has_suspension(name, None),
+            deployments: totals.deployments,
+            unhealthy_deployments: totals.unhealthy,
+            message: totals.worst.and_then(|(bundle, row)| describe(bundle, row)).unwrap_or_default(),
+            backend: record.backend(),
+            spoke_version: connection.map(|one| one.version.clone()).unwrap_or_default(),
+            last_seen_unix_millis: last_seen.map_or(0, |one| one.seen_unix_millis),
+        })
+    }
+}
+
+/// The problem of a cluster's worst deployment.
+pub(super) fn describe(bundle: &str, row: &DeploymentRow) -> Option<String> {
+    let message = match &row.problem {
+        Some(problem) if row.is_unhealthy() => format!("{bundle}: {}", problem.message),
+        _ if row.severity() == Severity::Degraded => format!("{bundle}: {}, {}", row.sync, row.health),
+        _ => return None,
+    };
+    Some(truncate(message, limits::STATUS_CLUSTER_TEXT_BYTES_MAX))
+}

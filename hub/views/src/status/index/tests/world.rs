@@ -1,0 +1,291 @@
+//! A fleet that changes at random, through the hub's own planner and state machine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::leader::proposals::ProposalQueue;
+use hub_core::planner::guard::Facts;
+use hub_core::planner::{Connectivity, PlannerInputs};
+use hub_core::publish::{self, DesiredBundle};
+use hub_core::state::command::{Command, FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
+use hub_core::state::{Fleet, held, held_digest};
+use hub_desired::goal::Pair;
+use hub_desired::removals::Identities;
+use hub_desired::source::catalog::Guard;
+use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync};
+
+use crate::status::index::ReplicaChanges;
+use crate::status::{Connection, Defect, StatusSource};
+
+const BUNDLES: [&str; 3] = ["main/api", "main/db", "main/web"];
+const POLICIES: [&str; 4] = [
+    r#"{"waves": [{"maxConcurrent": 2}]}"#,
+    r#"{"waves": [{"take": 1, "soak": "1m"}, {"groupBy": "region", "approval": "required", "maxConcurrent": 1}]}"#,
+    r#"{"onFailure": "rollback", "waves": [{"groupBy": "region"}]}"#,
+    r#"{"waves": [{"take": 1}, {"windows": [{"schedule": "*/4 * * * *", "duration": "2m"}]}]}"#,
+];
+
+pub(super) struct Random(pub(super) u64);
+
+impl Random {
+    pub(super) fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) as usize % end
+    }
+
+    pub(super) fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())].clone()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Replica {
+    objects: BTreeMap<Digest, Arc<Identities>>,
+    connections: BTreeMap<String, Connection>,
+    reports: BTreeMap<(String, String), Arc<Report>>,
+    defects: BTreeMap<String, Defect>,
+    inputs: PlannerInputs,
+}
+
+impl Facts for Replica {
+    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
+        self.objects.get(&pair.variant).cloned()
+    }
+}
+
+impl StatusSource for Replica {
+    fn connection(&self, cluster: &str) -> Option<Connection> {
+        self.connections.get(cluster).cloned()
+    }
+    fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
+    }
+    fn planner_inputs(&self) -> PlannerInputs {
+        self.inputs.clone()
+    }
+    fn defects(&self, _: &Digest) -> BTreeMap<String, Defect> {
+        self.defects.clone()
+    }
+}
+
+pub(super) struct World {
+    pub(super) random: Random,
+    pub(super) fleet: Fleet,
+    pub(super) replica: Replica,
+    pub(super) changes: ReplicaChanges,
+    queue: ProposalQueue,
+    declared: BTreeMap<String, BTreeMap<String, String>>,
+    /// By bundle: its content and policy.
+    bundles: BTreeMap<&'static str, (Pair, Option<&'static str>)>,
+    size: usize,
+    now_millis: u64,
+    serial: u64,
+}
+
+impl World {
+    /// Joined and connected clusters, without bundles.
+    pub(super) fn new(seed: u64, size: usize) -> Self {
+        let (replica, changes, declared, bundles) = Default::default();
+        let (random, fleet, queue) = (Random(seed), Fleet::new("h"), ProposalQueue::new());
+        let fleet = Fleet { level: hub_desired::feature::LEVEL, ..fleet };
+        let mut world =
+            Self { random, fleet, replica, changes, queue, declared, bundles, size, now_millis: 1, serial: 0 };
+        let (url, reference, path) = Default::default();
+        world.queue.push(Command::Source { source: "main".into(), url, reference, path, verified: false });
+        let (names, labels) = (vec!["*".into()], BTreeMap::new());
+        let secret = Digest::default();
+        let token = Token { id: "t".into(), secret, names, labels, uses: u32::MAX, expires_unix_millis: u64::MAX };
+        world.queue.push(Command::Token(token));
+        let names: Vec<String> = (0..size).map(|number| format!("site-{number}")).collect();
+        names.iter().for_each(|name| world.label(name));
+        world.declare();
+        names.iter().for_each(|name| world.connect(name, true));
+        world.settle();
+        world
+    }
+
+    /// Applies one log entry, and returns whether there was one.
+    pub(super) fn apply_entry(&mut self) -> bool {
+        let unix_millis = 1_700_000_000_000 + self.now_millis;
+        let away = self.fleet.clusters.iter().filter(|(name, _)| !self.is_connected(name));
+        let offline: roaring::RoaringBitmap = away.map(|(_, cluster)| cluster.number).collect();
+        let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
+        self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(unix_millis / 60_000));
+        let _ = self.queue.poll_timers(&self.fleet, unix_millis, self.now_millis);
+        self.replica.inputs = self.queue.inputs().clone();
+        let next = self.queue.next(&self.fleet, &self.replica, &Guard::default(), unix_millis);
+        // Many random operator requests do not fit the state, and are refused.
+        next.map(|next| self.fleet.apply(&next.entry)).is_some()
+    }
+
+    pub(super) fn settle(&mut self) {
+        while self.apply_entry() {}
+    }
+
+    pub(super) fn wait(&mut self, millis: u64) {
+        self.now_millis += millis;
+    }
+
+    fn is_connected(&self, cluster: &str) -> bool {
+        self.replica.connections.get(cluster).is_some_and(|one| one.connected)
+    }
+
+    fn label(&mut self, cluster: &str) {
+        let region = self.random.pick(&[Some("eu"), Some("eu"), Some("us"), None]);
+        self.declared
+            .insert(cluster.into(), region.map(|region| ("region".into(), region.into())).into_iter().collect());
+    }
+
+    fn declare(&mut self) {
+        self.settle();
+        while let Some(command) = publish::declare(&self.fleet, "main", &self.declared) {
+            self.queue.push(command);
+            self.settle();
+        }
+    }
+
+    fn connect(&mut self, cluster: &str, connected: bool) {
+        if self.fleet.clusters.get(cluster).is_some_and(|known| known.key.is_none()) {
+            let key = Digest::of(cluster.as_bytes());
+            self.queue.push(Command::Enrol { cluster: cluster.into(), token: "t".into(), key });
+        }
+        let connection = Connection { connected, seen_unix_millis: self.now_millis, ..Connection::default() };
+        self.replica.connections.insert(cluster.into(), connection);
+        self.changes.clusters.insert(cluster.into());
+    }
+
+    /// Gives a bundle new content: `own` objects, and optionally one that moves between bundles.
+    pub(super) fn edit(&mut self, bundle: &'static str, own: usize, has_shared: bool, policy: Option<&'static str>) {
+        self.serial += 1;
+        let variant = Digest::of(&self.serial.to_be_bytes());
+        let names = (0..own).map(|number| format!("{bundle}-{number}")).chain(has_shared.then(|| "shared".into()));
+        let objects =
+            names.map(|name| Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name });
+        self.replica.objects.insert(variant, Arc::new(objects.collect()));
+        self.bundles.insert(bundle, (Pair { variant, variables: Digest::default() }, policy));
+    }
+
+    pub(super) fn commit(&mut self) {
+        self.declare();
+        self.serial += 1;
+        let targets = self.fleet.clusters.values().filter(|cluster| cluster.is_assignable());
+        let targets: roaring::RoaringBitmap = targets.map(|cluster| cluster.number).collect();
+        let bundles = self.bundles.iter().map(|(name, (pair, policy))| {
+            let policy = policy.map(|text| Arc::new(serde_json::from_str(text).unwrap()));
+            (
+                (*name).to_owned(),
+                DesiredBundle { policy, goal: vec![(*pair, targets.clone())], ..DesiredBundle::default() },
+            )
+        });
+        let (source, commit) = ("main".into(), format!("commit-{:03}", self.serial));
+        let head = publish::Head { source, commit, bundles: bundles.collect(), ..publish::Head::default() };
+        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
+    }
+
+    pub(super) fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) {
+        let Some((known, state)) = self.fleet.clusters.get(cluster).zip(self.fleet.bundles.get(bundle)) else { return };
+        let pair = self.fleet.assigned(state, known.number);
+        let problem = ObjectProblem::new(None, false, format!("{cluster} is {sync}"));
+        let report = Report {
+            bundle: bundle.into(),
+            generation: known.generation,
+            variant: pair.map(|pair| pair.variant),
+            variables: Digest::default(),
+            sync: if pair.is_some() { sync } else { Sync::Removing },
+            health,
+            drifted: self.size < 20 && self.random.below(20) == 0,
+            suspended: false,
+            installed: true,
+            objects: pair.map_or(0, |_| 1),
+            problems: (health != Health::Healthy).then_some(problem).into_iter().collect(),
+            problems_more: 0,
+            release: Default::default(),
+            since_unix_millis: self.now_millis,
+        };
+        self.queue.report(cluster.into(), known.session_id(), report.clone());
+        self.replica.reports.insert((cluster.into(), bundle.into()), Arc::new(report));
+        self.changes.reports.insert((cluster.into(), bundle.into()));
+    }
+
+    pub(super) fn report_all_healthy(&mut self, bundle: &str) {
+        for number in 0..self.size {
+            self.report(&format!("site-{number}"), bundle, Sync::Applied, Health::Healthy);
+        }
+    }
+
+    pub(super) fn change_at_random(&mut self) {
+        let (cluster, bundle) = (format!("site-{}", self.random.below(self.size)), self.random.pick(&BUNDLES));
+        match self.random.below(24) {
+            0..=3 => self.report_all_healthy(bundle),
+            4..=7 => {
+                let (sync, health) = (self.random.pick(Sync::ALL), self.random.pick(Health::ALL));
+                self.report(&cluster, bundle, sync, health);
+            }
+            8..=10 => {
+                let (own, has_shared) = (self.random.pick(&[1, 9, 9, 9, 9]), self.random.below(3) == 0);
+                let policy = POLICIES.get(self.random.below(5)).copied();
+                self.edit(bundle, own, has_shared, policy);
+                self.commit();
+            }
+            11 | 12 => {
+                let connected = self.random.below(3) > 0;
+                self.connect(&cluster, connected);
+            }
+            13..=15 => self.wait(70_000),
+            16 | 17 => {
+                self.label(&cluster);
+                self.commit();
+            }
+            18 => {
+                let defect =
+                    Defect { message: "drover.yaml:1: unknown field".into(), reason: None, since_unix_millis: None };
+                match self.random.below(4) {
+                    0 => drop(self.bundles.remove(bundle)),
+                    1 => drop(self.declared.remove(&cluster)),
+                    2 => self.replica.defects = [(bundle.to_owned(), defect)].into(),
+                    _ => self.replica.defects.clear(),
+                }
+                self.commit();
+                // Defects are read again when the head changes.
+                self.settle();
+            }
+            _ => self.operate(cluster, bundle),
+        }
+    }
+
+    fn operate(&mut self, cluster: String, name: &str) {
+        let Some(bundle) = self.fleet.bundles.get(name) else { return };
+        let steering = self.random.pick(&[
+            RolloutAction::Pause,
+            RolloutAction::Resume,
+            RolloutAction::Approve { wave: 1 },
+            RolloutAction::Retry { cluster: None },
+            RolloutAction::Skip { cluster: cluster.clone() },
+            RolloutAction::Abort,
+            RolloutAction::Supersede,
+            RolloutAction::Expedite,
+            RolloutAction::RollBack { to: self.fleet.find_rollback_target(bundle, "").unwrap_or_default() },
+            RolloutAction::Unpin,
+        ]);
+        let (scope, duration_millis) = (self.random.pick(&[None, Some(name.to_owned())]), 120_000);
+        let goal = bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default();
+        let action = match self.random.below(14) {
+            12 => OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis }),
+            13 => OperatorAction::Freeze(FreezeAction::Expedite {
+                bundle: name.into(),
+                goal: self.fleet.goal_digest(bundle),
+            }),
+            0 => OperatorAction::Suspend { cluster, bundle: scope, duration_millis },
+            1 => OperatorAction::RemoveCluster(cluster),
+            2 => OperatorAction::ReplaceCluster(cluster),
+            3 | 4 => {
+                OperatorAction::ApproveDeletions { bundle: name.into(), shown: held_digest(&held(&self.fleet, bundle)) }
+            }
+            _ => OperatorAction::Rollout { bundle: name.into(), goal, action: steering },
+        };
+        self.serial += 1;
+        let request =
+            OperatorRequest { request: self.serial.to_string(), actor: "ann".into(), reason: String::new(), action };
+        assert!(self.queue.push_request(request));
+    }
+}

@@ -1,0 +1,57 @@
+//! Describes how far clusters have pulled a rollout's images.
+
+use hub_core::state::rollout::Rollout;
+use proto_model::prepull::{Cause, Problem, Progress};
+
+use super::hold::{Hold, HoldKind};
+use super::rollout_progress::count_clusters;
+
+/// The name of a cause, and the next step.
+fn wording(cause: Cause) -> (&'static str, &'static str) {
+    match cause {
+        Cause::NotFound => ("not found", "push the image, or correct its name in Git"),
+        Cause::Denied => ("denied", "check the pull secret and the image's name"),
+        Cause::DiskPressure => ("disk pressure", "free disk space on the node"),
+        Cause::Rejected => ("Pod rejected", "allow the Pods drover-prepull-* in the workload's namespace"),
+        Cause::BackOff | Cause::Other => ("error", "the pull is retried"),
+    }
+}
+
+pub(super) fn describe(progress: &Progress) -> String {
+    let Progress { pulled, total, problem, note } = progress;
+    if let Some(Problem { cause, image, detail }) = problem {
+        let ((cause, next_step), image) = (wording(*cause), if image.is_empty() { "the images" } else { image });
+        return format!("cannot pull {image}: {cause} ({detail}); {next_step}");
+    }
+    let state = match (total, progress.is_complete()) {
+        (0, _) => "no images to pull".to_owned(),
+        (_, true) => format!("images pulled: {pulled} of {total}"),
+        (_, false) => format!("pulling images: {pulled} of {total} done"),
+    };
+    if note.is_empty() { state } else { format!("{state}; {note}") }
+}
+
+/// Adds a cluster's progress to its hold. A failure replaces an ordinary wait, so that it is fixed before the window.
+pub(super) fn add_to_hold(rollout: &Rollout, cluster: u32, hold: &mut Hold) {
+    let Some(progress) = rollout.prepulls.progress.get(&cluster) else { return };
+    match hold.kind {
+        HoldKind::Images if !progress.is_complete() => hold.message = describe(progress),
+        HoldKind::Wave | HoldKind::Window if progress.problem.is_some() => {
+            (hold.kind, hold.message) = (HoldKind::Images, describe(progress));
+            (hold.until_unix_millis, hold.blocking_wave) = (None, None);
+        }
+        HoldKind::Wave | HoldKind::Window | HoldKind::Approval if *progress != Progress::default() => {
+            hold.message = format!("{}; {}", hold.message, describe(progress));
+        }
+        _ => {}
+    }
+}
+
+/// It names no cluster or image, because a caller's scope may not cover them.
+pub(super) fn describe_failures(name: &str, rollout: &Rollout) -> Option<String> {
+    let available = rollout.prepulls.progress.iter().filter(|(cluster, _)| !rollout.deferred.contains(**cluster));
+    let mut problems = available.filter_map(|(_, progress)| progress.problem.as_ref());
+    let (cause, _) = wording(problems.next()?.cause);
+    let clusters = count_clusters(1 + problems.count() as u64);
+    Some(format!("{clusters} cannot pull images ({cause}); see `drover rollout describe {name}`"))
+}

@@ -1,0 +1,132 @@
+//! Selects the content and the commits that a preview compares, and finds releases that a cluster is waiting for.
+
+use std::collections::BTreeSet;
+
+use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use proto_model::Digest;
+
+use super::StatusSource;
+use super::changes::{self, Transition};
+use super::rollback_progress::{RollbackCheck, Unrestored};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Subject<'a> {
+    CurrentRollout,
+    /// The goal from Git, while it waits behind the current rollout or a pin.
+    Queued,
+    /// A commit that waits for promotion. It has no release yet.
+    Candidate {
+        commit: &'a str,
+        goal: &'a Column<u32>,
+    },
+    Rollback(&'a RollbackTarget),
+}
+
+#[derive(Debug)]
+pub struct Preview<'a> {
+    pub release: Digest,
+    /// Empty if unknown.
+    pub commit: &'a str,
+    /// The commits that it replaces, of which the newest counts. None for a first release.
+    pub bases: Vec<&'a str>,
+    pub is_rollback: bool,
+    /// Only clusters that change.
+    pub transitions: Vec<Transition>,
+    pub unreached: Unrestored,
+}
+
+#[must_use]
+pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subject<'a>) -> Preview<'a> {
+    let (fleet, bundle) = (check.fleet, check.bundle);
+    let rollout = bundle.rollout.as_deref();
+    let newest = (bundle.release, bundle.last_commit().unwrap_or_default());
+    let ((release, commit), mut transitions) = match subject {
+        Subject::CurrentRollout => {
+            let current = rollout.map(|rollout| (rollout.release, rollout.commit.as_str()));
+            (current.unwrap_or(newest), changes::rollout_transitions(fleet, bundle))
+        }
+        Subject::Queued => {
+            let queued = bundle.queued.as_ref().map(|queued| (bundle.release, queued.commit.as_str()));
+            (queued.unwrap_or(newest), changes::transitions_to(fleet, bundle, bundle.wanted().0))
+        }
+        Subject::Candidate { commit, goal } => {
+            ((Digest::default(), commit), changes::transitions_to(fleet, bundle, goal))
+        }
+        Subject::Rollback(target) => {
+            ((target.release, target.commit.as_str()), changes::rollback_transitions(fleet, bundle, target))
+        }
+    };
+    transitions.retain(|one| one.before != one.after && check.covered.is_none_or(|own| own.contains(one.cluster)));
+    let rolls_back = rollout.is_some_and(|rollout| rollout.is_rollback);
+    let (bases, is_rollback, unreached) = match subject {
+        Subject::Rollback(target) => {
+            let installed = transitions.iter().filter(|one| one.before.is_some());
+            let commits = installed.map(|one| fleet.assigned_commit(bundle, one.cluster).unwrap_or_default());
+            let commits: BTreeSet<&str> = commits.collect();
+            let bases = if commits.is_empty() { vec![commit] } else { Vec::from_iter(commits) };
+            (bases, true, check.preview(target))
+        }
+        Subject::CurrentRollout if rolls_back => {
+            let undone = bundle.history.back().map_or("", |record| record.commit.as_str());
+            (vec![undone], true, check.unreached(&transitions, rollout))
+        }
+        Subject::CurrentRollout => {
+            (Vec::from_iter(last_release(bundle)), false, check.unreached(&transitions, rollout))
+        }
+        Subject::Queued | Subject::Candidate { .. } => {
+            let settled = rollout.filter(|rollout| rollout.is_rollback || rollout.state == State::Done);
+            let base = settled.map(|rollout| rollout.commit.as_str()).or_else(|| last_release(bundle));
+            (Vec::from_iter(base), false, check.unreached(&transitions, None))
+        }
+    };
+    let bases = if transitions.is_empty() { vec![commit] } else { bases };
+    Preview { release, commit, bases, is_rollback, transitions, unreached }
+}
+
+/// The commit of the last release before the current one that completed, or that a rollback returned to.
+fn last_release(bundle: &Bundle) -> Option<&str> {
+    let mut records = bundle.history.iter().rev().filter(|_| bundle.rollout.is_some());
+    let record = records.find(|record| record.is_rollback || record.state == State::Done);
+    let revision = || Some(bundle.last_completed_revision()?.commit.as_str());
+    let release = || Some(bundle.releases.iter().rev().nth(1).filter(|_| bundle.history.is_empty())?.commit.as_str());
+    record.map(|record| record.commit.as_str()).or_else(revision).or_else(release)
+}
+
+/// Content for a cluster that it is not assigned yet.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// Empty if unknown.
+    pub commit: String,
+    pub is_queued: bool,
+    pub message: String,
+}
+
+#[must_use]
+pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
+    let (bundle, number) = (fleet.bundles.get(name)?, fleet.clusters.get(cluster)?.number);
+    let (assigned, goal) = (fleet.assigned(bundle, number), fleet.goal(bundle, number));
+    if goal.is_some_and(|pair| pair.is_withheld()) {
+        return None;
+    }
+    let is_queued = assigned == goal;
+    let commit = match &bundle.rollout {
+        _ if is_queued => {
+            let queued = bundle.queued.as_ref().filter(|queued| queued.goal.get(&number) != bundle.goal.get(&number));
+            queued?.commit.as_str()
+        }
+        Some(rollout) => rollout.commit.as_str(),
+        None => bundle.last_commit().unwrap_or_default(),
+    };
+    let is_rollback = !is_queued && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback);
+    let is_stopped = !is_rollback && fleet.is_rejected(bundle, bundle.wanted().0);
+    let subject = if is_rollback { "A rollback" } else { "A newer release" };
+    let state = if is_stopped { "was aborted or rolled back" } else { "is waiting for this cluster" };
+    let id = if commit.is_empty() { String::new() } else { format!(" (commit {commit:.8})") };
+    let flag = if is_queued { " --queued" } else { "" };
+    let message = format!(
+        "{subject}{id} {state}, and is not part of this comparison. `drover rollout diff \
+         {name}{flag}` shows its changes, and `drover explain {cluster} {name}` why it waits."
+    );
+    Some(Waiting { commit: commit.into(), is_queued, message })
+}

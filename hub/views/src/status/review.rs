@@ -1,0 +1,95 @@
+//! What an operator should know before approving a rollout: that Git has reverted it, or that nothing has tested it.
+
+use hub_core::state::command::RolloutAction;
+use hub_core::state::{Bundle, Candidate, Fleet};
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::rollout_stop::{active_rollout, with_more};
+
+/// Further clusters are only counted.
+const NAMED_MAX: usize = 10;
+
+/// Set if a newer commit takes back the change that a bundle is about to make.
+#[must_use]
+pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
+    let revert = fleet.reverting_candidate(bundle)?;
+    let way_out = match fleet.next_candidate(bundle).filter(|next| next.number >= revert.number) {
+        Some(next) => {
+            format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
+        }
+        None => format!("`drover rollout abort {name}` stops it"),
+    };
+    Some(format!("warning: commit {:.8} was reverted by commit {:.8}; {way_out}", rollout.commit, revert.commit()))
+}
+
+/// The [`approval_warning`] for the rollout that an action would start or approve, or the clusters that a rollback
+/// leaves alone.
+#[must_use]
+pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Option<String> {
+    if let RolloutAction::RollBack { to } = action {
+        return rollback_warning(fleet, name, to);
+    }
+    if !matches!(action, RolloutAction::Approve { .. } | RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
+        return None;
+    }
+    let after = fleet.after_action(name, action)?;
+    approval_warning(&after, name, after.bundles.get(name)?)
+}
+
+fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
+    let bundle = fleet.bundles.get(name)?;
+    let unreached = fleet.rollback_target(bundle, to)?.unreached;
+    let unreached = list_clusters(fleet, &unreached).map(|listed| {
+        format!("warning: not changed, because that release neither ran there nor passed their wave: {listed}")
+    });
+    let renamed = fleet.renamed_from(bundle).filter_map(|(old_name, old)| {
+        let listed = list_clusters(fleet, &old.assigned.keys().copied().collect())?;
+        Some(format!("warning: still deployed as {old_name} in {listed}"))
+    });
+    unreached.into_iter().chain(renamed).reduce(|all, next| format!("{all}; {next}"))
+}
+
+fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
+    let names = clusters.iter().filter_map(|cluster| fleet.names.get(&cluster).map(String::as_str));
+    let names: Vec<&str> = names.take(NAMED_MAX).collect();
+    (!names.is_empty()).then(|| with_more(names.join(", "), clusters.len() - names.len() as u64))
+}
+
+/// Set while a change is in a later stage or wave although no earlier one has run it.
+pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'static str> {
+    let rollout = active_rollout(bundle).filter(|rollout| rollout.approval_scope.is_some() && !rollout.is_rollback)?;
+    let current = rollout.current.as_ref()?;
+    let moved = rollout.without_exempt(&rollout.moved.0);
+    let is_change =
+        |cluster: u32| bundle.goal.contains_key(&cluster) && (moved.contains(cluster) || !bundle.has_goal(cluster));
+    if bundle.proven.is_empty() || !moved.is_disjoint(&rollout.passed.0) {
+        return None;
+    }
+    let note = match bundle.promoted_from() {
+        Some(_) if is_tested_upstream(fleet, name, bundle, bundle.current_candidate()?) => return None,
+        Some(_) => "untested: no earlier stage has run this change",
+        None if current.wave > 0 => "untested: no earlier wave has run this change",
+        None => return None,
+    };
+    rollout.without_exempt(&rollout.members.0).iter().any(is_change).then_some(note)
+}
+
+/// Whether an earlier stage has changed between this stage's last completed commit and a candidate.
+pub(super) fn is_tested_upstream(fleet: &Fleet, name: &str, bundle: &Bundle, candidate: &Candidate) -> bool {
+    let Some(completed) = bundle.revisions.completed().next() else { return true };
+    let is_between = |commit: &str| {
+        fleet.commit_order(name, commit, &completed.commit).is_gt()
+            && fleet.commit_order(name, commit, candidate.commit()).is_le()
+    };
+    let mut earlier = fleet.earlier_stages(bundle).filter_map(|earlier| fleet.bundles.get(earlier));
+    earlier.any(|earlier| earlier.revisions.completed().any(|revision| is_between(&revision.commit)))
+}
+
+/// The notes on a bundle's current rollout.
+#[must_use]
+pub fn review_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
+    let untested = untested_note(fleet, name, bundle).map(str::to_owned);
+    approval_warning(fleet, name, bundle).into_iter().chain(untested).collect()
+}

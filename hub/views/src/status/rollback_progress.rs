@@ -1,0 +1,342 @@
+//! How far a rollback has got, and which clusters still have the release that it undoes.
+
+use std::sync::Arc;
+
+use hub_core::planner::decision::Reason;
+use hub_core::planner::guard::QueuedTransfers;
+use hub_core::planner::holds::Decider;
+use hub_core::state::command::RolloutAction;
+use hub_core::state::rollout::{Rollout, State};
+use hub_core::state::{Bundle, Fleet, RollbackTarget, RolloutRecord};
+use hub_desired::goal::Goal;
+use roaring::RoaringBitmap;
+
+use super::StatusSource;
+use super::changes::Transition;
+
+/// Clusters that one sentence names; the rest are counted.
+const NAMED_MAX: usize = 3;
+
+/// It follows from the replicated state alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Complete,
+    /// The remaining clusters return by themselves, at the latest when they are back online or resumed.
+    InProgress,
+    /// Some cluster needs a fix or an operator.
+    Incomplete,
+}
+
+impl Extent {
+    /// Of the bundle's last rollback.
+    pub(super) fn of(bundle: &Bundle) -> Self {
+        let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
+        let remaining = || bundle.unrestored.keys().copied();
+        if bundle.unrestored.is_empty() {
+            // Below level 9, only the waves tell.
+            let is_running = rollback.is_some_and(|rollback| rollback.is_in_progress() && rollback.relapses.is_none());
+            if is_running { Self::InProgress } else { Self::Complete }
+        } else if rollback.is_some_and(|rollback| remaining().any(|cluster| rollback.failed.contains(cluster))) {
+            Self::Incomplete
+        } else if remaining().any(|cluster| bundle.can_restore(cluster)) {
+            Self::InProgress
+        } else {
+            Self::Incomplete
+        }
+    }
+
+    /// Of the rollback `records[at]`.
+    pub(super) fn of_record(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> Self {
+        match records.get(at) {
+            Some(record) if is_last_rollback(bundle, record) => Self::of(bundle),
+            _ if unrestored_count(bundle, records, at) > 0 => Self::Incomplete,
+            _ => Self::Complete,
+        }
+    }
+
+    pub(super) fn verb(self) -> &'static str {
+        match self {
+            Self::Complete => "rolled back",
+            Self::InProgress => "being rolled back",
+            Self::Incomplete => "not fully rolled back",
+        }
+    }
+}
+
+/// Whether nothing has been deployed since this rollback.
+fn is_last_rollback(bundle: &Bundle, record: &RolloutRecord) -> bool {
+    bundle.rollout.as_ref().is_some_and(|current| {
+        let is_blocked = current.state.is_refused();
+        // A blocked rollout starts no wave, so it is not added to the history.
+        let is_last = bundle.history.back().is_some_and(|last| last.number == record.number);
+        let is_next = is_blocked && is_last && current.relapses.is_some();
+        record.is_rollback && (current.number == record.number || is_next)
+    })
+}
+
+/// The number of clusters that the rollback `records[at]` has not restored.
+#[must_use]
+pub fn unrestored_count(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> u64 {
+    let Some(record) = records.get(at).filter(|record| record.is_rollback) else { return 0 };
+    let undone = at.checked_sub(1).and_then(|before| records.get(before));
+    match undone.filter(|undone| matches!(undone.state, State::Failed(_))) {
+        // Older versions recorded a rollback even if no cluster had anything to return to.
+        Some(undone) if record.moved == 0 && record.release == undone.release && record.revision.is_none() => {
+            undone.moved
+        }
+        _ if is_last_rollback(bundle, record) => bundle.unrestored.len() as u64,
+        _ => record.unrestored,
+    }
+}
+
+/// Why a cluster is not rolled back or updated. Ordered worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// It is assigned the earlier content, but did not become Healthy in time.
+    Unhealthy,
+    NothingToReturnTo,
+    /// The target neither ran there nor passed its wave.
+    NotCleared,
+    /// An operator skipped it, or paused or aborted the rollback.
+    Stopped,
+    Skipped,
+    /// Its spoke cannot run the content.
+    Unsupported,
+    Guarded,
+    /// Another hold, which the message names.
+    Held,
+    Frozen,
+    Suspended,
+    Offline,
+    NotJoined,
+    Updating,
+}
+
+impl Obstacle {
+    /// `None` for a reason that ends as the rollout goes on.
+    fn of(reason: Reason) -> Option<Self> {
+        Some(match reason {
+            Reason::Guard => Self::Guarded,
+            Reason::WrongBackend | Reason::SpokeTooOld => Self::Unsupported,
+            Reason::Suspended | Reason::SuspendedOnSite | Reason::SuspendedAfterAssignment => Self::Suspended,
+            Reason::Skipped => Self::Skipped,
+            Reason::Stopped | Reason::Paused => Self::Stopped,
+            Reason::Frozen => Self::Frozen,
+            Reason::Offline | Reason::Interrupted => Self::Offline,
+            Reason::Recovery
+            | Reason::ClusterValue
+            | Reason::Undeclared
+            | Reason::GoneBack
+            | Reason::NoEvidence
+            | Reason::Dependency
+            | Reason::SiteDependency
+            | Reason::DependencyLeftBehind
+            | Reason::Owned
+            | Reason::Transfer
+            | Reason::TransferLeftBehind => Self::Held,
+            Reason::Rendering
+            | Reason::LateCheck
+            | Reason::Observing
+            | Reason::Approval
+            | Reason::Impaired
+            | Reason::Wave
+            | Reason::Window
+            | Reason::Images
+            | Reason::DependencyInCluster
+            | Reason::MissingContent => return None,
+        })
+    }
+
+    /// The value in the API and in JSON output.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unhealthy => "unhealthy",
+            Self::NothingToReturnTo => "nothing_to_return_to",
+            Self::NotCleared => "not_cleared",
+            Self::Held => "held",
+            Self::Stopped => "stopped",
+            Self::Skipped => "skipped",
+            Self::Unsupported => "unsupported",
+            Self::NotJoined => "not_joined",
+            Self::Guarded => "guard",
+            Self::Frozen => "frozen",
+            Self::Suspended => "suspended",
+            Self::Offline => "offline",
+            Self::Updating => "updating",
+        }
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::NothingToReturnTo => "no earlier release to return to",
+            Self::NotCleared => "keeps its release: the target neither ran there nor passed its wave",
+            Self::Stopped => "skipped, or the rollback was stopped",
+            Self::Guarded => "held by the deletion guard",
+            Self::Unsupported => "its spoke is too old for the release, or of the wrong kind",
+            Self::NotJoined => "has not joined",
+            other => other.as_str(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnrestoredCluster {
+    pub cluster: String,
+    pub obstacle: Obstacle,
+    pub message: String,
+}
+
+/// The first clusters of a list, worst first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unrestored {
+    pub clusters: Vec<UnrestoredCluster>,
+    pub more: u64,
+}
+
+impl Unrestored {
+    /// Such as `not rolled back: a (offline), b (suspended)`; `None` if the list is empty.
+    pub(super) fn sentence(&self) -> Option<String> {
+        let named = self.clusters.iter().take(NAMED_MAX).map(|one| format!("{} ({})", one.cluster, one.message));
+        let named = named.collect::<Vec<_>>().join(", ");
+        match self.more + self.clusters.len().saturating_sub(NAMED_MAX) as u64 {
+            _ if named.is_empty() => None,
+            0 => Some(format!("not rolled back: {named}")),
+            more => Some(format!("not rolled back: {named} and {more} more")),
+        }
+    }
+}
+
+/// Lists the clusters of one bundle that a rollback or rollout does not reach.
+pub struct RollbackCheck<'a, S> {
+    pub fleet: &'a Fleet,
+    pub replica: &'a S,
+    pub name: &'a str,
+    pub bundle: &'a Bundle,
+    /// Limits the list to a caller's clusters.
+    pub covered: Option<&'a RoaringBitmap>,
+}
+
+impl<'a, S: StatusSource> RollbackCheck<'a, S> {
+    /// The clusters that the last rollback has not restored.
+    #[must_use]
+    pub fn remaining(&self) -> Unrestored {
+        let bundle = self.bundle;
+        if bundle.unrestored.is_empty() {
+            return Unrestored::default();
+        }
+        let held = self.obstacles(&bundle.unrestored.keys().copied().collect());
+        let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
+        let is_paused = rollback.is_some_and(|rollback| matches!(rollback.state, State::Paused(_)));
+        let obstacle = |cluster: u32| {
+            let (is_waiting, can_restore) = (bundle.awaits_restore(cluster), bundle.can_restore(cluster));
+            match held(cluster) {
+                _ if is_waiting && bundle.has_goal(cluster) && !bundle.discovered.contains(cluster) => {
+                    Obstacle::NothingToReturnTo
+                }
+                _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
+                Some(obstacle) => obstacle,
+                None if !can_restore => Obstacle::Unhealthy,
+                None => Obstacle::Updating,
+            }
+        };
+        self.list(bundle.unrestored.keys().map(|cluster| (obstacle(*cluster), *cluster)))
+    }
+
+    /// The clusters that a rollback would not reach now.
+    #[must_use]
+    pub fn preview(&self, target: &RollbackTarget) -> Unrestored {
+        let fleet = &self
+            .fleet
+            .after_action(self.name, &RolloutAction::RollBack { to: target.id })
+            .unwrap_or_else(|| self.fleet.clone());
+        let Some(bundle) = fleet.bundles.get(self.name) else { return Unrestored::default() };
+        let after = RollbackCheck { fleet, bundle, ..*self };
+        let changed: RoaringBitmap = bundle
+            .goal
+            .changed_keys(&bundle.assigned)
+            .filter(|cluster| bundle.assigned.contains_key(cluster))
+            .collect();
+        let held = after.obstacles(&changed);
+        // The guard's holds are those of the goal before the rollback.
+        let held = changed
+            .iter()
+            .filter_map(|cluster| Some((held(cluster).filter(|obstacle| *obstacle != Obstacle::Guarded)?, cluster)));
+        let stranded =
+            (&target.stranded - &target.unreached).into_iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster));
+        after.list(held.chain(stranded).chain(target.unreached.iter().map(|cluster| (Obstacle::NotCleared, cluster))))
+    }
+
+    /// The clusters that would not make their transition now. `rollout` makes them, if it has started.
+    pub(super) fn unreached(&self, transitions: &[Transition], rollout: Option<&Rollout>) -> Unrestored {
+        let mut fleet = self.fleet.clone();
+        let mut bundle = self.bundle.clone();
+        if rollout.is_none() {
+            // Decide as if the goal were in force, in a rollout of its own.
+            bundle.rollout = bundle.rollout.map(|_| Arc::default());
+            for &Transition { cluster, after, .. } in
+                transitions.iter().filter(|change| self.fleet.goal(self.bundle, change.cluster) != change.after)
+            {
+                bundle.held.remove(&cluster);
+                bundle.goal.remove(&cluster);
+                bundle.goal.extend(after.map(|pair| (cluster, fleet.pairs.intern(pair))));
+            }
+        }
+        let check = RollbackCheck { fleet: &fleet, bundle: &bundle, ..*self };
+        let held = check.obstacles(&transitions.iter().map(|change| change.cluster).collect());
+        let obstacle = |&Transition { cluster, after, .. }: &Transition| {
+            let is_done = if after.is_some() { bundle.is_passing(cluster) } else { !bundle.removing.contains(cluster) };
+            if fleet.assigned(&bundle, cluster) == after && is_done {
+                return None;
+            }
+            let has_joined = fleet.by_number(cluster)?.1.key.is_some();
+            Some((if has_joined { held(cluster)? } else { Obstacle::NotJoined }, cluster))
+        };
+        let is_rollback = rollout.is_some_and(|rollout| rollout.is_rollback);
+        let is_stranded = |cluster: &u32| is_rollback && bundle.awaits_restore(*cluster) && bundle.has_goal(*cluster);
+        let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
+        let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
+        // A cluster that lacks a value has no transition.
+        let lacks_value =
+            |cluster: &u32| rollout.is_some() && matches!(fleet.goal_in(&bundle.goal, *cluster), Goal::Withheld { .. });
+        let withheld = bundle.goal.keys().copied().filter(lacks_value).map(|cluster| (Obstacle::Held, cluster));
+        check.list(transitions.iter().filter_map(obstacle).chain(stranded).chain(withheld))
+    }
+
+    /// Looks up what holds each of `clusters`. An unavailable one cannot even apply what it has been assigned.
+    fn obstacles(&self, clusters: &RoaringBitmap) -> impl Fn(u32) -> Option<Obstacle> + use<'a, S> {
+        let Self { fleet, replica, name, bundle, .. } = *self;
+        let connectivity = replica.planner_inputs().connectivity;
+        let holds = Decider::new(fleet, QueuedTransfers::default())
+            .decide(replica, name, bundle, clusters, &connectivity.offline)
+            .holds;
+        move |number| {
+            let (cluster, known) = fleet.by_number(number)?;
+            if bundle.suspended.contains(number) || fleet.suspension(cluster, name).is_some() {
+                return Some(Obstacle::Suspended);
+            }
+            let is_offline = connectivity.disconnected.contains(number) || known.key.is_none();
+            is_offline.then_some(Obstacle::Offline).or_else(|| holds.reasons(number).find_map(Obstacle::of))
+        }
+    }
+
+    fn list(&self, all: impl Iterator<Item = (Obstacle, u32)>) -> Unrestored {
+        let is_covered = |(_, cluster): &(Obstacle, u32)| self.covered.is_none_or(|covered| covered.contains(*cluster));
+        let mut all: Vec<(Obstacle, u32)> = all.filter(is_covered).collect();
+        all.sort_unstable();
+        let describe = |(obstacle, number): &(Obstacle, u32)| {
+            let (cluster, _) = self.fleet.by_number(*number)?;
+            let message = match obstacle {
+                Obstacle::Unhealthy => {
+                    self.bundle.status_message(*number, self.replica.report(cluster, self.name).as_deref())
+                }
+                Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
+                    .map_or_else(|| obstacle.text().into(), |hold| hold.message),
+                other => other.text().into(),
+            };
+            Some(UnrestoredCluster { cluster: cluster.into(), obstacle: *obstacle, message })
+        };
+        let clusters: Vec<_> = all.iter().filter_map(describe).take(hub_core::state::FAILED_NAMED_MAX).collect();
+        Unrestored { more: (all.len() - clusters.len()) as u64, clusters }
+    }
+}

@@ -1,0 +1,272 @@
+//! Rollout progress: cluster counts per wave, and the clusters that have problems.
+
+use std::sync::Arc;
+
+use hub_core::planner::decision::Reason;
+use hub_core::planner::rollout::{self, RolloutInputs, WaveState};
+use hub_core::state::rollout::{Attribution, Rollout, State};
+use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
+use hub_desired::waves::{WaveGroup, title};
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::StatusSource;
+use super::rollout_holds::{RolloutHolds, with_readable_state};
+
+/// The maximum number of problem clusters named per wave; the rest are only counted.
+const NAMED_MAX: usize = 20;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RolloutView {
+    pub bundle: String,
+    pub rollout: Arc<Rollout>,
+    pub clusters: u64,
+    /// The number of clusters that are Applied and Healthy on the goal.
+    pub healthy: u64,
+    /// One item per group, in rollout order.
+    pub waves: Vec<WaveView>,
+    pub has_queued_goal: bool,
+    pub pinned: Option<(Digest, Attribution)>,
+    /// Whether the hub itself may be the cause of disconnections.
+    pub is_impaired: bool,
+    /// Earlier rollouts, newest last.
+    pub history: Vec<RolloutRecord>,
+}
+
+/// The progress of one wave, or of one group in it. The counts are numbers of clusters.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WaveView {
+    pub title: String,
+    /// Index in the policy, as used by approvals.
+    pub wave: u32,
+    pub state: WaveState,
+    /// The remaining soak time; 0 if the wave is not soaking.
+    pub soak_remaining_millis: u64,
+    /// The concurrency limit.
+    pub slots: u64,
+    pub clusters: u64,
+    /// Applied and Healthy on the goal.
+    pub healthy: u64,
+    /// Assigned the goal, but not healthy yet.
+    pub in_flight: u64,
+    pub failed: u64,
+    pub offline: u64,
+    /// Waiting for a maintenance window.
+    pub window_closed: u64,
+    /// Held by the deletion guard.
+    pub held: u64,
+    /// 0 if the wave has not started.
+    pub began_unix_millis: u64,
+    pub approved: Option<Attribution>,
+    pub problems: Vec<ClusterProblem>,
+    pub problems_more: u64,
+    /// Why the wave's metric gates hold or failed it.
+    pub metric_gate: Option<String>,
+}
+
+/// A cluster that failed, is not healthy yet, or blocks its wave.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterProblem {
+    pub cluster: String,
+    pub has_failed: bool,
+    /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
+    pub is_awaited: bool,
+    /// Whether it is pulling images, and is not updated yet.
+    pub is_pulling: bool,
+    pub message: String,
+}
+
+/// The rollouts of the bundles in `only`, or of all bundles if it is empty.
+#[must_use]
+pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> Vec<RolloutView> {
+    let holds = RolloutHolds::new(fleet, replica.planner_inputs());
+    let wanted = fleet.bundles.iter().filter(|(name, _)| only.is_empty() || only.contains(name));
+    wanted
+        .filter_map(|(name, bundle)| {
+            let rollout = bundle.rollout.as_ref()?;
+            Some(ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered: None }.view())
+        })
+        .collect()
+}
+
+/// One bundle's rollout, with only these clusters and the waves that have any of them.
+#[must_use]
+pub fn rollout_within(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    covered: &RoaringBitmap,
+) -> Option<RolloutView> {
+    let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles.get(name)?);
+    let (rollout, covered) = (bundle.rollout.as_ref()?, Some(covered));
+    let mut view = ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered }.view();
+    view.waves.retain(|wave| wave.clusters > 0);
+    view.waves.iter_mut().for_each(|wave| wave.slots = wave.slots.min(wave.clusters));
+    view.clusters = view.waves.iter().map(|wave| wave.clusters).sum();
+    view.healthy = view.waves.iter().map(|wave| wave.healthy).sum();
+    // The readable state can name a failed cluster.
+    Some(RolloutView { rollout: Arc::clone(rollout), history: Vec::new(), ..view })
+}
+
+struct ViewBuilder<'a, M> {
+    /// Limits the counts and problems of each wave.
+    covered: Option<&'a RoaringBitmap>,
+    fleet: &'a Fleet,
+    memory: &'a M,
+    turns: &'a RolloutHolds<'a>,
+    name: &'a str,
+    bundle: &'a Bundle,
+    rollout: &'a Arc<Rollout>,
+}
+
+impl<M: StatusSource> ViewBuilder<'_, M> {
+    fn view(&self) -> RolloutView {
+        let (bundle, rollout) = (self.bundle, self.rollout);
+        let groups = self.turns.groups(self.name, bundle, rollout);
+        let inputs = self.turns.inputs();
+        let all = || groups.values().flatten();
+        let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at)).collect();
+        let has_goal: RoaringBitmap = all().collect::<RoaringBitmap>() - &off_goal;
+        let is_healthy =
+            |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
+        let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
+        let healthy = settled - &inputs.connectivity.disconnected;
+        self.turns.set_scope(off_goal.clone());
+        let window_closed =
+            if rollout.skips_gates() { RoaringBitmap::new() } else { inputs.window_closed(&rollout.policy, &groups) };
+        let rollout_inputs = RolloutInputs {
+            handed_over: &RoaringBitmap::new(),
+            groups: &groups,
+            off_goal: &off_goal,
+            targeted: &bundle.goal.keys().copied().collect(),
+            holds: &self.turns.decision(self.memory, self.name, bundle).holds,
+            connectivity: &inputs.connectivity,
+            healthy: &healthy,
+            apply_failed: &bundle.apply_failed(),
+            failing: &bundle.failing(),
+            has_waiting_fix: false,
+            window_closed: &window_closed,
+            now_millis: inputs.now_millis,
+        };
+        RolloutView {
+            bundle: self.name.to_owned(),
+            rollout: with_readable_state(bundle, rollout),
+            clusters: all().count() as u64,
+            healthy: healthy.len(),
+            waves: groups.keys().map(|group| self.wave(group, &rollout_inputs)).collect(),
+            has_queued_goal: bundle.queued.is_some(),
+            pinned: bundle.pinned.clone(),
+            is_impaired: inputs.connectivity.is_impaired,
+            history: bundle.history.iter().cloned().collect(),
+        }
+    }
+
+    fn wave(&self, group: &WaveGroup, inputs: &RolloutInputs<'_>) -> WaveView {
+        let rollout = self.rollout;
+        let mut members = inputs.groups.get(group).cloned().unwrap_or_default();
+        self.covered.into_iter().for_each(|covered| members &= covered);
+        let (state, slots) = rollout::wave_state(rollout, inputs, group);
+        let healthy = &members & inputs.healthy;
+        let in_flight = (&members & &rollout.moved.0) - inputs.off_goal - &healthy;
+        let failed = &members & &rollout.failed.0;
+        let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
+        self.covered.into_iter().for_each(|covered| awaited &= covered);
+        let pulling: RoaringBitmap =
+            members.iter().filter(|cluster| self.unfinished_pull(*cluster).is_some()).collect();
+        let mut problems: Vec<u32> = (&in_flight | &failed | &awaited | &pulling).iter().collect();
+        // List failed clusters first, because operators look for them.
+        problems.sort_by_key(|cluster| {
+            let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
+            (!failed.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
+        });
+        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
+        WaveView {
+            title: title(&rollout.policy, group),
+            wave: group.wave,
+            state,
+            soak_remaining_millis: if let WaveState::Soaking(until) = state {
+                until.saturating_sub(inputs.now_millis)
+            } else {
+                0
+            },
+            slots,
+            clusters: members.len(),
+            healthy: healthy.len(),
+            in_flight: (&in_flight - &failed).len(),
+            failed: failed.len(),
+            offline: members.intersection_len(&inputs.connectivity.offline),
+            window_closed: if state == WaveState::InProgress {
+                ((&members & inputs.off_goal)
+                    & ((inputs.window_closed - &inputs.connectivity.offline) - &inputs.holds.of(Reason::Guard)))
+                    .len()
+            } else {
+                0
+            },
+            held: (&members & inputs.off_goal).intersection_len(&inputs.holds.of(Reason::Guard)),
+            began_unix_millis: began.map_or(0, |(_, at)| *at),
+            approved: rollout.approval_of(group.wave).cloned(),
+            problems: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
+            problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
+            metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
+                .filter(|_| rollout.current.as_ref() == Some(group))
+                .map(str::to_owned),
+        }
+    }
+
+    fn unfinished_pull(&self, cluster: u32) -> Option<&proto_model::prepull::Progress> {
+        self.rollout.prepulls.progress.get(&cluster).filter(|progress| !progress.is_complete())
+    }
+
+    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> Option<ClusterProblem> {
+        let (name, _) = self.fleet.by_number(cluster)?;
+        Some(ClusterProblem {
+            cluster: name.to_owned(),
+            has_failed: self.rollout.failed.contains(cluster),
+            is_awaited: awaited.contains(cluster),
+            is_pulling: self.unfinished_pull(cluster).is_some(),
+            message: self.problem_message(name, cluster, inputs),
+        })
+    }
+
+    /// A cluster's problem, from its spoke's report if there is one.
+    fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
+        if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
+            return "the spoke is not connected".into();
+        }
+        if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
+            return "the spoke was offline when its wave started".into();
+        }
+        // For a cluster that already has the goal, the spoke's report is more useful.
+        let is_held = inputs.off_goal.contains(cluster) || inputs.holds.reasons(cluster).next().is_some();
+        if is_held && let Some(hold) = super::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
+            return hold.message;
+        }
+        if let Some(progress) = self.unfinished_pull(cluster) {
+            return super::prepull::describe(progress);
+        }
+        if self.bundle.is_passing(cluster) {
+            let stored = self.rollout.failed_messages.get(&cluster);
+            let by_gate = stored.filter(|message| stored_text::is_failure_by_metric_gate(message));
+            return by_gate.cloned().unwrap_or_else(|| "healthy again".into());
+        }
+        self.bundle.status_message(cluster, self.memory.report(name, self.name).as_deref())
+    }
+}
+
+/// The state name of a past rollout. One that was still running when it was replaced is "superseded".
+#[must_use]
+pub fn final_state_name(state: &State) -> &'static str {
+    if *state == State::Running { "superseded" } else { state_name(state) }
+}
+
+/// The state name used in JSON output and metric labels.
+#[must_use]
+pub fn state_name(state: &State) -> &'static str {
+    match state {
+        State::Running => "running",
+        State::Failed(_) => "failed",
+        State::Paused(_) => "paused",
+        State::Aborted(_) => "aborted",
+        State::Done => "done",
+    }
+}

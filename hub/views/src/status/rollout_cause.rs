@@ -1,0 +1,94 @@
+//! The causes and outcomes that notifications quote, in the words of the other status views.
+
+use hub_core::state::{Bundle, Fleet, RolloutRecord};
+
+use super::StatusSource;
+use super::rollback_progress::{RollbackCheck, unrestored_count};
+use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters};
+use super::rollout_stop::{attributed_to, describe_failure, recorded_stop, with_more};
+use super::rollout_summary::operator_wait;
+
+/// Why `records[at]` failed, was aborted or, if a rollback follows it in `records`, was rolled back.
+pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<String> {
+    recorded_stop(fleet, name, records, at).map(|stop| stop.message)
+}
+
+/// The outcome of the last rollback in `records`, ending "the rollout was …". `current` is set if it is the bundle's
+/// current rollout. `None` while it has restored no cluster.
+pub(crate) fn rollback_outcome(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    (name, current): (&str, Option<&Bundle>),
+    records: &[RolloutRecord],
+) -> Option<String> {
+    let (bundle, rollback, at) = (fleet.bundles.get(name)?, records.last()?, records.len() - 1);
+    let unrestored = unrestored_count(bundle, records, at);
+    let updated = current.and_then(|bundle| bundle.rollout.as_ref()).map(|rollout| &rollout.moved.0);
+    let is_restored = updated.map_or(rollback.moved > rollback.failed.len() as u64 + rollback.failed_more, |updated| {
+        updated.iter().any(|cluster| !bundle.unrestored.contains_key(&cluster))
+    });
+    if unrestored > 0 && !is_restored {
+        return None;
+    }
+    let by = current.and_then(|bundle| bundle.pinned.as_ref()).map(|(_, by)| format!(" {}", attributed_to(by)));
+    let cause =
+        by.or_else(|| recorded_stop(fleet, name, records, at.checked_sub(1)?)?.rollback_cause).unwrap_or_default();
+    if unrestored == 0 {
+        return Some(format!("rolled back{cause}"));
+    }
+    let named = RollbackCheck { fleet, replica, name, bundle, covered: None }.remaining().sentence();
+    let remaining = named.unwrap_or_else(|| format!("not rolled back: {}", count_clusters(unrestored)));
+    Some(format!("partly rolled back{cause}; {remaining}"))
+}
+
+/// The operator action that a bundle waits for, if any.
+pub(crate) fn wait_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    operator_wait(fleet, name, bundle).map(|(_, message)| message)
+}
+
+/// How a rollout ended after its last wave.
+pub(crate) enum Outcome {
+    Succeeded(String),
+    Failed(String),
+}
+
+pub(crate) fn recorded_outcome(record: &RolloutRecord) -> Outcome {
+    let others = record.failed.len().saturating_sub(1) as u64 + record.failed_more;
+    match record.failed.first() {
+        Some(first) => Outcome::Failed(with_more(describe_failure(first), others)),
+        None => Outcome::Succeeded(format!("{} updated", count_clusters(record.moved))),
+    }
+}
+
+/// The outcome of a bundle that has no wave left. `None` while clusters are updating, or if none has the content yet.
+pub(crate) fn current_outcome(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Outcome> {
+    let availability = Availability::new(fleet, replica.planner_inputs().connectivity.disconnected);
+    let Progress { all, ready, failed, .. } = Progress::of(bundle, &availability);
+    if let Some(cause) = describe_clusters(fleet, replica, (name, bundle), &failed) {
+        return Some(Outcome::Failed(cause));
+    }
+    let remaining = &all - &ready;
+    let mut updating = (&remaining - &availability.disconnected) - &bundle.suspended.0;
+    if let Some(rollout) = &bundle.rollout {
+        updating -= &rollout.skipped.0 | &rollout.deferred.0 | bundle.without_evidence();
+    }
+    match (ready.len(), remaining.len()) {
+        _ if !updating.is_empty() => None,
+        (0, 0) => Some(Outcome::Succeeded("no cluster runs the bundle".into())),
+        (0, _) => None,
+        (ready, 0) => Some(Outcome::Succeeded(format!("{} healthy", count_clusters(ready)))),
+        (ready, rest) => {
+            let causes = if bundle.without_evidence().is_empty() {
+                "offline, suspended or skipped"
+            } else {
+                "without evidence, offline, suspended or skipped"
+            };
+            Some(Outcome::Succeeded(format!("{} healthy; {rest} {causes}", count_clusters(ready))))
+        }
+    }
+}

@@ -1,0 +1,502 @@
+//! Gets the planner's decision for the status views, and words the reasons that come from a rollout.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use hub_core::planner::decision::Reason;
+use hub_core::planner::guard::QueuedTransfers;
+use hub_core::planner::holds::{Decider, Decision};
+use hub_core::planner::rollout::{self, GateInputs};
+use hub_core::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
+use hub_core::state::rollout::{Attribution, Rollout, State};
+use hub_core::state::{Bundle, Fleet, stored_text};
+use hub_desired::source::window::Gate;
+use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
+use proto_model::time;
+use roaring::RoaringBitmap;
+
+use super::hold::{Hold, HoldKind, hold};
+use super::rollout_progress::describe_awaited;
+use super::rollout_stop::{attributed_to, pinned_name};
+use super::{ClusterBundle, StatusSource};
+
+/// Caches wave groups and cross-bundle waits for the duration of one status request.
+pub(super) struct RolloutHolds<'a> {
+    fleet: &'a Fleet,
+    inputs: PlannerInputs,
+    groups: RefCell<BTreeMap<String, Arc<GroupMembers>>>,
+    window_closed: RefCell<BTreeMap<String, Arc<RoaringBitmap>>>,
+    awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
+    transfers: OnceCell<PendingTransfers<'a>>,
+    /// The distinct values of `transfers`.
+    links: OnceCell<BTreeSet<(&'a str, &'a str)>>,
+    decider: RefCell<Decider<'a>>,
+    /// The clusters that `decisions` cover.
+    scope: RefCell<RoaringBitmap>,
+    decisions: RefCell<BTreeMap<String, Rc<Decision>>>,
+    has_gates: bool,
+    awaited_clusters: RefCell<BTreeMap<String, Option<String>>>,
+    rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
+    /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
+    is_steady: bool,
+}
+
+impl<'a> RolloutHolds<'a> {
+    pub(super) fn new(fleet: &'a Fleet, mut inputs: PlannerInputs) -> Self {
+        // A replica that has just started has not received the leader's time yet.
+        inputs.now_millis = inputs.now_millis.max(fleet.clock_millis);
+        Self {
+            fleet,
+            inputs,
+            groups: RefCell::default(),
+            window_closed: RefCell::default(),
+            awaited: RefCell::default(),
+            transfers: OnceCell::new(),
+            links: OnceCell::new(),
+            decider: RefCell::new(Decider::new(fleet, QueuedTransfers::default())),
+            scope: RefCell::default(),
+            decisions: RefCell::default(),
+            has_gates: true,
+            awaited_clusters: RefCell::default(),
+            rollback_causes: RefCell::default(),
+            is_steady: false,
+        }
+    }
+
+    /// For the index, whose rows must not change with the time or with each report of another cluster. These holds have
+    /// no countdown, do not name the running wave, and are never of kind `Slot`.
+    pub(super) fn steady(fleet: &'a Fleet, inputs: PlannerInputs, queued: Option<QueuedTransfers>) -> Self {
+        Self {
+            is_steady: true,
+            decider: RefCell::new(Decider::new(fleet, queued.unwrap_or_default())),
+            ..Self::new(fleet, inputs)
+        }
+    }
+
+    /// Leaves out the reasons that need the wave groups.
+    pub(super) fn without_gates(fleet: &'a Fleet, inputs: PlannerInputs) -> Self {
+        Self { has_gates: false, ..Self::new(fleet, inputs) }
+    }
+
+    /// Names the clusters whose holds will be asked for.
+    pub(super) fn set_scope(&self, clusters: RoaringBitmap) {
+        self.scope.replace(clusters);
+        self.decisions.borrow_mut().clear();
+    }
+
+    pub(super) fn decision(&self, replica: &impl StatusSource, name: &str, bundle: &Bundle) -> Rc<Decision> {
+        if let Some(known) = self.decisions.borrow().get(name) {
+            return Rc::clone(known);
+        }
+        let connectivity = &self.inputs.connectivity;
+        let scope = self.scope.borrow();
+        let off_goal = &scope.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+        let mut decision = self.decider.borrow_mut().decide(replica, name, bundle, off_goal, &connectivity.offline);
+        if let Some(rollout) = bundle.rollout.as_ref().filter(|_| self.has_gates) {
+            let groups = &self.groups(name, bundle, rollout);
+            let window_closed = &self.window_closed(name, rollout, groups);
+            rollout::add_gates(
+                &mut decision.holds,
+                rollout,
+                GateInputs { off_goal, groups, window_closed, connectivity },
+            );
+        }
+        Rc::clone(self.decisions.borrow_mut().entry(name.to_owned()).or_insert(Rc::new(decision)))
+    }
+
+    /// Supplies a bundle's wave groups and closed windows, so that they are not computed again.
+    pub(super) fn preload(&self, name: &str, groups: &Arc<GroupMembers>, window_closed: &Arc<RoaringBitmap>) {
+        self.groups.borrow_mut().insert(name.to_owned(), Arc::clone(groups));
+        self.window_closed.borrow_mut().insert(name.to_owned(), Arc::clone(window_closed));
+    }
+
+    /// The cache to pass to the next call of [`Self::steady`].
+    pub(super) fn into_queued_transfers(self) -> Option<QueuedTransfers> {
+        Some(self.decider.into_inner().into_queued_transfers())
+    }
+
+    pub(super) fn inputs(&self) -> &PlannerInputs {
+        &self.inputs
+    }
+
+    pub(super) fn groups(&self, name: &str, bundle: &Bundle, rollout: &Rollout) -> Arc<GroupMembers> {
+        let mut all = self.groups.borrow_mut();
+        let known = all.entry(name.to_owned());
+        Arc::clone(known.or_insert_with(|| Arc::new(planner::wave_groups(self.fleet, bundle, &rollout.policy))))
+    }
+
+    fn window_closed(&self, name: &str, rollout: &Rollout, groups: &GroupMembers) -> Arc<RoaringBitmap> {
+        let mut all = self.window_closed.borrow_mut();
+        let known = all.entry(name.to_owned());
+        Arc::clone(known.or_insert_with(|| Arc::new(self.inputs.window_closed(&rollout.policy, groups))))
+    }
+
+    /// The best available wall-clock time.
+    fn unix_millis(&self) -> u64 {
+        self.fleet.at_unix_millis.max(self.inputs.minute().unwrap_or_default() * 60_000)
+    }
+
+    /// Words a reason that the bundle's rollout gives.
+    pub(super) fn gate_hold(
+        &self,
+        replica: &impl StatusSource,
+        target: &ClusterBundle<'_>,
+        reason: Reason,
+    ) -> Option<Hold> {
+        let ClusterBundle { name, bundle, cluster, .. } = *target;
+        let number = target.record.number;
+        let rollout = bundle.rollout.as_ref()?;
+        let groups = self.has_gates.then(|| self.groups(name, bundle, rollout));
+        let own = groups
+            .iter()
+            .flat_map(|groups| &**groups)
+            .find(|(_, members)| members.contains(number))
+            .map(|(group, _)| group);
+        let policy = &rollout.policy;
+        let mut found = match reason {
+            Reason::Skipped => hold(
+                HoldKind::Skipped,
+                None,
+                format!(
+                    "an operator skipped this cluster in the current rollout; `drover rollout retry {name} --cluster {cluster}` includes it again"
+                ),
+            ),
+            Reason::Stopped | Reason::Paused => stopped_hold(name, &with_readable_state(bundle, rollout))?,
+            Reason::Approval => {
+                let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
+                hold(HoldKind::Approval, None, format!("{wave} {}", approval_hint(target, rollout)))
+            }
+            Reason::Impaired => {
+                let cause =
+                    "the rollout is on hold because clusters disconnected together and the hub may be the cause";
+                hold(
+                    HoldKind::Impaired,
+                    None,
+                    format!("{cause}; if the hub is healthy, run `drover rollout resume {name}`"),
+                )
+            }
+            Reason::Offline => {
+                hold(HoldKind::Offline, None, "the spoke is not connected; the cluster is updated when it reconnects")
+            }
+            Reason::Wave => self.wave_hold(replica, target, rollout, own?),
+            Reason::Window => {
+                let gate = self.inputs.gate_of(policy.waves.get(own?.wave as usize), number);
+                let until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
+                Hold { until_unix_millis, ..hold(HoldKind::Window, None, self.window_message(gate)) }
+            }
+            Reason::Images => hold(HoldKind::Images, None, "checking that the nodes have the release's images"),
+            _ => return None,
+        };
+        found.wave = own.map(|own| title(policy, own));
+        super::prepull::add_to_hold(rollout, number, &mut found);
+        Some(self.with_rollback_cause(target, found))
+    }
+
+    /// Also says what the current wave is doing.
+    fn wave_hold(
+        &self,
+        replica: &impl StatusSource,
+        target: &ClusterBundle<'_>,
+        rollout: &Rollout,
+        own: &WaveGroup,
+    ) -> Hold {
+        let policy = &rollout.policy;
+        let waiting = format!("waiting for {}", wave_label(policy, own));
+        if self.is_steady && !rollout.is_awaiting_approval() {
+            return hold(HoldKind::Wave, None, waiting);
+        }
+        let soak_left = soak_left_millis(rollout, self.inputs.now_millis);
+        let progress = if rollout.is_awaiting_approval() {
+            approval_hint(target, rollout)
+        } else if let Some(cause) = self.describe_awaited(replica, target) {
+            cause
+        } else if let Some(millis) = soak_left {
+            format!("is soaking for another {}", time::format_duration(millis.div_ceil(1_000)))
+        } else {
+            rollout.gate_without_data().map_or_else(|| "is running".into(), |cause| format!("is held because {cause}"))
+        };
+        let current =
+            rollout.current.as_ref().map_or_else(|| "the first wave".into(), |group| wave_label(policy, group));
+        Hold {
+            blocking_wave: rollout.current.as_ref().map(|group| title(policy, group)),
+            until_unix_millis: soak_left.map(|millis| self.unix_millis() + millis),
+            ..hold(HoldKind::Wave, None, format!("{waiting}; {current} {progress}"))
+        }
+    }
+
+    /// Set while all slots of the cluster's wave are in use.
+    pub(super) fn slot_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let rollout = target.bundle.rollout.as_ref().filter(|_| self.has_gates && !self.is_steady)?;
+        let groups = self.groups(target.name, target.bundle, rollout);
+        let (group, members) = groups.iter().find(|(_, members)| members.contains(target.record.number))?;
+        let slots = rollout::slots(&rollout.policy, group, members.len());
+        (rollout.in_flight() >= slots && !rollout.deferred.contains(target.record.number)).then(|| Hold {
+            slots: Some(slots),
+            wave: Some(title(&rollout.policy, group)),
+            ..hold(HoldKind::Slot, None, slot_message(slots))
+        })
+    }
+
+    /// The hold of a cluster whose goal from Git is queued.
+    pub(super) fn queued_goal_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let name = target.name;
+        let rollout = target.bundle.rollout.as_ref().filter(|_| target.bundle.queued.is_some())?;
+        if target.bundle.pinned.is_some() {
+            return pinned_hold(target);
+        }
+        if rollout.is_rollback {
+            let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
+                           has finished or is stuck";
+            return Some(self.with_rollback_cause(target, hold(HoldKind::Failed, None, message)));
+        }
+        let next_step = format!("run `drover rollout supersede {name}` to start it now");
+        Some(hold(HoldKind::Wave, None, format!("a newer release is queued behind the current rollout; {next_step}")))
+    }
+
+    fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<String> {
+        let find =
+            || describe_awaited(self.fleet, replica, target.name, target.bundle, &self.inputs.connectivity.offline);
+        self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
+    }
+
+    /// After a rollback, explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.
+    fn with_rollback_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
+        if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) {
+            let mut causes = self.rollback_causes.borrow_mut();
+            let find = || super::rollback_cause(self.fleet, target.name, target.bundle);
+            if let Some(cause) = causes.entry(target.name.to_owned()).or_insert_with(find) {
+                hold.message.clone_from(cause);
+            }
+        }
+        hold
+    }
+
+    /// The hold for a transfer with another bundle whose new goal is queued or not promoted.
+    pub(super) fn queued_transfer_hold(&self, decision: &Decision, cluster: u32) -> Option<Hold> {
+        let (other, _) = decision.queued_transfers.iter().find(|(_, clusters)| clusters.contains(cluster))?;
+        let bundle = self.fleet.bundles.get(other)?;
+        let until = match (&bundle.pinned, &bundle.queued) {
+            (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            (None, Some(_)) if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) => {
+                format!("is being rolled back; push a fix or run `drover rollout retry {other}`")
+            }
+            (None, Some(_)) => {
+                format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
+            }
+            (None, None) => format!("is waiting for the commit's promotion; see `drover get stages {other}`"),
+        };
+        let message =
+            format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
+        Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
+    }
+
+    /// The hold of a new cluster in which two bundles wait for each other, because they exchange objects in its peers.
+    pub(super) fn first_install_hold(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let links = || {
+            self.links.get_or_init(|| {
+                self.transfers
+                    .get_or_init(|| pending_transfers(self.fleet, replica))
+                    .values()
+                    .flatten()
+                    .copied()
+                    .collect()
+            })
+        };
+        let number = target.record.number;
+        let (other, _) = self.fleet.bundles.iter().filter(|(name, _)| *name != target.name).find(|(name, other)| {
+            let gives =
+                planner::awaits_first_install(other, target.bundle, number) && links().contains(&(name, target.name));
+            gives
+                || planner::awaits_first_install(target.bundle, other, number) && links().contains(&(target.name, name))
+        })?;
+        let next_step = self.next_step(replica, target, other);
+        let message = format!(
+            "objects move between this bundle and {other}, which has not been updated in this cluster yet; {next_step}"
+        );
+        Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
+    }
+
+    /// The next step for an operator when this bundle waits for `other`.
+    pub(super) fn next_step(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>, other: &str) -> String {
+        let mut missing = self.missing_approvals(replica, target.name, target.record.number).into_iter();
+        match missing.find(|(unapproved, _)| self.is_deadlocked(replica, target.name, unapproved)) {
+            Some((unapproved, wave)) => {
+                format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
+            }
+            None => format!("run `drover explain {} {other}` to see why", target.cluster),
+        }
+    }
+
+    /// The cluster's wave in a bundle's rollout, if that wave has not started and needs approval.
+    fn unapproved_wave(&self, name: &str, cluster: u32) -> Option<u32> {
+        let bundle = self.fleet.bundles.get(name)?;
+        let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
+        let groups = self.groups(name, bundle, rollout);
+        let (group, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
+        let comes_later = !rollout.has_passed(group) && rollout.current.as_ref() != Some(group);
+        rollout.missing_approval(group).filter(|_| comes_later)
+    }
+
+    /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
+    /// approval only on reaching the wave, which it never does.
+    fn is_deadlocked(&self, replica: &impl StatusSource, name: &str, other: &str) -> bool {
+        let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
+        while let Some(waiting) = open.pop() {
+            let awaited = self.awaited(replica, waiting);
+            if awaited.contains(&name) {
+                return true;
+            }
+            open.extend(awaited.into_iter().filter(|next| seen.insert(next)));
+        }
+        false
+    }
+
+    /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
+    /// dependencies that are not updated yet.
+    fn awaited(&self, replica: &impl StatusSource, name: &str) -> BTreeSet<&'a str> {
+        let bundle = self.fleet.bundles.get(name);
+        let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
+            return BTreeSet::new();
+        };
+        let needed = |at: u32| {
+            let all =
+                self.fleet.goal(bundle, at).and_then(|pair| replica.depends_on(&pair.variant)).unwrap_or_default();
+            let others = all.into_iter().filter_map(|one| self.fleet.bundles.get_key_value(&one.bundle));
+            others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
+        };
+        let find = || {
+            let is_stalled = rollout.in_flight() <= rollout.blocked.0.len();
+            let approvals = rollout
+                .members
+                .0
+                .iter()
+                .filter(|_| is_stalled)
+                .flat_map(|at| self.missing_approvals(replica, name, at));
+            approvals.map(|(other, _)| other).chain(rollout.blocked.0.iter().flat_map(needed)).collect()
+        };
+        self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
+    }
+
+    /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
+    /// approval.
+    fn missing_approvals(&self, replica: &impl StatusSource, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+        let others = self.fleet.bundles.keys().filter(|other| *other != name);
+        let mut missing: Vec<_> =
+            others.filter_map(|other| Some((other.as_str(), self.unapproved_wave(other, cluster)?))).collect();
+        if !missing.is_empty() {
+            let transfers = self.transfers.get_or_init(|| pending_transfers(self.fleet, replica)).get(&cluster);
+            let together = planner::connected(transfers.map(Vec::as_slice).unwrap_or_default(), name);
+            missing.retain(|(other, _)| together.contains(other));
+        }
+        missing
+    }
+
+    fn window_message(&self, gate: Gate) -> String {
+        match (gate, self.inputs.minute()) {
+            (_, None) => "the clocks of the hub replicas disagree, so all maintenance windows count as closed; \
+                     synchronize the clocks"
+                .into(),
+            (Gate::Closed(Some(opens)), _) if self.is_steady => {
+                format!("waiting for the maintenance window, which opens at {}", time::utc(opens))
+            }
+            (Gate::Closed(Some(opens)), Some(minute)) => {
+                let left = (opens / 1_000).saturating_sub(minute * 60);
+                format!(
+                    "waiting for the maintenance window, which opens at {} (in {})",
+                    time::utc(opens),
+                    time::format_duration(left)
+                )
+            }
+            _ => "the maintenance window never opens; check its schedule".into(),
+        }
+    }
+}
+
+/// The rollout for display. If the hub itself aborted it, the frozen reason in the state is replaced with a clear one.
+pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Arc<Rollout> {
+    if !rollout.state.is_refused() {
+        return Arc::clone(rollout);
+    }
+    let mut attempts = bundle.history.iter().rev().filter(|record| !record.is_rollback && !record.state.is_refused());
+    let last_attempt = attempts.find(|record| record.release == rollout.release);
+    if let Some(aborted) = last_attempt.filter(|one| matches!(one.state, State::Aborted(_)) && one.failed.is_empty()) {
+        return Arc::new(Rollout { state: aborted.state.clone(), ..(**rollout).clone() });
+    }
+    let outcome = match last_attempt.map(|record| &record.failed[..]) {
+        Some([only]) => format!("failed on {}", only.0),
+        Some([first, ..]) => format!("failed on {} and other clusters", first.0),
+        _ => "failed, was aborted or was rolled back earlier".into(),
+    };
+    let reason = format!("Git still asks for a release that {outcome}");
+    let state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
+    Arc::new(Rollout { state, ..(**rollout).clone() })
+}
+
+pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (release, attribution) = target.bundle.pinned.as_ref()?;
+    let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
+    let message = format!("pinned to {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
+    Some(Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) })
+}
+
+/// Includes the commit if it is known, so that the command cannot approve a newer release.
+pub(super) fn approval_hint(target: &ClusterBundle<'_>, rollout: &Rollout) -> String {
+    let bundle = target.name;
+    match rollout
+        .commit
+        .get(..10)
+        .filter(|commit| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit))
+    {
+        Some(commit) => format!("is waiting for approval: `drover rollout approve {bundle} --commit {commit}`"),
+        None => format!("is waiting for approval: `drover rollout approve {bundle}`"),
+    }
+}
+
+pub(super) fn slot_message(slots: u64) -> String {
+    format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
+}
+
+/// `None` unless the current wave only waits for its soak to end.
+fn soak_left_millis(rollout: &Rollout, now_millis: u64) -> Option<u64> {
+    let is_in_flight = |cluster: &u32| {
+        rollout.members.contains(*cluster) && !rollout.failed.contains(*cluster) && !rollout.skipped.contains(*cluster)
+    };
+    let is_soaking = !rollout.skips_gates()
+        && !rollout.is_awaiting_approval()
+        && !rollout.members.0.is_disjoint(&rollout.moved.0)
+        && !rollout.unhealthy.keys().any(is_in_flight)
+        && rollout.gate_without_data().is_none();
+    Some(rollout.soak_end().saturating_sub(now_millis)).filter(|left| is_soaking && *left > 0)
+}
+
+/// The hold of a rollout that has failed, is paused or was aborted.
+pub(super) fn stopped_hold(bundle: &str, rollout: &Rollout) -> Option<Hold> {
+    let by_operator = |kind: HoldKind, by: &Attribution, next_step: String| {
+        let message = format!("the rollout was {} {}; {next_step}", kind.as_str(), attributed_to(by));
+        Hold { by: Some(by.actor.clone()), ..hold(kind, None, message) }
+    };
+    Some(match &rollout.state {
+        State::Failed(group) => {
+            let next_step = format!(
+                "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
+                 the failing release to more clusters)"
+            );
+            let cause = rollout.gate_failure().unwrap_or("too many clusters failed");
+            let message = format!("{cause} in {}; {next_step}", wave_label(&rollout.policy, group));
+            Hold { blocking_wave: Some(title(&rollout.policy, group)), ..hold(HoldKind::Failed, None, message) }
+        }
+        State::Paused(by) => {
+            by_operator(HoldKind::Paused, by, format!("continue it with `drover rollout resume {bundle}`"))
+        }
+        // A retry of a withdrawn commit is refused.
+        State::Aborted(by) if by.actor == stored_text::PROMOTION => {
+            by_operator(HoldKind::Aborted, by, "the next eligible commit replaces it; see `drover get stages`".into())
+        }
+        State::Aborted(by) => {
+            by_operator(HoldKind::Aborted, by, format!("push a fix or run `drover rollout retry {bundle}`"))
+        }
+        State::Running | State::Done => return None,
+    })
+}

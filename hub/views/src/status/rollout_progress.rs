@@ -1,0 +1,226 @@
+//! How far a bundle is from what Git asks for, as sets of cluster numbers.
+
+use hub_core::planner::rollout::is_tried;
+use hub_core::state::rollout::{Rollout, State};
+use hub_core::state::{Bundle, Fleet};
+use hub_desired::waves::wave_label;
+use proto_model::ansible::Backend;
+use proto_model::plural::counted;
+use proto_model::{Health, Sync, time, verdict};
+use roaring::RoaringBitmap;
+
+use super::rollout_stop::{active_rollout, with_more};
+use super::{HoldKind, StatusSource};
+
+/// The clusters whose reports say nothing about the present, or that Git no longer covers.
+#[derive(Clone)]
+pub(super) struct Availability {
+    /// Offline, observing or not joined.
+    pub(super) disconnected: RoaringBitmap,
+    /// Not resynchronized since a hub recovery.
+    unsynced: RoaringBitmap,
+    /// No longer declared in Git. They keep their releases until an operator removes them.
+    undeclared: RoaringBitmap,
+    /// Their spoke is too old for verdicts.
+    pub(super) unjudged: RoaringBitmap,
+}
+
+impl Availability {
+    pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
+        let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
+        let mut unjudged = RoaringBitmap::new();
+        for cluster in fleet.clusters.values() {
+            if cluster.key.is_none() || cluster.observing {
+                disconnected.insert(cluster.number);
+            } else if !fleet.is_resynced(cluster) {
+                unsynced.insert(cluster.number);
+            }
+            if cluster.supported_rules() < verdict::APPLY_RULES
+                && cluster.reported_backend() == Some(Backend::Kubernetes)
+            {
+                unjudged.insert(cluster.number);
+            }
+            if cluster.is_undeclared() {
+                undeclared.insert(cluster.number);
+            }
+        }
+        Self { disconnected, unsynced, undeclared, unjudged }
+    }
+}
+
+pub(super) struct Progress {
+    /// Clusters that should have the bundle, have it, or are removing it.
+    pub(super) all: RoaringBitmap,
+    /// Connected clusters that are passing with their assignment, whatever it is.
+    pub(super) settled: RoaringBitmap,
+    /// Settled clusters that are assigned what Git asks for.
+    pub(super) ready: RoaringBitmap,
+    /// Clusters that failed on what Git asks for and have not recovered.
+    pub(super) failed: RoaringBitmap,
+}
+
+impl Progress {
+    pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
+        let Availability { disconnected, unsynced, undeclared, .. } = availability;
+        let (mut all, at_goal) = compare(bundle, bundle.wanted().0.iter());
+        all |= &bundle.removing.0;
+        if bundle.declared {
+            all -= undeclared;
+        }
+        let reported = bundle.passing() & &all;
+        let mut failed = &*bundle.with_sync(Sync::Failed) & (&at_goal | &bundle.removing.0);
+        failed |= (&*bundle.with_health(Health::Degraded) & &at_goal) - &reported;
+        failed -= disconnected;
+        if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
+            // The rollout gives the clusters that it updated until their deadline.
+            failed -= &rollout.moved.0;
+            let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
+            failed |= if bundle.queued.is_some() { recorded & &at_goal } else { recorded };
+        }
+        let settled = (reported - disconnected) - unsynced;
+        Self { ready: &settled & at_goal, failed: failed & &all, settled, all }
+    }
+}
+
+/// Returns the clusters that are in `goal` or have an assignment, and those that are assigned their pair in `goal`.
+/// `goal` is sorted, so this takes one pass and no lookups.
+pub(super) fn compare<'a>(
+    bundle: &Bundle,
+    goal: impl Iterator<Item = (&'a u32, &'a u32)>,
+) -> (RoaringBitmap, RoaringBitmap) {
+    let (mut all, mut equal) = (Vec::new(), Vec::new());
+    let mut assigned = bundle.assigned.iter().peekable();
+    for (cluster, pair) in goal {
+        while let Some((other, current)) = assigned.next_if(|(other, _)| *other <= cluster) {
+            if other != cluster {
+                all.push(*other);
+            } else if current == pair {
+                equal.push(*cluster);
+            }
+        }
+        all.push(*cluster);
+    }
+    all.extend(assigned.map(|(cluster, _)| *cluster));
+    (all.into_iter().collect(), equal.into_iter().collect())
+}
+
+/// Names the first of `clusters` with its state and error; `None` if there is none.
+pub(super) fn describe_clusters(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    (name, bundle): (&str, &Bundle),
+    clusters: &RoaringBitmap,
+) -> Option<String> {
+    let number = clusters.min()?;
+    let cluster = fleet.by_number(number).map_or("a removed cluster", |(cluster, _)| cluster);
+    let status = match replica.connection(cluster) {
+        Some(connection) if connection.connected => {
+            bundle.status_message(number, replica.report(cluster, name).as_deref())
+        }
+        _ => "offline".into(),
+    };
+    Some(with_more(format!("{cluster} is {status}"), clusters.len() - 1))
+}
+
+/// Names a cluster and what keeps a bundle's update from it; `None` if nothing does.
+pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, number: u32) -> Option<String> {
+    let cluster = fleet.names.get(&number)?;
+    let view = super::clusters(fleet, replica, std::slice::from_ref(cluster), &[name.to_owned()]).pop()?;
+    let view = view.bundles.into_iter().next()?;
+    let unassigned = (!view.is_at_goal && view.goal_variant.is_some()).then(|| "waiting for its update".into());
+    Some(format!("{cluster}: {}", view.hold.map(|hold| hold.message).or(unassigned)?))
+}
+
+/// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
+pub(super) fn describe_soak(bundle: &Bundle, rollout: &Rollout, now_millis: u64) -> Option<String> {
+    let without_evidence = bundle.without_evidence().difference_len(&rollout.skipped.0);
+    let group = rollout.current.as_ref()?;
+    let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
+    let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
+    let is_soaking =
+        has_updated && !rollout.skips_gates() && rollout.in_flight() <= without_evidence && !bundle.awaits_evidence();
+    let wave = wave_label(&rollout.policy, group);
+    if let Some(hold) = describe_gate_hold(rollout) {
+        Some(hold)
+    } else if is_soaking && secs > 0 && now_millis < rollout.soak_end() {
+        Some(format!("{wave} is soaking for {}", time::format_duration(secs)))
+    } else {
+        (is_soaking && rollout.awaits_gates()).then(|| format!("{wave} is waiting for its metric gates to pass"))
+    }
+}
+
+/// Set while the current wave's metric gates have no data.
+pub(super) fn describe_gate_hold(rollout: &Rollout) -> Option<String> {
+    let reason = rollout.gate_without_data()?;
+    Some(format!("{} is held because {reason}", wave_label(&rollout.policy, rollout.current.as_ref()?)))
+}
+
+/// Whether every cluster that the current wave waits for is assigned its goal.
+pub(super) fn is_wave_assigned(bundle: &Bundle, rollout: &Rollout) -> bool {
+    let awaited = (&rollout.members.0 - &rollout.deferred.0) - &rollout.skipped.0;
+    (awaited - &rollout.moved.0).iter().all(|cluster| bundle.has_goal(cluster))
+}
+
+/// The offline and suspended clusters that the current wave waits for; empty if it also waits for anything else.
+pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+    let is_idle = |one: &&Rollout| one.state == State::Running && one.in_flight() == 0 && !one.is_awaiting_approval();
+    let Some(rollout) = active_rollout(bundle).filter(is_idle) else { return RoaringBitmap::new() };
+    let mut open = ((&rollout.members.0 - &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
+    if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group, &RoaringBitmap::new())) {
+        open -= &rollout.deferred.0;
+    }
+    // An observing cluster is deferred although it has the goal.
+    let behind = open.iter().filter(|cluster| !bundle.has_goal(*cluster) || rollout.deferred.contains(*cluster));
+    let if_absent = |cluster| (offline.contains(cluster) || rollout.deferred.contains(cluster)).then_some(cluster);
+    behind.map(if_absent).collect::<Option<_>>().unwrap_or_default()
+}
+
+/// Continues "wave NAME" with a cluster that keeps the wave from ending, its hold, and how to go on.
+pub(super) fn describe_awaited(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    offline: &RoaringBitmap,
+) -> Option<String> {
+    if let Some(undecided) = super::verdicts::describe_undecided(fleet, replica, name, bundle, offline) {
+        return Some(undecided);
+    }
+    let awaited = awaited_clusters(bundle, offline);
+    let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
+    let skip = format!("run `drover rollout skip {name} --cluster {cluster}`");
+    let absent = |state: &str, remedy: &str| {
+        let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
+        format!("{cause}; {remedy} it, or {skip}")
+    };
+    let hold = || super::own_hold(fleet, replica, name, bundle, record.number);
+    Some(match record.key {
+        _ if awaited.is_empty() => {
+            format!(
+                "is waiting for {cluster}: {}",
+                hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?.message
+            )
+        }
+        None => absent("has not joined", "join"),
+        Some(_) if record.observing => absent("only observes", "remove --observe from"),
+        Some(_) if offline.contains(record.number) => absent("is offline", "reconnect"),
+        Some(_) => {
+            let subject = with_more(format!("is waiting for {cluster}"), awaited.len() - 1);
+            format!("{subject}: {}; to go on without it, {skip}", hold()?.message)
+        }
+    })
+}
+
+/// A cluster whose turn has come in a wave that updates nobody.
+fn first_unassigned(bundle: &Bundle) -> Option<u32> {
+    let rollout = active_rollout(bundle).filter(|rollout| {
+        rollout.state == State::Running && rollout.in_flight() == 0 && !rollout.is_awaiting_approval()
+    })?;
+    let open = &rollout.members.0 - &rollout.moved.0 - &rollout.skipped.0 - &rollout.deferred.0;
+    open.iter().find(|cluster| !bundle.has_goal(*cluster))
+}
+
+/// `1 cluster` or `2 clusters`.
+pub(super) fn count_clusters(count: u64) -> String {
+    counted(count, "cluster")
+}

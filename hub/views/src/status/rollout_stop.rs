@@ -1,0 +1,216 @@
+//! Explains why a rollout failed, was aborted or was rolled back, from the bundle's history and the audit log.
+
+use hub_core::state::rollout::{Attribution, Rollout, State};
+use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, stored_text};
+use hub_desired::source::catalog::spec::OnFailure;
+use hub_desired::waves::wave_label;
+use proto_model::Digest;
+use proto_model::plural::counted;
+
+use super::StatusSource;
+use super::rollback_progress::{Extent, RollbackCheck};
+use super::rollout::state_name;
+use super::rollout_summary::RolloutState;
+
+/// The reason why a bundle's rollout does not continue without a fix or an operator.
+pub(super) struct Stop {
+    pub(super) state: RolloutState,
+    pub(super) message: String,
+    /// Whether failed clusters caused it, not an operator.
+    pub(super) is_failure: bool,
+    /// Set if a rollback followed: who requested it or what failed, as the end of a sentence.
+    pub(super) rollback_cause: Option<String>,
+}
+
+impl Stop {
+    fn new(state: RolloutState, message: String, is_failure: bool) -> Self {
+        Self { state, message, is_failure, rollback_cause: None }
+    }
+
+    fn rollback(extent: Extent, cause: String, is_failure: bool) -> Self {
+        let state = match extent {
+            Extent::Complete => RolloutState::RolledBack,
+            Extent::InProgress => RolloutState::RollingBack,
+            Extent::Incomplete => RolloutState::Failed,
+        };
+        Self { state, message: format!("{}{cause}", extent.verb()), is_failure, rollback_cause: Some(cause) }
+    }
+}
+
+/// Like [`stop`], and names the clusters that a rollback has not restored.
+pub(super) fn stop_with_clusters(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Stop> {
+    let mut stop = stop(fleet, name, bundle)?;
+    if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
+        stop.message = format!("{}; {remaining}", stop.message);
+    }
+    Some(stop)
+}
+
+/// The bundle's rollout, unless Git has returned to what the clusters run. `Fleet` then keeps the stopped rollout,
+/// because there is nothing for a new one to do.
+pub(super) fn active_rollout(bundle: &Bundle) -> Option<&Rollout> {
+    let rollout = bundle.rollout.as_deref()?;
+    let is_outdated = match rollout.state {
+        _ if rollout.is_rollback => true,
+        State::Aborted(_) => !wants_rejected_content(bundle) && !bundle.is_withdrawn(),
+        State::Failed(_) | State::Paused(_) => rollout.release != bundle.release,
+        State::Running | State::Done => false,
+    };
+    let follows_git = || bundle.queued.is_none() && bundle.pinned.is_none() && bundle.is_at_goal();
+    (!is_outdated || !follows_git()).then_some(rollout)
+}
+
+/// Whether Git asks for content in a cluster in which it failed, was aborted or was rolled back.
+pub(super) fn wants_rejected_content(bundle: &Bundle) -> bool {
+    let goal = bundle.wanted().0;
+    bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
+}
+
+/// A release digest does not tell commits apart that differ only in variables.
+pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
+    match bundle.current_revision().filter(|revision| !revision.commit.is_empty()) {
+        Some(revision) => format!("release {} of commit {:.8}", release.short(), revision.commit),
+        None => format!("release {}", release.short()),
+    }
+}
+
+pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
+    if let Some((release, by)) = &bundle.pinned {
+        let (by, target) = (attributed_to(by), pinned_name(bundle, release));
+        let cause = format!(" {by}; pinned to {target} until `drover rollback {name} --unpin`");
+        return Some(Stop::rollback(Extent::of(bundle), cause, false));
+    }
+    let rollout = active_rollout(bundle)?;
+    if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
+        return None;
+    }
+    let records = records(fleet, bundle);
+    let last_attempt = |matches: &dyn Fn(&RolloutRecord) -> bool| {
+        let at = records.iter().rposition(|record| !record.is_rollback && matches(record))?;
+        recorded_stop(fleet, name, &records, at)
+    };
+    let unknown = |state, message: &str| Stop::new(state, message.into(), false);
+    Some(match &rollout.state {
+        _ if rollout.is_rollback => last_attempt(&|_| true)
+            .filter(|stop| stop.rollback_cause.is_some())
+            .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new(), false)),
+        State::Aborted(by) if by.actor == stored_text::HUB => {
+            let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
+            let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, "this release was stopped earlier"));
+            let retry = match fleet.withdrawn_by(bundle) {
+                Some(earlier) => format!("retry it in {earlier} first"),
+                None => format!("run `drover rollout retry {name}`"),
+            };
+            let next = format!("Git still asks for that release; push a fix or {retry}");
+            Stop { message: format!("{}; {next}", stop.message), ..stop }
+        }
+        State::Failed(group) => {
+            let cause = records.last().and_then(describe_failures).map(|cause| format!(": {cause}"));
+            let mut message = format!("{} failed{}", wave_label(&rollout.policy, group), cause.unwrap_or_default());
+            if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
+                message += "; not rolled back: no cluster has an earlier release to return to";
+            }
+            Stop::new(RolloutState::Failed, message, true)
+        }
+        _ => last_attempt(&|_| true).unwrap_or_else(|| unknown(RolloutState::Aborted, "aborted")),
+    })
+}
+
+/// The bundle's earlier rollouts and its current one, oldest first.
+#[must_use]
+pub fn records(fleet: &Fleet, bundle: &Bundle) -> Vec<RolloutRecord> {
+    let current = bundle.rollout.iter().map(|one| fleet.rollout_record(bundle, one, one.ended_unix_millis));
+    bundle.history.iter().cloned().chain(current).collect()
+}
+
+/// Why `records[at]` stopped; `None` if it completed, is still in progress or made way for a newer release.
+pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<Stop> {
+    let record = records.get(at)?;
+    let failure = matches!(record.state, State::Failed(_))
+        .then(|| describe_failures(record).unwrap_or_else(|| "too many clusters failed".into()));
+    // A rollback may have been followed by one to another target.
+    let follows = |(next, number): &(&RolloutRecord, u64)| next.is_rollback && next.number == *number;
+    let rollbacks = records.iter().skip(at + 1).zip(record.number + 1..).take_while(follows).count();
+    if rollbacks > 0 {
+        let by = rolled_back_by(fleet, name, records, at + 1);
+        let is_failure = by.is_none() && failure.is_some();
+        let cause = match (by, failure) {
+            (Some(by), _) => format!(" {}", attributed_to(&by)),
+            (None, Some(failure)) => format!(": {failure}"),
+            (None, None) => String::new(),
+        };
+        let extent = Extent::of_record(fleet.bundles.get(name)?, records, at + rollbacks);
+        return Some(Stop::rollback(extent, cause, is_failure));
+    }
+    match &record.state {
+        State::Aborted(by) if !was_superseded(fleet, name, record) => {
+            let message = format!("aborted {}", attributed_to(by));
+            Some(Stop::new(RolloutState::Aborted, message, false))
+        }
+        _ => failure.map(|message| Stop::new(RolloutState::Failed, message, true)),
+    }
+}
+
+/// The operator who started the rollback `records[at]`. `None` if it was automatic, or if the audit log no longer
+/// reaches back that far.
+#[must_use]
+pub fn rolled_back_by(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<Attribution> {
+    let rollback = records.get(at).filter(|record| record.is_rollback)?;
+    let after = at.checked_sub(1).and_then(|before| records.get(before)).map_or(0, |one| one.ended_unix_millis);
+    let before = rollback.waves.first().map_or(u64::MAX, |wave| wave.began_unix_millis);
+    let mut lines = fleet.audit.iter().filter(|line| (after..=before).contains(&line.at_unix_millis));
+    let line = lines.find(|line| line.is_rollback_of(name))?;
+    Some(Attribution { actor: line.actor.clone(), reason: line.reason.clone() })
+}
+
+/// `drover rollout supersede` also leaves a rollout in the aborted state, but does not reject its release.
+fn was_superseded(fleet: &Fleet, name: &str, record: &RolloutRecord) -> bool {
+    fleet.audit.iter().any(|line| line.is_supersession_of(name, record.number))
+}
+
+fn describe_failures(record: &RolloutRecord) -> Option<String> {
+    let others = record.failed.len().saturating_sub(1) as u64 + record.failed_more;
+    Some(with_more(describe_failure(record.failed.first()?), others))
+}
+
+pub(super) fn describe_failure(failed: &FailedCluster) -> String {
+    let status = if failed.was_offline() { "offline".into() } else { failed.reason() };
+    format!("{} was {status}", failed.0)
+}
+
+/// Appends the number of other clusters that `text` does not name.
+pub(super) fn with_more(text: String, others: u64) -> String {
+    match others {
+        0 => text,
+        _ => format!("{text} (and {})", counted(others, "more cluster")),
+    }
+}
+
+pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
+    if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
+}
+
+/// The cause and next step if the bundle's release was rolled back, such as "rolled back: a was Degraded: …".
+#[must_use]
+pub fn rollback_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    stop(fleet, name, bundle).filter(|stop| stop.rollback_cause.is_some()).map(|stop| stop.message)
+}
+
+/// The `state` label under which `drover_hub_rollouts` counts a bundle. An automatic rollback counts as failed until
+/// Git has a fix.
+#[must_use]
+pub fn metric_state(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'static str> {
+    let rollout = active_rollout(bundle)?;
+    Some(if stop(fleet, name, bundle).is_some_and(|stop| stop.is_failure) {
+        "failed"
+    } else if rollout.state == State::Running && rollout.is_awaiting_approval() {
+        "approval"
+    } else {
+        state_name(&rollout.state)
+    })
+}

@@ -1,0 +1,333 @@
+//! The state of each bundle's current rollout and its cause, without computing waves.
+
+use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
+use hub_core::planner::PlannerInputs;
+use hub_core::state::rollout::{Rollout, State};
+use hub_core::state::{Bundle, Candidate, Fleet};
+use hub_desired::source::catalog::DefectReason;
+use hub_desired::waves::{title, wave_label};
+
+use super::rollout_progress::{
+    Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
+    describe_hold, describe_soak, is_wave_assigned,
+};
+use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
+use super::{Defect, StatusSource, defects};
+
+const AWAITED_CLUSTERS_MAX: usize = 20;
+
+/// Ordered worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RolloutState {
+    /// A wave exceeded its failure budget, the rollout ended with failed clusters, or a rollback cannot restore some.
+    Failed,
+    /// A rollback has not restored all clusters yet.
+    RollingBack,
+    RolledBack,
+    Aborted,
+    /// Blocked by the deletion guard, an error in Git, a metric gate without data, or an image that cannot be pulled.
+    Blocked,
+    Paused,
+    AwaitingApproval,
+    /// All waves have ended, but some clusters are offline, were skipped or cannot try the release.
+    Incomplete,
+    Running,
+    Succeeded,
+}
+
+impl RolloutState {
+    /// The value used in JSON output and metric labels.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::RollingBack => "rolling_back",
+            Self::RolledBack => "rolled_back",
+            Self::Aborted => "aborted",
+            Self::Blocked => "blocked",
+            Self::Paused => "paused",
+            Self::AwaitingApproval => "awaiting_approval",
+            Self::Incomplete => "incomplete",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+        }
+    }
+}
+
+/// A bundle's current rollout. It does not change with the mere passing of time, except when a soak ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RolloutSummary {
+    pub bundle: String,
+    /// 0 for a bundle that updates all clusters at once.
+    pub number: u64,
+    pub commit: String,
+    pub state: RolloutState,
+    /// The cause of the state; empty for `Succeeded`.
+    pub message: String,
+    /// What the verdicts do not cover, and what a rollback has left.
+    pub notes: Vec<String>,
+    /// The wave that is running or has stopped the rollout; otherwise empty.
+    pub wave: String,
+    /// The first of the offline, suspended or undecided clusters that alone keep the wave from ending.
+    pub awaited_clusters: Vec<String>,
+    pub clusters: u64,
+    pub healthy_clusters: u64,
+    pub failed_clusters: u64,
+    /// Clusters whose goal is pending.
+    pub unrendered_clusters: u64,
+    /// 0 if unknown.
+    pub start_unix_millis: u64,
+    /// 0 if the rollout has not ended, or the time is unknown.
+    pub end_unix_millis: u64,
+}
+
+/// One summary per bundle, sorted by name.
+#[must_use]
+pub fn rollout_summaries(fleet: &Fleet, replica: &impl StatusSource) -> Vec<RolloutSummary> {
+    rollout_summaries_where(fleet, replica, |_, _| true)
+}
+
+/// Like [`rollout_summaries`], for some bundles. The cost is one pass over the clusters, and one for each such bundle.
+#[must_use]
+pub fn rollout_summaries_where(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    is_wanted: impl Fn(&str, &Bundle) -> bool,
+) -> Vec<RolloutSummary> {
+    let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
+    let availability = Availability::new(fleet, inputs.connectivity.disconnected.clone());
+    let wanted = fleet.bundles.iter().filter(|(name, bundle)| is_wanted(name, bundle));
+    wanted
+        .map(|(name, bundle)| {
+            let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
+            Summarizer { fleet, replica, inputs: &inputs, availability: &availability, name, bundle, rollout, progress }
+                .summary(defects.get(name))
+        })
+        .collect()
+}
+
+struct Summarizer<'a, S> {
+    fleet: &'a Fleet,
+    replica: &'a S,
+    inputs: &'a PlannerInputs,
+    availability: &'a Availability,
+    name: &'a str,
+    bundle: &'a Bundle,
+    rollout: Option<&'a Rollout>,
+    progress: Progress,
+}
+
+impl<S: StatusSource> Summarizer<'_, S> {
+    fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
+        let (rollout, release) = (self.rollout, self.bundle.releases.back());
+        let unrendered = self.fleet.pending_clusters(self.bundle).intersection_len(&self.progress.all);
+        let unchecked = self.fleet.unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
+        let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
+            (state, message) if unrendered > 0 => {
+                (state, format!("{}; {message}", describe_rendering(unrendered, self.progress.all.len())))
+            }
+            (state, message) if unchecked > 0 => {
+                (state, format!("{}; {message}", describe_late_checks(unchecked, self.progress.all.len())))
+            }
+            activity => activity,
+        });
+        let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.last_commit());
+        let wave = rollout.and_then(|rollout| match &rollout.state {
+            State::Failed(group) => Some(title(&rollout.policy, group)),
+            _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
+        });
+        // The release of a rollback is not the one that Git asks for.
+        let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
+            Some(_) => self.progress.settled.iter().filter(|cluster| self.bundle.has_goal(*cluster)).count() as u64,
+            None => self.progress.ready.len(),
+        };
+        let start = match rollout {
+            Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
+            None => release.map(|release| release.at_unix_millis),
+        };
+        let offline = &self.inputs.connectivity.offline;
+        let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
+        let awaited = awaited.iter().filter_map(|number| self.fleet.names.get(&number).cloned());
+        RolloutSummary {
+            bundle: self.name.to_owned(),
+            number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
+            commit: commit.unwrap_or_default().to_owned(),
+            state,
+            message,
+            notes: super::verdicts::notes(
+                self.fleet,
+                self.replica,
+                self.name,
+                self.bundle,
+                &self.availability.unjudged,
+            ),
+            wave: wave.unwrap_or_default(),
+            awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).collect(),
+            clusters: self.progress.all.len(),
+            healthy_clusters: healthy,
+            unrendered_clusters: unrendered,
+            failed_clusters: self.progress.failed.len(),
+            start_unix_millis: start.unwrap_or_default(),
+            end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
+        }
+    }
+
+    /// The states that need a fix or an operator.
+    fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, String)> {
+        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
+        if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
+            let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
+            let next = fleet.next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
+            let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != bundle.goal));
+            let next = next.map(|next| {
+                format!("; commit {:.8} is {}", next.commit(), fleet.describe_eligibility(name, bundle, next))
+            });
+            let next = next.or_else(|| missing_advice(fleet, name, bundle));
+            return Some((stop.state, stop.message + &next.unwrap_or_default()));
+        }
+        if rollout.is_none_or(|rollout| rollout.state == State::Done)
+            && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)
+        {
+            return Some((RolloutState::Failed, failure));
+        }
+        if let Some(defect) = defect {
+            return Some(match defect.reason {
+                Some(DefectReason::Rendering) => {
+                    let progress = defect.message.split_once(STILL_RENDERING).map_or("", |(_, progress)| progress);
+                    (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}"))
+                }
+                _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message)),
+            });
+        }
+        operator_wait(fleet, name, bundle)
+    }
+
+    /// The state of a rollout that needs no operator.
+    fn activity(&self) -> (RolloutState, String) {
+        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
+        let waves = || {
+            Some(
+                wave_activity(fleet, replica, self.inputs, name, bundle)?
+                    + &supersede_advice(fleet, name, bundle).unwrap_or_default(),
+            )
+        };
+        let frozen =
+            super::freeze_wait(fleet, name, bundle).map(|message| match super::approval_warning(fleet, name, bundle) {
+                Some(warning) => format!("{message}; {warning}"),
+                None => message,
+            });
+        if let Some(message) = frozen.or_else(waves) {
+            return (RolloutState::Running, message);
+        }
+        if let Some(from) = bundle.promoted_from().filter(|_| {
+            self.progress.all.is_empty() && !bundle.latest_goal().is_empty() || bundle.has_only_inherited_content()
+        }) {
+            return (RolloutState::Running, format!("waiting for the first promotion from {from}"));
+        }
+        let remaining = &self.progress.all - &self.progress.ready;
+        let offline = &remaining & &self.availability.disconnected;
+        let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
+        let without_evidence = (bundle.without_evidence() & &remaining) - &offline - &skipped;
+        let updating = &remaining - &offline - &skipped - &without_evidence;
+        // The health of a cluster that has settled on an earlier release does not say why it is behind.
+        let behind =
+            updating.min().filter(|number| self.progress.settled.contains(*number) || !bundle.has_goal(*number));
+        let hold = behind.and_then(|number| describe_hold(fleet, replica, name, number));
+        if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
+            return (RolloutState::Running, message);
+        }
+        let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
+        let causes = causes.iter().filter(|(count, _)| *count > 0);
+        let causes: Vec<String> = causes
+            .map(|(count, cause)| format!("{} {cause}", count_clusters(*count)))
+            .chain(super::verdicts::describe_without_evidence(fleet, replica, name, &without_evidence))
+            .collect();
+        match causes.is_empty() {
+            true if self.progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
+            true => (RolloutState::Succeeded, String::new()),
+            false => (RolloutState::Incomplete, causes.join(", ")),
+        }
+    }
+}
+
+/// A stage that cannot start its wave may be waiting for a bundle that needs the stage's next commit.
+fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let next = fleet.next_candidate(bundle)?;
+    let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
+    let open = &rollout.members.0 - &rollout.deferred.0 - &rollout.skipped.0;
+    let is_waiting = rollout.in_flight() == 0 && open.iter().any(|cluster| !bundle.has_goal(cluster));
+    is_waiting
+        .then(|| format!("; `drover rollout supersede {name}` starts the newer commit {:.8} instead", next.commit()))
+}
+
+/// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
+/// has taken its rollback back.
+fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
+    let retry = || format!("; push a fix or run `drover rollout retry {name}`");
+    match rollout.state {
+        _ if bundle.is_withdrawn() && fleet.withdrawal(bundle).is_none() => Some(retry()),
+        _ if bundle.is_withdrawn() => {
+            let earlier = fleet.bundles.get(fleet.withdrawn_by(bundle)?)?;
+            active_rollout(earlier).is_none().then(|| "; push a fix".into())
+        }
+        _ if !bundle.is_at_goal() => None,
+        State::Paused(_) => Some(format!("; continue it with `drover rollout resume {name}`")),
+        State::Aborted(_) | State::Failed(_) if bundle.stage.is_some() && !rollout.is_rollback => Some(retry()),
+        _ => None,
+    }
+}
+
+/// The operator action that a bundle waits for, if any.
+pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
+    let rollout = active_rollout(bundle);
+    if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
+        let advice = missing_advice(fleet, name, bundle).unwrap_or_default();
+        return Some((RolloutState::Paused, format!("paused {}{advice}", attributed_to(by))));
+    }
+    if !bundle.held.is_empty() {
+        let clusters = count_clusters(bundle.held.len() as u64);
+        let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
+        return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
+    }
+    if bundle.may_be_rolled_back() && fleet.recovery.is_none() {
+        return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
+    }
+    if let Some(hold) = rollout.and_then(describe_gate_hold) {
+        let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
+        return Some((RolloutState::Blocked, format!("{hold}; if that lasts, {next}")));
+    }
+    let unattended = rollout.filter(|rollout| !rollout.is_awaiting_approval());
+    if let Some(failures) = unattended.and_then(|rollout| super::prepull::describe_failures(name, rollout)) {
+        return Some((RolloutState::Blocked, failures));
+    }
+    let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
+    let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
+    let message = format!("{wave} is waiting for approval: `drover rollout approve {name}`");
+    Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
+}
+
+fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: String) -> String {
+    super::review_notes(fleet, name, bundle).iter().fold(message, |message, note| format!("{message}; {note}"))
+}
+
+/// What a running rollout is doing; `None` if the bundle has none.
+fn wave_activity(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    inputs: &PlannerInputs,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<String> {
+    let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
+    if inputs.connectivity.is_impaired {
+        return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
+    }
+    let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
+    let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis));
+    let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
+    let activity =
+        describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());
+    let message = soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group)));
+    Some(with_review_notes(fleet, name, bundle, message))
+}

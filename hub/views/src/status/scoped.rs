@@ -1,0 +1,163 @@
+//! Limits the status views to a caller's scope.
+//!
+//! For a bundle that is only partly in the scope, the caller learns the state of its rollout, because that decides what
+//! happens to the caller's clusters. Counts cover only those clusters, and texts that can describe others are replaced.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::access::{Coverage, Visible};
+use hub_core::per_cluster::STILL_RENDERING;
+use hub_core::state::Fleet;
+use hub_core::state::rollout::Rollout;
+use hub_desired::source::catalog::DefectReason;
+use proto_model::{Health, Sync};
+use roaring::RoaringBitmap;
+
+use super::rollout_progress::{Availability, Progress, count_clusters};
+use super::rollout_stop::active_rollout;
+use super::{BundleSummary, BundleView, ClusterView, Hold, HoldKind, RolloutState, RolloutSummary, StatusSource};
+
+pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
+
+/// The replacement for the message of a defect that can name clusters outside the scope.
+pub(super) fn defect_message(reason: Option<DefectReason>) -> &'static str {
+    if reason == Some(DefectReason::Rendering) {
+        STILL_RENDERING
+    } else {
+        "an error in Git; its details are outside your scope"
+    }
+}
+
+/// The replacement for a hold's message in a partly covered bundle; `None` if it concerns only the cluster itself.
+fn hold_message(kind: HoldKind, defect: Option<DefectReason>) -> Option<&'static str> {
+    match kind {
+        HoldKind::Failed | HoldKind::Aborted => Some(STOPPED),
+        HoldKind::Wave => Some("waiting for an earlier wave or rollout"),
+        HoldKind::Slot => Some("waiting for a free slot in the wave (maxConcurrent)"),
+        HoldKind::Defect => Some(defect_message(defect)),
+        _ => None,
+    }
+}
+
+/// Drops the clusters and deployments outside the scope.
+#[must_use]
+pub fn clusters(fleet: &Fleet, visible: &Visible, mut views: Vec<ClusterView>) -> Vec<ClusterView> {
+    let mut is_partial = BTreeMap::<String, bool>::new();
+    views.retain(|view| visible.has_cluster(fleet, &view.cluster));
+    for ClusterView { cluster, bundles, .. } in &mut views {
+        bundles.retain(|view| visible.has_deployment(fleet, cluster, &view.bundle));
+        for view in bundles {
+            let find = |name: &String| visible.coverage(fleet, name) != Coverage::Full;
+            let is_partial = *is_partial.entry(view.bundle.clone()).or_insert_with_key(find);
+            deployment(fleet, visible, view, is_partial);
+        }
+    }
+    views
+}
+
+pub(super) fn restrict_hold(fleet: &Fleet, visible: &Visible, hold: &mut Hold, is_partial: bool) {
+    match hold_message(hold.kind, hold.defect).filter(|_| is_partial) {
+        Some(message) => (hold.message, hold.blocking_wave, hold.slots) = (message.into(), None, None),
+        None => hold.message = visible.mask(fleet, &hold.message),
+    }
+    hold.bundle.take_if(|other| hold.kind != HoldKind::Dependency && !visible.has_source(other));
+}
+
+fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partial: bool) {
+    if let Some(hold) = &mut view.hold {
+        restrict_hold(fleet, visible, hold, is_partial);
+    }
+    if let Some(report) = view.report.as_mut().filter(|report| !report.problems.is_empty()) {
+        for problem in &mut Arc::make_mut(report).problems {
+            problem.message = visible.mask(fleet, &problem.message);
+        }
+    }
+}
+
+/// Like [`super::bundles`], counting only the clusters in the scope.
+#[must_use]
+pub fn bundles(fleet: &Fleet, replica: &impl StatusSource, visible: &Visible) -> Vec<BundleSummary> {
+    let restrict = |summary: BundleSummary| match visible.coverage(fleet, &summary.bundle) {
+        Coverage::None => None,
+        Coverage::Full => Some(summary),
+        Coverage::Part(_) => {
+            let views = super::clusters(fleet, replica, &[], std::slice::from_ref(&summary.bundle));
+            let views: Vec<BundleView> =
+                clusters(fleet, visible, views).into_iter().flat_map(|cluster| cluster.bundles).collect();
+            let count = |holds: fn(&BundleView) -> bool| views.iter().filter(|view| holds(view)).count() as u64;
+            Some(BundleSummary {
+                clusters: count(|view| view.goal_variant.is_some()),
+                current: count(|view| view.goal_variant.is_some() && view.is_at_goal),
+                applied: count(|view| view.sync == Sync::Applied),
+                healthy: count(|view| view.health == Health::Healthy),
+                held: count(|view| view.hold.is_some()),
+                failed: count(|view| view.sync == Sync::Failed),
+                held_digest: None,
+                ..summary
+            })
+        }
+    };
+    super::bundles(fleet, replica).into_iter().filter_map(restrict).collect()
+}
+
+/// Limits a rollout's summary to the scope. `disconnected` comes from the planner's inputs.
+#[must_use]
+pub fn rollout_summary(
+    fleet: &Fleet,
+    (visible, coverage): (&Visible, &Coverage),
+    disconnected: &RoaringBitmap,
+    summary: RolloutSummary,
+) -> Option<RolloutSummary> {
+    let covered = match coverage {
+        Coverage::None => return None,
+        Coverage::Full => {
+            let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
+            return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), notes, ..summary });
+        }
+        Coverage::Part(covered) => covered,
+    };
+    let (bundle, availability) = (fleet.bundles.get(&summary.bundle)?, Availability::new(fleet, disconnected.clone()));
+    let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
+    let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
+        Some(_) => progress.settled.iter().filter(|cluster| bundle.has_goal(*cluster)).collect(),
+        None => progress.ready,
+    };
+    let [all, healthy, failed] = [progress.all, healthy, progress.failed].map(|clusters| clusters & covered);
+    let (remaining, is_in_progress) = (&all - &healthy, rollout.is_some_and(Rollout::is_in_progress));
+    let is_own_wave = rollout.is_some_and(|rollout| !rollout.members.0.is_disjoint(covered));
+    let (state, message) = match summary.state {
+        RolloutState::Paused => (summary.state, summary.message),
+        RolloutState::AwaitingApproval if is_own_wave => (summary.state, summary.message),
+        RolloutState::AwaitingApproval => (summary.state, "a wave outside your scope is waiting for approval".into()),
+        RolloutState::RollingBack | RolloutState::RolledBack | RolloutState::Aborted | RolloutState::Blocked => {
+            (summary.state, STOPPED.into())
+        }
+        RolloutState::Failed if is_in_progress || !bundle.unrestored.is_empty() => (summary.state, STOPPED.into()),
+        _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
+        _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len()))),
+        _ if all.is_empty()
+            && bundle.promoted_from().is_some()
+            && bundle.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
+        {
+            (RolloutState::Running, "waiting for the first promotion".into())
+        }
+        _ if remaining.is_empty() => (RolloutState::Succeeded, String::new()),
+        _ if remaining.is_subset(&availability.disconnected) => {
+            (RolloutState::Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())))
+        }
+        _ => (RolloutState::Running, format!("{} not ready", count_clusters(remaining.len()))),
+    };
+    Some(RolloutSummary {
+        state,
+        message,
+        wave: if is_own_wave { summary.wave } else { String::new() },
+        awaited_clusters: Vec::new(),
+        notes: Vec::new(),
+        clusters: all.len(),
+        healthy_clusters: healthy.len(),
+        failed_clusters: failed.len(),
+        unrendered_clusters: fleet.pending_clusters(bundle).intersection_len(&all),
+        ..summary
+    })
+}

@@ -1,0 +1,165 @@
+//! Views of promotion: the stages of each pipeline, and what a cluster or a commit waits for.
+
+use hub_core::state::rollout::{Attribution, State};
+use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
+use roaring::RoaringBitmap;
+
+use super::ClusterBundle;
+use super::hold::{Hold, HoldKind, hold};
+use super::review::is_tested_upstream;
+use super::rollout_holds::{approval_hint, stopped_hold};
+use super::rollout_summary::operator_wait;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StageView {
+    pub bundle: String,
+    pub promoted_from: Option<String>,
+    /// The first stage.
+    pub pipeline: String,
+    /// The number of stages before this one.
+    pub depth: u32,
+    /// The commit of the goal in force; `None` before the first promotion.
+    pub commit: Option<String>,
+    pub is_proven: bool,
+    pub hotfix: Option<Attribution>,
+    /// The newest eligible commit.
+    pub next: Option<String>,
+    /// The commits that await promotion, newest first.
+    pub candidates: Vec<CandidateView>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CandidateView {
+    pub commit: String,
+    pub at_unix_millis: u64,
+    pub state: Eligibility,
+    pub message: String,
+    /// The clusters for which it differs from the promoted commit.
+    pub changed_clusters: u64,
+}
+
+/// Sorted by pipeline, depth and name.
+#[must_use]
+pub fn stages(fleet: &Fleet) -> Vec<StageView> {
+    let mut views: Vec<StageView> = fleet.bundles.keys().filter_map(|name| stage(fleet, name)).collect();
+    views.sort_by_cached_key(|view| (view.pipeline.clone(), view.depth));
+    views
+}
+
+/// `None` if the bundle is in no pipeline.
+#[must_use]
+pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
+    let bundle = fleet.bundles.get(name)?;
+    let (stage, current) = (bundle.stage.as_ref()?, bundle.current_candidate());
+    let view = |candidate: &Candidate| {
+        let state = fleet.eligibility(bundle, candidate).0;
+        let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
+        let mut message = fleet.describe_eligibility(name, bundle, candidate);
+        if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
+        {
+            message += "; untested: it changes no earlier stage";
+        }
+        CandidateView {
+            commit: candidate.commit().to_owned(),
+            at_unix_millis: candidate.at_unix_millis,
+            state,
+            message,
+            changed_clusters,
+        }
+    };
+    let commit = current.map(Candidate::commit).or_else(|| Some(bundle.current_revision()?.commit.as_str()));
+    Some(StageView {
+        bundle: name.to_owned(),
+        promoted_from: stage.from.clone(),
+        pipeline: fleet.earlier_stages(bundle).last().unwrap_or(name).to_owned(),
+        depth: fleet.earlier_stages(bundle).map(|_| 1_u32).sum(),
+        commit: commit.filter(|commit| !commit.is_empty()).map(str::to_owned),
+        is_proven: current.is_some_and(|current| current.outcome == Outcome::Proven),
+        hotfix: current.and_then(|current| current.hotfix.clone()),
+        next: fleet.next_candidate(bundle).map(|next| next.commit().to_owned()),
+        candidates: stage.waiting().rev().map(view).collect(),
+    })
+}
+
+fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBitmap> {
+    let changed = candidate.content.as_ref()?.goal.changed_keys(bundle.wanted().0);
+    Some(changed.filter(|cluster| bundle.latest_goal().contains_key(cluster)).collect())
+}
+
+/// For a cluster that has all that was promoted. The text does not depend on other bundles, so neither does its row.
+pub(super) fn promotion_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (bundle, number) = (target.bundle, target.record.number);
+    bundle.promoted_from()?;
+    let assigned = bundle.assigned.get(&number);
+    let has_promoted = bundle.has_goal(number) && bundle.wanted().0.get(&number) == assigned;
+    (has_promoted && bundle.latest_goal().get(&number) != assigned).then(|| awaited_promotion(target))?
+}
+
+/// Also names what the stage's own rollout needs before it can take another commit.
+pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let from = target.bundle.promoted_from()?;
+    let name = target.name;
+    let own = super::rollout_stop::active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
+        State::Running if rollout.is_awaiting_approval() => {
+            Some(format!("an earlier commit {}", approval_hint(target, rollout)))
+        }
+        State::Paused(_) => Some(stopped_hold(name, rollout)?.message),
+        State::Failed(_) | State::Aborted(_) => {
+            Some(format!("the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"))
+        }
+        State::Running | State::Done => None,
+    });
+    let own = own.map(|own| format!("; {own}")).unwrap_or_default();
+    let message = format!("the newest commit is waiting for promotion from {from}{own}");
+    Some(Hold { bundle: Some(from.to_owned()), ..hold(HoldKind::Promotion, None, message) })
+}
+
+/// A commit that a later stage has not promoted.
+pub(super) struct Unpromoted {
+    /// The clusters that it changes, or may change.
+    pub(super) clusters: RoaringBitmap,
+    pub(super) message: String,
+    /// Whether it will not be promoted without a fix or an operator.
+    pub(super) has_failed: bool,
+}
+
+/// `includes` tells whether another commit is this one or a later one.
+pub(super) fn unpromoted(
+    fleet: &Fleet,
+    (name, bundle): (&str, &Bundle),
+    commit: &str,
+    includes: impl Fn(&str) -> bool,
+) -> Option<Unpromoted> {
+    let (from, stage) = (bundle.promoted_from()?, bundle.stage.as_ref()?);
+    let own = stage.candidates.iter().rfind(|candidate| candidate.has_commit(commit));
+    let is_promoted = match (own, stage.get(stage.promoted)) {
+        // A later fix does not make a withdrawn commit succeed.
+        (Some(own), _) if own.revisions.is_empty() && fleet.eligibility(bundle, own).0 == Eligibility::RolledBack => {
+            false
+        }
+        (Some(own), _) => own.number <= stage.promoted,
+        (None, Some(promoted)) => promoted.commits.iter().any(|other| includes(other)),
+        (None, None) => bundle.last_commit().is_some_and(&includes),
+    };
+    if is_promoted {
+        return None;
+    }
+    let clusters = own.and_then(|own| changed_clusters(bundle, own));
+    let clusters = clusters.unwrap_or_else(|| bundle.latest_goal().keys().copied().collect());
+    let (cause, has_failed) = match own.map(|own| (own, fleet.eligibility(bundle, own).0)) {
+        _ if bundle.pinned.is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
+        Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
+            (fleet.describe_eligibility(name, bundle, own), true)
+        }
+        Some((_, Eligibility::Eligible)) => {
+            let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
+            (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)
+        }
+        Some((own, state)) => (
+            fleet.describe_eligibility(name, bundle, own),
+            matches!(state, Eligibility::Failed | Eligibility::RolledBack),
+        ),
+        None => (format!("waiting for a newer commit from {from}"), false),
+    };
+    Some(Unpromoted { clusters, message: format!("not promoted: {cause}"), has_failed })
+}

@@ -1,0 +1,99 @@
+//! Describes suspensions: those set at the hub, which are in `Fleet`, and those set in the cluster, which its spoke
+//! reports.
+
+use hub_core::state::{Fleet, Suspension};
+use proto_model::protocol_text::SUSPENDED_LOCALLY;
+use proto_model::suspend::CLUSTER;
+use proto_model::{ProblemReason, Report, time};
+
+use super::hold::hold;
+use super::{Connection, Hold, HoldKind};
+
+/// The scope, times, actor and reason are known only for suspensions set at the hub.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SuspensionView {
+    /// Whether it was set at the hub, as opposed to in the cluster.
+    pub at_hub: bool,
+    pub whole_cluster: bool,
+    pub since_unix_millis: Option<u64>,
+    pub until_unix_millis: Option<u64>,
+    pub by: String,
+    pub reason: String,
+    /// The full description for operators.
+    pub message: String,
+    /// Whether the spoke is too old to honour it.
+    pub is_ignored: bool,
+}
+
+/// All suspensions that cover a bundle in a cluster.
+pub(super) fn of_bundle(
+    fleet: &Fleet,
+    (cluster, bundle): (&str, &str),
+    connection: Option<&Connection>,
+    reported_suspended: bool,
+    report: Option<&Report>,
+) -> Vec<SuspensionView> {
+    let found = fleet.suspension(cluster, bundle);
+    let mut all: Vec<SuspensionView> =
+        found.map(|(scope, one)| at_hub(cluster, scope, one, connection, reported_suspended)).into_iter().collect();
+    let mut problems = report.into_iter().flat_map(|report| &report.problems);
+    let local = problems.find(|problem| problem.reason == Some(ProblemReason::SuspendedLocally));
+    // An older spoke reports only the flag, without details.
+    let message = match local.map(|problem| problem.message.trim_start_matches(SUSPENDED_LOCALLY)) {
+        Some(rest) => format!("suspended in the cluster until {rest}; run `drover-spoke resume` there to end it"),
+        None if reported_suspended && all.is_empty() => {
+            "suspended in the cluster; run `drover-spoke status` there to see until when".to_owned()
+        }
+        None => return all,
+    };
+    all.push(SuspensionView { message, ..SuspensionView::default() });
+    all
+}
+
+/// The hold for a suspension of the whole cluster.
+pub(super) fn of_cluster(fleet: &Fleet, cluster: &str, connection: Option<&Connection>) -> Option<Hold> {
+    let one = fleet.suspensions.get(cluster)?.get(CLUSTER)?;
+    Some(hold_of(&at_hub(cluster, CLUSTER, one, connection, true)))
+}
+
+pub(super) fn hold_of(one: &SuspensionView) -> Hold {
+    Hold {
+        until_unix_millis: one.until_unix_millis,
+        by: Some(one.by.clone()).filter(|by| !by.is_empty()),
+        ..hold(HoldKind::Suspended, one.since_unix_millis, one.message.clone())
+    }
+}
+
+/// `is_confirmed`: the spoke has reported the suspension, or there is no bundle to report it for.
+fn at_hub(
+    cluster: &str,
+    scope: &str,
+    one: &Suspension,
+    connection: Option<&Connection>,
+    is_confirmed: bool,
+) -> SuspensionView {
+    let whole_cluster = scope == CLUSTER;
+    let bundle = if whole_cluster { String::new() } else { format!(" {scope}") };
+    let scope_note = if whole_cluster { " (whole cluster)" } else { "" };
+    let reason = if one.reason.is_empty() { String::new() } else { format!(": {}", one.reason) };
+    let until = time::utc(one.until_unix_millis);
+    let is_ignored = connection.is_some_and(|one| one.connected && one.ignores_suspensions);
+    let ignored = match () {
+        () if is_ignored => " (the spoke is too old to support suspensions and still corrects drift)",
+        () if !is_confirmed => " (not yet confirmed by the spoke, which corrects drift until then)",
+        () => "",
+    };
+    SuspensionView {
+        at_hub: true,
+        whole_cluster,
+        since_unix_millis: Some(one.at_unix_millis),
+        until_unix_millis: Some(one.until_unix_millis),
+        by: one.actor.clone(),
+        reason: one.reason.clone(),
+        message: format!(
+            "suspended until {until} by {}{scope_note}{reason}; run `drover resume {cluster}{bundle}` to end it{ignored}",
+            one.actor
+        ),
+        is_ignored,
+    }
+}

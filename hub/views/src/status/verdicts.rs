@@ -1,0 +1,109 @@
+//! Words the verdicts that are neither proof nor failure, and the notes on what a verdict does not cover.
+
+use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, Fleet};
+use roaring::RoaringBitmap;
+
+use super::StatusSource;
+use super::rollout_progress::is_wave_assigned;
+use super::rollout_stop::with_more;
+
+/// Why a cluster cannot try its release, with the way out in that cluster.
+pub(super) fn no_evidence(report: Option<&proto_model::Report>) -> String {
+    let cause = report.and_then(|report| report.release.notes.first());
+    cause.map_or_else(|| "no evidence for or against the release".into(), |cause| format!("no evidence: {cause}"))
+}
+
+/// Names the first of some clusters without evidence.
+pub(super) fn describe_without_evidence(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    clusters: &RoaringBitmap,
+) -> Option<String> {
+    let cluster = fleet.names.get(&clusters.min()?)?;
+    Some(format!(
+        "{}: {}",
+        with_more(cluster.clone(), clusters.len() - 1),
+        no_evidence(replica.report(cluster, name).as_deref())
+    ))
+}
+
+/// The updated clusters without a verdict that the current wave waits for; empty if others are still updating.
+pub(super) fn undecided(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+    let Some(rollout) =
+        bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())
+    else {
+        return RoaringBitmap::new();
+    };
+    let without = bundle.without_evidence() - &rollout.skipped.0;
+    let interrupted = (bundle.interrupted(offline) & &rollout.blocked.0) - &rollout.skipped.0;
+    if rollout.in_flight() > without.len() + interrupted.len() {
+        return RoaringBitmap::new();
+    }
+    let take_slots = 2 * without.len() > rollout.moved.0.len() && !is_wave_assigned(bundle, rollout);
+    let awaited = interrupted & &rollout.members.0;
+    if bundle.awaits_evidence() || take_slots { awaited | without } else { awaited }
+}
+
+/// Continues "wave NAME" with one of those clusters.
+pub(super) fn describe_undecided(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    offline: &RoaringBitmap,
+) -> Option<String> {
+    let awaited = undecided(bundle, offline);
+    let (cluster, known) = fleet.by_number(awaited.min()?)?;
+    let cause = match bundle.verdicts.no_evidence.contains(known.number) {
+        true => describe_without_evidence(fleet, replica, name, &awaited)?,
+        false => with_more(format!("{cluster}, which went offline during its soak"), awaited.len() - 1),
+    };
+    Some(format!("is waiting for {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`"))
+}
+
+/// Clusters whose reports are read for a rollout's notes. Most have the same ones.
+const NOTED_CLUSTERS_MAX: usize = 20;
+
+/// `unjudged` are the clusters whose spoke is too old for verdicts.
+pub(super) fn notes(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    unjudged: &RoaringBitmap,
+) -> Vec<String> {
+    let verdicts = &bundle.verdicts;
+    // The notes of a cluster that is still to be updated are about an earlier release.
+    let is_current = |cluster: &u32| {
+        bundle.has_goal(*cluster) || !bundle.is_soaking() || verdicts.with_kept_objects.contains(*cluster)
+    };
+    let noted =
+        verdicts.no_evidence.0.iter().chain(&verdicts.with_notes.0 - &verdicts.no_evidence.0).filter(is_current);
+    let mut found: Vec<(String, &str, bool)> = Vec::new();
+    for cluster in noted.take(NOTED_CLUSTERS_MAX).filter_map(|number| fleet.names.get(&number)) {
+        for note in
+            replica.report(cluster, name).iter().flat_map(|report| &report.release.notes).map(ToString::to_string)
+        {
+            match found.iter_mut().find(|(known, ..)| *known == note) {
+                Some((.., is_shared)) => *is_shared = true,
+                None => found.push((note, cluster, false)),
+            }
+        }
+    }
+    let line = |(note, cluster, is_shared): (String, &str, bool)| {
+        format!("{cluster}{}: {note}", if is_shared { " and others" } else { "" })
+    };
+    let mut notes: Vec<String> = found.into_iter().take(proto_model::verdict::NOTES_MAX).map(line).collect();
+    if verdicts.with_kept_objects.0.iter().any(|cluster| bundle.deletable_kept(cluster).is_some()) {
+        notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
+    }
+    let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
+    if let Some(cluster) = old.min().and_then(|number| fleet.names.get(&number)) {
+        notes.push(format!("{}: {OLD_SPOKE}", with_more(cluster.clone(), old.len() - 1)));
+    }
+    notes
+}
+
+const OLD_SPOKE: &str = "judged by health alone, because the spoke is older than 0.3.0";
