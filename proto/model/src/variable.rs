@@ -66,7 +66,7 @@ impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(match Stored::deserialize(deserializer)? {
             Stored::Text(text) => Self::Text(text),
-            Stored::Number(text) if text.len() <= 64 => Self::Number(text),
+            Stored::Number(text) if text.len() <= crate::limits::NUMBER_BYTES_MAX => Self::Number(text),
             Stored::Number(_) => return Err(de::Error::custom("number is longer than 64 digits")),
             Stored::Bool(value) => Self::Bool(value),
             Stored::Secret => Self::Secret,

@@ -25,11 +25,13 @@ use crate::port::event::EventSubject;
 use crate::port::playbook::PlaybookOutput;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use crate::prepull::Prepull;
-use crate::reconcile::StrayLists;
 use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
 use crate::tree::{Scope, Subject, TreeRead};
+
+/// Objects that no assignment accounts for, with their prune policies, by bundle.
+pub(crate) type StrayLists = BTreeMap<String, BTreeMap<Identity, Prune>>;
 
 /// The on-demand requests from the hub that the spoke answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

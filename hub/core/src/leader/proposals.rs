@@ -23,7 +23,7 @@ use crate::state::command::{
     BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
 };
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
+use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, stored_text};
 
 use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
@@ -277,11 +277,8 @@ impl ProposalQueue {
                     self.dirty.extend(waiting.map(|(name, _)| name.clone()));
                 }
             }
-            Some(Command::Prepull { bundle, .. }) => {
+            Some(Command::Prepull { bundle, .. } | Command::MetricGate(GateResult { bundle, .. })) => {
                 self.dirty.insert(bundle.clone());
-            }
-            Some(Command::MetricGate(result)) => {
-                self.dirty.insert(result.bundle.clone());
             }
             Some(Command::Level(_) | Command::SpokeRules { .. } | Command::Observing { .. } | Command::Freeze(_)) => {
                 self.all_dirty = true

@@ -126,11 +126,8 @@ impl Fleet {
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
             Command::Notify(command) => self.apply_notify(command)?,
             Command::AgeRecipients { cluster, incarnation, session, recipients } => {
-                self.set_age_recipients(
-                    cluster,
-                    SessionId { incarnation: *incarnation, number: *session },
-                    recipients,
-                )?;
+                let session = SessionId { incarnation: *incarnation, number: *session };
+                self.set_age_recipients(cluster, session, recipients)?;
             }
             Command::Profile { cluster, incarnation, session, profile } => {
                 self.set_profile(cluster, SessionId { incarnation: *incarnation, number: *session }, profile)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto_model::bind::{BindError, Problem, Use, check_value};
-use proto_model::{Value, Variables, limits};
+use proto_model::{Variables, limits};
 
 use super::early_binding::NeededVariable;
 use super::meta::VariantMeta;
@@ -67,11 +67,7 @@ impl<'a> VariableChecker<'a> {
 
     /// The sizes that a spoke refuses.
     fn size_problems(&self, table: &Variables) -> Vec<String> {
-        let max = limits::NUMBER_BYTES_MAX;
-        let numbers = table.0.iter().filter(|(_, value)| matches!(value, Value::Number(text) if text.len() > max));
-        let mut found = Vec::from_iter(
-            numbers.map(|(name, _)| format!("variable {name} is a number of more than {max} characters; quote it")),
-        );
+        let mut found = Vec::new();
         let longest = table.0.values().map(|value| value.text().len()).max().unwrap_or_default();
         if longest.saturating_mul(self.references_max) > limits::BINDING_BYTES_MAX {
             let large =

@@ -183,6 +183,6 @@ mod tests {
             assert!(found.starts_with("cluster b: ") && found.contains(expected), "{expected}: {found}");
         }
         let found = lint(&format!("1.{}", "5".repeat(70)), 1, "ConfigMap", "data/a", 1);
-        assert!(found.contains("more than 64 characters; quote it"), "{found}");
+        assert!(found.contains("number is longer than 64 digits"), "{found}");
     }
 }

@@ -269,9 +269,10 @@ impl Bundle {
 
     /// The hub no longer knows the bundle. Its objects stay in the cluster and in the inventory, and are not reconciled.
     pub(super) fn unassign(&mut self) {
-        let Self { installed, variant, account, mut objects, hooks, unsaved_since, .. } = std::mem::take(self);
+        let Self { installed, variant, account, mut objects, hooks, unsaved_since, strays, .. } = std::mem::take(self);
         objects.values_mut().for_each(|object| object.target = None);
-        *self = Self { installed, variant, account, objects, hooks, unsaved_since, ..Self::default() };
+        *self = Self { installed, variant, account, objects, hooks, unsaved_since, strays, ..Self::default() };
+        self.was_unassigned = true;
     }
 
     pub(super) fn mark_unsaved(&mut self, now: u64) {

@@ -39,7 +39,7 @@ use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Report, ansible};
 
-use crate::backend::{Backend, DiffPolicy, Env, Loaded};
+use crate::backend::{Backend, DiffPolicy, Env, Loaded, StrayLists};
 use crate::context::Context;
 use crate::effect::Now;
 use crate::ledger::inventory::PermitUsage;
@@ -66,7 +66,6 @@ use recovery::InventoryRecovery;
 use request::Request;
 use scheduler::RequestScheduler;
 use strays::StrayFinder;
-pub(crate) use strays::StrayLists;
 use watches::Watches;
 
 #[derive(Default)]
@@ -119,10 +118,7 @@ impl Backend for Reconciler {
         for name in &commit.forgotten {
             match self.bundles.get_mut(name) {
                 // The hub never knew about these objects: the cluster left the fleet and rejoined.
-                Some(bundle) if !bundle.objects.is_empty() || !bundle.strays.is_empty() => {
-                    bundle.unassign();
-                    bundle.was_unassigned = true;
-                }
+                Some(bundle) if !bundle.objects.is_empty() || !bundle.strays.is_empty() => bundle.unassign(),
                 _ => drop(self.bundles.remove(name)),
             }
             self.requests.forget_bundle(name);

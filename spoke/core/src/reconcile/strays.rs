@@ -18,15 +18,12 @@ use proto_model::{Identity, name as names};
 use super::bundle_state::{Bundle, Bundles};
 use super::object_state::ObjectState;
 use super::queue::WorkQueue;
-use crate::backend::Env;
+use crate::backend::{Env, StrayLists};
 use crate::effect::Effect;
 use crate::ledger::Ledger;
 use crate::ledger::inventory::Tracked;
 use crate::limits;
 use crate::port::{Failure, Live, Marked, Observation};
-
-/// Objects with their prune policies, by bundle.
-pub(crate) type StrayLists = BTreeMap<String, BTreeMap<Identity, Prune>>;
 
 #[derive(Debug, Default)]
 pub(super) struct StrayFinder {

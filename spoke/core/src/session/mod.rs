@@ -57,7 +57,7 @@ struct Stream {
     reports_due_at: Option<u64>,
     fields: FieldSender,
     /// The hub's copy, which holds for one generation.
-    sent_strays: crate::reconcile::StrayLists,
+    sent_strays: crate::backend::StrayLists,
     strays_generation: u64,
     /// The change being received.
     inbox: Option<Inbox>,

@@ -409,7 +409,7 @@ fn a_bundle_unknown_to_the_hub_is_kept() {
     let forget = world.delta(&[], &["main/web"]);
     world.log();
     world.hub(proto_model::delta::ToSpoke::Delta(forget));
-    assert_eq!(world.log(), ["store ledger -bundle/main/web", "send Ack 2"]);
+    assert_eq!(world.log(), ["store ledger -bundle/main/web", "send Ack 2", "send Strays main/web"]);
     world.advance(60_000);
     assert!(world.deletes().is_empty());
     // The root record is lost, but the inventory remains.
