@@ -327,8 +327,10 @@ impl ObjectState {
 
     /// Records the UID of a live object with our marks. Returns whether the inventory changed.
     pub(super) fn record_uid(&mut self, uid: &str) -> bool {
-        // The object was replaced, for example by a restore, so the record of the last apply does not describe it.
-        if self.target.is_some() && self.tracked.uid.is_some() && !self.has_uid(uid) {
+        // The object was replaced, for example by a restore, so the record of the last apply does not describe it. Its
+        // managedFields can match that record although its values do not. The old UID is gone if the deletion was seen.
+        let is_recorded = self.tracked.uid.is_some() || self.tracked.applied.is_some();
+        if self.target.is_some() && is_recorded && !self.has_uid(uid) {
             self.forget_instance();
         }
         if self.tracked.uid.is_some() {

@@ -48,6 +48,26 @@ fn durable(world: &World) -> Vec<String> {
     Ledger::decode(&world.records[ROOT_KEY]).unwrap().suspensions.into_keys().collect()
 }
 
+/// Velero recreates an object with its earlier values and its `managedFields`, which name the same fields as today.
+#[test]
+fn object_that_was_restored_meanwhile_is_applied_again() {
+    let mut world = web();
+    let (identity, mut backup) = (world.find("a"), world.object_mut("a").clone());
+    world.assign("main/web", Settings::default(), &[config("a", "2"), config("b", "1")]);
+    let current = world.object_mut("a").clone();
+    suspend(&mut world, None, HOUR);
+    world.destroy("a");
+    world.advance(5_000);
+    backup.uid = "restored".into();
+    backup.managed = current.managed;
+    world.objects.insert(identity, backup);
+    world.touch("a");
+    world.advance(5_000);
+    resume(&mut world, None);
+    world.advance(5_000);
+    assert_eq!(world.object_mut("a").manifest["data"], current.manifest["data"]);
+}
+
 #[test]
 fn confirms_and_reports_suspension_once_durable() {
     let mut world = web();
