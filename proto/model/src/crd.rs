@@ -12,6 +12,9 @@ pub const KIND: &str = "CustomResourceDefinition";
 pub const MAY_DROP: &str = "drover.dev/may-drop";
 
 const PRESERVES_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
+/// Gives an object the [`IMPLICIT_FIELDS`], which the top level always has.
+const EMBEDDED_RESOURCE: &str = "x-kubernetes-embedded-resource";
+const IMPLICIT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 /// The outermost fields and versions of `full` that `copy` lacks, no longer serves, or gives another type.
 #[must_use]
@@ -42,9 +45,17 @@ fn walk(path: &str, full: &Json, copy: &Json, found: &mut Vec<String>) {
     if copy.is_null() || full["type"] != copy["type"] && !is_widened {
         return found.push(path.to_owned());
     }
+    let is_embedded = full[EMBEDDED_RESOURCE] == true;
+    if is_embedded && copy[EMBEDDED_RESOURCE] != true && path.contains('.') {
+        let is_kept = |name: &str| match &copy["properties"][name] {
+            Json::Null => copy[PRESERVES_UNKNOWN] == true,
+            field => name != "metadata" || field[PRESERVES_UNKNOWN] == true,
+        };
+        found.extend(IMPLICIT_FIELDS.iter().filter(|name| !is_kept(name)).map(|name| format!("{path}.{name}")));
+    }
+    let has_implicit_fields = !path.contains('.') || is_embedded || copy[EMBEDDED_RESOURCE] == true;
     for (name, field) in full["properties"].as_object().into_iter().flatten() {
-        let is_implicit = !path.contains('.') && ["apiVersion", "kind", "metadata"].contains(&name.as_str());
-        if !is_implicit {
+        if !has_implicit_fields || !IMPLICIT_FIELDS.contains(&name.as_str()) {
             walk(&format!("{path}.{name}"), field, &copy["properties"][name], found);
         }
     }
@@ -100,6 +111,9 @@ mod tests {
             (json!({"additionalProperties": true}), json!({}), "v1.spec.*"),
             (json!({"type": "string"}), json!({"type": "integer"}), "v1.spec"),
             (json!({"type": "string"}), json!({"x-kubernetes-int-or-string": true}), ""),
+            (json!({EMBEDDED_RESOURCE: true}), json!({}), "v1.spec.apiVersion v1.spec.kind v1.spec.metadata"),
+            (json!({EMBEDDED_RESOURCE: true}), json!({PRESERVES_UNKNOWN: true}), ""),
+            (json!({}), json!({EMBEDDED_RESOURCE: true}), ""),
             (json!({"description": "new"}), json!({"description": "old"}), ""),
         ] {
             assert_eq!(missing(&with_spec(&full), &with_spec(&copy)).join(" "), expected, "{full} {copy}");

@@ -85,6 +85,22 @@ pub async fn a_conflicting_copy_waits_for_approval(world: &World) {
     driver.until_summary_of(BACKUP, "uses the manifest of bundle main/web").await;
 }
 
+pub async fn a_field_stays_when_the_last_copy_with_it_leaves(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let full = [copy(world, "size zone")];
+    driver.assign_all(permit_all(), &[(BACKUP, Settings::default(), &full), (BUNDLE, Settings::default(), &full)]);
+    driver.until_summary_of(BACKUP, APPLIED_HEALTHY).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
+    assign(&mut driver, BACKUP, &[copy(world, "size")]);
+    until_skipped(&mut driver, world, BACKUP, APPLIED_HEALTHY, "v1.spec.zone of bundle main/web").await;
+
+    driver.remove();
+    until_skipped(&mut driver, world, BACKUP, APPLIED_HEALTHY, "v1.spec.zone of bundle main/web; update this copy")
+        .await;
+    let crd = world.object(&object::identity(&full[0]).unwrap()).await;
+    assert_eq!(crd["metadata"]["generation"], 1, "the schema must not change, even briefly");
+}
+
 pub async fn a_field_goes_once_all_copies_drop_it(world: &World) {
     let mut driver = Driver::new(world).await;
     let [old, new] = ["size", "size zone"].map(|fields| [copy(world, fields)]);

@@ -82,6 +82,7 @@ macro_rules! conformance_cases {
             contents: crd_contents_list_foreign_objects
             crds: an_older_copy_takes_no_field
             crds: a_conflicting_copy_waits_for_approval
+            crds: a_field_stays_when_the_last_copy_with_it_leaves
             crds: a_field_goes_once_all_copies_drop_it
             spoke: failed_preflight_changes_nothing
             spoke: job_is_kept_when_its_replacement_is_invalid

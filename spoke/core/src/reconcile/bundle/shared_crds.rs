@@ -10,7 +10,7 @@
 //! | `backup` | `size`, `zone`, `tier` | applied |
 //! | `backup` | `size` | skipped, and the bundle goes on |
 //! | `backup` | `size`, `tier` | skipped, and the release waits, because it may need `tier` |
-//! | `storage` | `size` | applied, unless another bundle's copy has `zone` |
+//! | `storage` | `size` | applied, unless another bundle's copy has `zone`, or had it when that bundle left |
 
 use proto_model::{Identity, crd};
 use serde_json::Value as Json;
@@ -58,16 +58,15 @@ impl BundleReconciler<'_> {
         if lost.is_empty() {
             return None;
         }
-        let (other, lost) = self
-            .rival_with_fields(identity, installed, &copy, &lost)
-            .or_else(|| Some((self.other_author(identity, installed)?.to_owned(), lost)))?;
+        let rival = self.rival_with_fields(identity, installed, &copy, &lost);
+        let remedy = if rival.is_some() { "update the older copy, set `skipCrds`" } else { "update this copy" };
+        let (other, lost) = rival.or_else(|| Some((self.other_author(identity, installed)?.to_owned(), lost)))?;
         let release = &self.bundles.get(self.name)?.release.state;
         let is_new_release =
             !release.has_passed && release.rollback.is_none() && self.ledger.reverted(self.name).is_none();
         let adds_fields = crd::missing(&copy, installed).iter().any(|path| !path.ends_with(".*"));
         let message = format!(
-            "stays as installed: this copy lacks {} of bundle {other}; update the older copy, set `skipCrds`, or approve with \
-             the annotation {}",
+            "stays as installed: this copy lacks {} of bundle {other}; {remedy}, or approve with the annotation {}",
             crd::list(&lost, 2),
             crd::MAY_DROP
         );
@@ -116,11 +115,13 @@ impl BundleReconciler<'_> {
         })
     }
 
-    /// The bundle that installed the live versions, unless they are this bundle's own.
+    /// The bundle that installed the live versions. If this one did too, only a bundle that has left counts: it never
+    /// gave up the fields, and resources may still use them.
     fn other_author<'a>(&self, identity: &Identity, installed: &'a Json) -> Option<&'a str> {
         let is_own = |author: &str| author == self.name || self.owners().replaces(self.name, author);
         if managers(installed, VERSIONS).any(is_own) {
-            return None;
+            let has_copy = |author: &str| self.owners().claimants(identity).any(|claimant| claimant == author);
+            return managers(installed, VERSIONS).find(|author| !is_own(author) && !has_copy(author));
         }
         // After an edit by hand no bundle owns the versions. Only a copy that was in force may correct that.
         let object = self.object(identity)?;
