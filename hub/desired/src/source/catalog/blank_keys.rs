@@ -81,7 +81,14 @@ fn harmless(kind: Kind) -> &'static [&'static str] {
     }
 }
 
+/// A patch has no schema. Without one of these fields, its `target` selects more objects, which the patch may delete.
+const PATCH_TARGET_FIELDS: [&str; 5] = ["annotationSelector", "kind", "labelSelector", "name", "namespace"];
+
 fn is_harmless(kind: Kind, path: &str) -> bool {
+    let target_field = path.trim_start_matches("overrides.").strip_prefix("patches.target.");
+    if target_field.is_some_and(|field| PATCH_TARGET_FIELDS.contains(&field)) {
+        return false;
+    }
     harmless(kind).iter().any(|field| match field.strip_suffix(".*") {
         Some(parent) => path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')),
         None => *field == path,

@@ -139,19 +139,30 @@ pub(super) fn readable_part(node: &Node) -> Option<FreezeSpec> {
     Some(spec)
 }
 
+/// `lint` says this too, although the hub may know a valid version.
+const WITHOUT_VALID_VERSION: &str =
+    "holds its clusters without the fields that are invalid, or extends a valid version that the hub has read,";
+
 /// What stays in force for an invalid Freeze, with a note that says so. `None` if that is its last valid version.
 pub(super) fn stand_in(partial: Declared<FreezeSpec>, last: &Catalog) -> Option<(Declared<FreezeSpec>, Defect)> {
     let note = |effect: &str| {
         partial.defect("spec", format!("Freeze {} {effect} until this document is fixed", partial.name)).as_note()
     };
     let Some(valid) = last.freezes.get(&partial.name).filter(|last| last.spec.reason != partial.spec.reason) else {
-        return Some((partial.clone(), note("holds its clusters, without the fields that are invalid,")));
+        return Some((partial.clone(), note(WITHOUT_VALID_VERSION)));
     };
-    // The edit may have been meant to extend it.
-    let ((_, end), (_, new_end)) = (valid.spec.bounds(), partial.spec.bounds());
-    let spec = FreezeSpec { until: partial.spec.until.clone(), ..valid.spec.clone() };
-    (new_end.unwrap_or(u64::MAX) > end?).then(|| {
-        (Declared { spec, ..valid.clone() }, note("keeps its last valid version, also past that version's end,"))
+    // The edit may have been meant to extend it, at either end.
+    let (start, end) = valid.spec.bounds();
+    let (new_start, new_end) = partial.spec.bounds();
+    let mut spec = valid.spec.clone();
+    if new_start < start {
+        spec.from.clone_from(&partial.spec.from);
+    }
+    if new_end.unwrap_or(u64::MAX) > end.unwrap_or(u64::MAX) {
+        spec.until.clone_from(&partial.spec.until);
+    }
+    (spec != valid.spec).then(|| {
+        (Declared { spec, ..valid.clone() }, note("keeps its last valid version, also outside that version's times,"))
     })
 }
 

@@ -43,6 +43,25 @@ fn blank_key_keeps_the_last_valid_version() {
 }
 
 #[test]
+fn blank_key_widens_no_patch() {
+    let with = |fields: &str| read(&[("Bundle", "web", &format!("targets: [{{selector: {{}}}}], {fields}"))], None);
+    let patches = |target: &str| format!("patches: [{{target: {{{target}}}, patch: '$patch: delete'}}]");
+    assert_says(&with(&patches("kind: ConfigMap, name: ")), "defect: patches.target.name has no value");
+    let overridden = format!("overrides: [{{selector: {{}}, {}}}]", patches("name: debug, kind: "));
+    assert_says(&with(&overridden), "defect: overrides.patches.target.kind has no value");
+    assert_eq!(with(&patches("group: , kind: ConfigMap")).defects, []);
+}
+
+#[test]
+fn failed_earlier_start_begins_a_freeze() {
+    let valid = freeze("from: 2027-01-01T00:00:00Z, until: 2027-01-05T00:00:00Z", None);
+    let moved = freeze("from: 2026-12-29 00:00, until: 2027-01-05T00:00:00Z", Some(&valid));
+    assert_eq!(moved.catalog.freezes["sale"].spec.bounds(), (None, valid.catalog.freezes["sale"].spec.bounds().1));
+    let later = freeze("from: 2027-01-02T00:00:00Z, until: 2027-01-05T00:00:00Z, resaon: a", Some(&valid));
+    assert_eq!(later.catalog.freezes, valid.catalog.freezes);
+}
+
+#[test]
 fn new_freeze_with_a_defect_holds_its_clusters() {
     for (fields, message) in [
         ("until: 2027-01-05", "not a time with a UTC offset"),
