@@ -70,6 +70,23 @@ fn lint_points_at_misspelt_variables_but_not_at_those_of_scripts() {
 }
 
 #[test]
+fn plan_names_a_policy_that_a_renamed_file_takes_away() {
+    let repo = Repo::new(1, &[config_map("settings", json!({}))]);
+    let spec = json!({"waves": [{"approval": "required"}]});
+    let policy = json!({"apiVersion": "drover.dev/v1alpha1", "kind": "RolloutPolicy", "metadata": {"name": "default"}, "spec": spec});
+    repo.write("policy.drover.yaml", &[policy]);
+    assert!(repo.plan("text").contains("policy: main/default now applies to 1 bundle: main/app"));
+    repo.run("git", "add .");
+    repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm policy");
+    assert!(repo.plan("markdown").contains("no changes"));
+    repo.run("git", "mv policy.drover.yaml policy.drover.yml");
+    for format in ["text", "markdown"] {
+        let plan = repo.plan(format);
+        assert!(plan.contains("approvals of main/default no longer apply") && !plan.contains("no changes"), "{plan}");
+    }
+}
+
+#[test]
 fn plan_folds_clusters_that_differ_only_in_variables() {
     let repo = Repo::new(9, &[config_map("settings", json!({"host": "${cluster.name}.example.com", "mode": "a"}))]);
     repo.set(&[

@@ -83,7 +83,12 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
         None => None,
     };
     let plan = super::promotions::add(
-        document::Plan { live, freezes: changed_freezes(&before, &after), ..document(plan, against, commit) },
+        document::Plan {
+            live,
+            freezes: changed_freezes(&before, &after),
+            policies: changed_policies(&before, &after),
+            ..document(plan, against, commit)
+        },
         &after,
     );
     match arguments.format {
@@ -107,6 +112,25 @@ fn changed_freezes(before: &Worktree, after: &Worktree) -> Vec<String> {
     let (old, new) = (&before.catalog().freezes, &after.catalog().freezes);
     let changed = new.iter().filter(|(name, item)| old.get(*name).is_none_or(|earlier| earlier.spec != item.spec));
     changed.map(|(name, _)| name).chain(old.keys().filter(|name| !new.contains_key(*name))).cloned().collect()
+}
+
+/// A policy changes no object, but losing one can remove an approval.
+fn changed_policies(before: &Worktree, after: &Worktree) -> Vec<document::PolicyChange> {
+    let mut changes: Vec<document::PolicyChange> = Vec::new();
+    for (name, bundle) in &after.catalog().bundles {
+        let Some(earlier) = before.catalog().bundles.get(name) else { continue };
+        let old = before.catalog().policy_of(earlier);
+        let new = after.catalog().policy_of(bundle);
+        if old.map(|policy| &policy.spec) == new.map(|policy| &policy.spec) {
+            continue;
+        }
+        let [old, new] = [old, new].map(|policy| policy.map(|policy| policy.full_name()));
+        match changes.iter_mut().find(|change| change.before == old && change.after == new) {
+            Some(change) => change.bundles.push(name.clone()),
+            None => changes.push(document::PolicyChange { before: old, after: new, bundles: vec![name.clone()] }),
+        }
+    }
+    changes
 }
 
 fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
@@ -183,6 +207,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
             .map(|(difference, clusters)| shared_crd(difference, Vec::from_iter(clusters)))
             .collect(),
         freezes: Vec::new(),
+        policies: Vec::new(),
         holds: plan.holds.into_iter().map(hold).collect(),
         held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),
         defects: plan.defects.iter().map(defect).collect(),

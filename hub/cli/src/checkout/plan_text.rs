@@ -10,7 +10,7 @@ use proto_model::printable;
 
 use super::promotions;
 use crate::output::live_plan::{LivePlan, LiveResult};
-use crate::output::plan::{Change, GuardHold, Object, Plan, SharedCrd};
+use crate::output::plan::{Change, GuardHold, Object, Plan, PolicyChange, SharedCrd};
 use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{count, defect_line};
 pub use comment::markdown;
@@ -65,6 +65,9 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     for name in &plan.freezes {
         let _ = writeln!(out, "{} {name} differs; `drover simulate` shows its effect", paint(Tone::Busy, "freeze:"));
     }
+    for change in &plan.policies {
+        let _ = writeln!(out, "{} {}", paint(Tone::Busy, "policy:"), describe_policy(change));
+    }
     for hold in &plan.holds {
         let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), describe_hold(hold));
     }
@@ -96,14 +99,16 @@ fn live_text(live: &LivePlan, display: DisplayOptions) -> String {
 #[must_use]
 pub fn summary(plan: &Plan) -> String {
     let mut defects = count(plan.defects.len() as u64, "new defect");
+    if !plan.policies.is_empty() {
+        let bundles: usize = plan.policies.iter().map(|change| change.bundles.len()).sum();
+        defects = format!("the rollout policy of {} changes; {defects}", count(bundles as u64, "bundle"));
+    }
     if !plan.freezes.is_empty() {
         defects = format!("{} to add, change or remove; {defects}", count(plan.freezes.len() as u64, "freeze"));
-        if plan.changes.is_empty() && plan.encrypted_values.is_empty() {
-            return defects;
-        }
     }
-    if !plan.has_changes() {
-        return format!("no changes; {defects}");
+    if plan.changes.is_empty() && plan.encrypted_values.is_empty() {
+        let changes_gates = !plan.freezes.is_empty() || !plan.policies.is_empty();
+        return if changes_gates { defects } else { format!("no changes; {defects}") };
     }
     if plan.changes.is_empty() {
         return format!("{} to change; {defects}", count(plan.encrypted_values.len() as u64, "encrypted value"));
@@ -153,8 +158,12 @@ fn change_note(object: &Object) -> String {
 }
 
 fn clusters(names: &[String]) -> String {
+    some_of(names, "cluster")
+}
+
+fn some_of(names: &[String], noun: &str) -> String {
     let shown = names.iter().take(CLUSTERS_SHOWN).map(String::as_str).collect::<Vec<_>>().join(", ");
-    let number = count(names.len() as u64, "cluster");
+    let number = count(names.len() as u64, noun);
     match names.len().saturating_sub(CLUSTERS_SHOWN) {
         0 => format!("{number}: {shown}"),
         more => format!("{number}: {shown} and {more} more"),
@@ -173,6 +182,16 @@ fn describe_encrypted(plan: &Plan) -> Vec<String> {
         format!("{file} of {bundle}: {change}: {values}")
     };
     groups.into_iter().map(describe).collect()
+}
+
+fn describe_policy(change: &PolicyChange) -> String {
+    let bundles = some_of(&change.bundles, "bundle");
+    match (&change.before, &change.after) {
+        (Some(before), None) => format!("the waves and approvals of {before} no longer apply to {bundles}"),
+        (Some(before), Some(after)) if before == after => format!("{after} changes, for {bundles}"),
+        (Some(before), Some(after)) => format!("{after} replaces {before}, for {bundles}"),
+        (None, after) => format!("{} now applies to {bundles}", after.as_deref().unwrap_or_default()),
+    }
 }
 
 fn describe_crd(crd: &SharedCrd) -> String {

@@ -25,6 +25,9 @@ pub struct Plan {
     /// The names of the Freezes that are added, changed or removed. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<String>,
+    /// The bundles that get another rollout policy, or whose policy changes. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<PolicyChange>,
     /// New differences between bundles' copies of a CRD. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_crds: Vec<SharedCrd>,
@@ -48,6 +51,17 @@ impl Plan {
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty() || !self.encrypted_values.is_empty() || !self.freezes.is_empty()
     }
+}
+
+/// Bundles whose waves, approvals or other rollout settings change in the same way.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct PolicyChange {
+    /// Full name of the RolloutPolicy before the change; null if the source had none for these bundles.
+    pub before: Option<String>,
+    /// Likewise after the change.
+    pub after: Option<String>,
+    /// Full bundle names.
+    pub bundles: Vec<String>,
 }
 
 /// A copy of a CRD that differs from another bundle's in the same clusters.

@@ -13,7 +13,7 @@ const COMMENT_BYTES_MAX: usize = 60_000;
 /// Reserved for the last code fence and the notice that the plan was shortened.
 const FOOTER_BYTES: usize = 200;
 /// Limits each list above the changes, so that none can push out the others.
-const LIST_BYTES_MAX: usize = 8_000;
+const LIST_BYTES_MAX: usize = 7_000;
 const LINE_CHARS_MAX: usize = 2_000;
 /// Field lines per object, tried in turn until the plan fits.
 const DETAIL_LINES: [usize; 4] = [usize::MAX, 40, 5, 0];
@@ -61,6 +61,8 @@ fn head(plan: &Plan) -> String {
     out += &list(encrypted, "more encrypted change");
     let crds = plan.shared_crds.iter().map(|crd| format!("\n> **Shared:** {}\n", code(&super::describe_crd(crd))));
     out += &list(crds, "more shared CRD");
+    let policies = plan.policies.iter().map(super::describe_policy);
+    out += &list(policies.map(|text| format!("\n> **Policy:** {}\n", code(&text))), "more policy change");
     let stages = plan.promotions.iter().map(promotions::describe);
     out += &list(stages.map(|text| format!("\n> **Promotion:** {text}\n")), "more stage");
     out + &list(
