@@ -18,6 +18,7 @@ use spoke_core::ledger::Ledger;
 use spoke_core::ledger::hosts::RunRecord;
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::pack::Content;
+use spoke_core::ledger::release::ReleaseRecord;
 use spoke_core::status::local::{RequestEnvelope, ResponseEnvelope};
 use tests_tools::sops;
 
@@ -44,6 +45,7 @@ pub enum Format {
     AdminRequest,
     AdminResponse,
     HostRuns,
+    Release,
 }
 
 /// The bytes of one record.
@@ -71,6 +73,7 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
             Content::decode(bytes, bundle).map(|pack| (pack.encode(bundle), Some(pack.digest())))?
         }
         Format::HostRuns => (RunRecord::decode(bytes, "main/tills", Now::default())?.encode(), None),
+        Format::Release => (ReleaseRecord::decode(bytes).context("unreadable")?.encode(), None),
         Format::Report => (json::<Report>(bytes)?, Some(serde_json::from_slice::<Report>(bytes)?.digest())),
         Format::Variant => Variant::decode(bytes).map(|variant| (variant.encode(), Some(variant.digest())))?,
         Format::Variables => Variables::decode(bytes).map(|table| (table.encode(), Some(table.digest())))?,

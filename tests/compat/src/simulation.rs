@@ -27,6 +27,7 @@ use proto_model::delta::ToHub;
 use proto_model::live_fields::{FieldDefinition, ObjectPattern};
 use proto_model::prepull::{Cause, Problem, Progress};
 use spoke_core::ledger::inventory::Inventory;
+use spoke_core::ledger::release::ReleaseRecord;
 use tests_sim::Settings;
 use tests_sim::invariants::{Context, Invariant, Occurrence};
 
@@ -334,7 +335,8 @@ impl Invariant for Observer {
                 let pack = key.strip_prefix("bundle/").and_then(|rest| rest.rsplit_once('/'));
                 let pack = pack.map(|(bundle, _)| Format::Pack(bundle.into()));
                 let inventory = Inventory::bundle_of(key).map(|bundle| Format::Inventory(bundle.into()));
-                collected.sample(pack.or(inventory).unwrap_or(Format::Ledger), bytes)
+                let release = key.starts_with(&ReleaseRecord::key("")).then_some(Format::Release);
+                collected.sample(pack.or(inventory).or(release).unwrap_or(Format::Ledger), bytes)
             }
             _ => Ok(()),
         };
