@@ -31,7 +31,7 @@ use crate::state::command::Command;
 /// The commands that make the stored role bindings equal those of the root source. `None` while the level is too low.
 #[must_use]
 pub fn binding_changes(fleet: &Fleet, root: &Catalog) -> Option<Vec<Command>> {
-    let (stored, declared) = (&fleet.access.bindings, &root.role_bindings);
+    let (stored, declared) = (&fleet.access().bindings, &root.role_bindings);
     let removed = stored.keys().filter(|name| !declared.contains_key(*name)).map(|name| (name, None));
     let changed = declared.iter().filter(|(name, item)| stored.get(*name) != Some(&item.spec));
     let changed = changed.map(|(name, item)| (name, Some(item.spec.clone())));

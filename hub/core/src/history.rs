@@ -109,12 +109,12 @@ pub struct Event {
 /// The record of an entry that turned `before` into `after`. `None` if it would be empty.
 #[must_use]
 pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
-    let mut record = Record { revision: after.revision, at_unix_millis: after.at_unix_millis, ..Record::default() };
+    let mut record = Record { revision: after.revision(), at_unix_millis: after.at_unix_millis(), ..Record::default() };
     record.events = events::commits(before, entry, after);
     record.events.extend(suspensions::events(before, entry));
     record.events.extend(events::audit(before, entry, after));
     for name in affected_bundles(before, entry, after) {
-        let (old, new) = (before.bundles.get(name).map(|one| &**one), after.bundles.get(name).map(|one| &**one));
+        let (old, new) = (before.bundles().get(name).map(|one| &**one), after.bundles().get(name).map(|one| &**one));
         record.events.extend(rollouts::events(after, name, old, new));
         let changes = assignments::changes(after, name, old, new);
         if !changes.is_empty() {
@@ -122,9 +122,9 @@ pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
         }
     }
     for (event, number) in record.events.iter_mut().zip(0..) {
-        (event.number, event.at_unix_millis) = (number, after.at_unix_millis);
+        (event.number, event.at_unix_millis) = (number, after.at_unix_millis());
     }
-    record.clusters.extend(after.names.range(before.next_number..).map(|(number, name)| (*number, name.clone())));
+    record.clusters.extend(after.names().range(before.next_number()..).map(|(number, name)| (*number, name.clone())));
     record.cluster_changes = cluster_changes::derive(before, entry);
     (!record.is_empty()).then_some(record)
 }
@@ -132,7 +132,7 @@ pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
 /// The bundles that an entry may have changed. Frequent commands name theirs, which saves comparing all of them.
 fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
-    if before.bundles.ptr_eq(&after.bundles) {
+    if before.bundles().ptr_eq(after.bundles()) {
         return names;
     }
     for command in &entry.commands {
@@ -145,17 +145,17 @@ fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -
             _ => return replaced_bundles(before, after),
         }
     }
-    let later = after.stages_after(|name| names.contains(name));
+    let later = after.delivery().stages_after(|name| names.contains(name));
     names.extend(later);
     names
 }
 
 /// The bundles that the two states do not share, and possibly more if some were added or removed.
 fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str> {
-    if before.bundles.len() != after.bundles.len() {
-        return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect();
+    if before.bundles().len() != after.bundles().len() {
+        return before.bundles().keys().chain(after.bundles().keys()).map(String::as_str).collect();
     }
-    let pairs = before.bundles.iter().zip(&after.bundles);
+    let pairs = before.bundles().iter().zip(after.bundles());
     let replaced = pairs.filter(|((_, old), (_, new))| !Arc::ptr_eq(old, new));
     replaced.flat_map(|((old, _), (new, _))| [old.as_str(), new.as_str()]).collect()
 }
@@ -163,12 +163,13 @@ fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str
 /// A baseline for a history that starts at this state: its assignments, and the events that `Fleet` still remembers.
 #[must_use]
 pub fn seed(fleet: &Fleet) -> Record {
-    let current = fleet.bundles.iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, name, bundle)));
+    let current =
+        fleet.bundles().iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, name, bundle)));
     Record {
-        revision: fleet.revision,
-        at_unix_millis: fleet.at_unix_millis,
+        revision: fleet.revision(),
+        at_unix_millis: fleet.at_unix_millis(),
         events: events::remembered(fleet),
-        clusters: fleet.names.iter().map(|(number, name)| (*number, name.clone())).collect(),
+        clusters: fleet.names().iter().map(|(number, name)| (*number, name.clone())).collect(),
         assignments: current.filter(|(_, assigned)| !assigned.is_empty()).collect(),
         cluster_changes: Vec::new(),
     }

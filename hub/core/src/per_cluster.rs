@@ -85,7 +85,7 @@ fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolic
     let named = catalog.bundles.get(name).and_then(|item| catalog.policy_of(item)).map(|policy| policy.spec.clone());
     named
         .or_else(|| SharedDeclarations::of([catalog]).default_policy().cloned())
-        .or_else(|| fleet.bundles.get(name)?.policy.as_deref().cloned())
+        .or_else(|| fleet.bundles().get(name)?.policy.as_deref().cloned())
         .unwrap_or_else(RolloutPolicySpec::built_in)
 }
 
@@ -97,8 +97,8 @@ fn next_inputs(
     extent: Extent,
 ) -> Vec<RenderInput> {
     let Some(first) = unrendered.first() else { return Vec::new() };
-    let bundle = fleet.bundles.get(&first.input.bundle);
-    let joined = fleet.clusters.values().filter(|known| known.key.is_some() && !known.observing);
+    let bundle = fleet.bundles().get(&first.input.bundle);
+    let joined = fleet.clusters().values().filter(|known| known.key.is_some() && !known.observing);
     let mut available: RoaringBitmap = joined.map(|known| known.number).collect();
     if let Some(rollout) = bundle.and_then(|bundle| bundle.rollout.as_ref()) {
         available -= &rollout.deferred.0;
@@ -166,7 +166,7 @@ impl<'a> PerClusterPlan<'a> {
         }
         self.incomplete.insert(name.to_owned());
         let has_cached = self.request(desired, &per_cluster.unrendered);
-        let goal = self.fleet.bundles.get(name).map(|bundle| bundle.latest_goal());
+        let goal = self.fleet.bundles().get(name).map(|bundle| bundle.latest_goal());
         let (mut total, mut pending, mut is_changed, mut displaces_content) = (0, 0, false, false);
         // A withheld cluster shows neither that the chart renders nor that it has changed.
         for (pair, clusters) in desired.goal.iter().filter(|(pair, _)| pair.is_pending() || !pair.is_withheld()) {
@@ -207,7 +207,7 @@ impl<'a> PerClusterPlan<'a> {
 
     fn fill(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
         let promises = &per_cluster.promises;
-        let Some(bundle) = self.fleet.bundles.get(name).filter(|_| !promises.is_empty()) else { return };
+        let Some(bundle) = self.fleet.bundles().get(name).filter(|_| !promises.is_empty()) else { return };
         let (goal, mut promised) = (bundle.wanted().0, RoaringBitmap::new());
         for (promise, clusters) in promises {
             promised.extend(
@@ -217,7 +217,7 @@ impl<'a> PerClusterPlan<'a> {
         // A failed check settles its promise too. A publish would add a revision, which a rollback would then return to.
         if per_cluster.has_late_checks && self.fleet.supports(Feature::LateChecks) {
             let refused = desired.goal.iter().filter(|(pair, _)| is_refusal(pair)).flat_map(|(_, clusters)| clusters);
-            promised.extend(refused.filter(|cluster| self.fleet.is_pending(goal.get(cluster))));
+            promised.extend(refused.filter(|cluster| self.fleet.delivery().is_pending(goal.get(cluster))));
         }
         let rendered = desired.goal.iter().filter(|(pair, _)| !pair.is_pending());
         let pairs = rendered.flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (cluster, *pair)));
@@ -233,7 +233,7 @@ impl<'a> PerClusterPlan<'a> {
     fn request(&mut self, desired: &DesiredBundle, unrendered: &[Unrendered]) -> bool {
         let numbers: RoaringBitmap = desired.goal.iter().flat_map(|(_, clusters)| clusters).collect();
         let targets = Vec::from_iter(self.inputs.clusters.iter().filter(|cluster| numbers.contains(cluster.number)));
-        let is_cached = |(_, input): &(u32, Digest)| self.fleet.renderings.contains_key(input);
+        let is_cached = |(_, input): &(u32, Digest)| self.fleet.renderings().contains_key(input);
         let cached = unrendered.iter().filter_map(|part| {
             let clusters: Vec<_> = part.clusters.iter().copied().filter(is_cached).collect();
             (!clusters.is_empty()).then(|| Unrendered { input: part.input.clone(), clusters, ..*part })
@@ -250,9 +250,9 @@ impl<'a> PerClusterPlan<'a> {
         // An older commit can be promoted, and its pending goals would never be filled.
         let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
         // In both cases, a goal that the publish would drop may be the only copy of a password.
-        let is_recovering = fleet.bundles.get(name).is_some_and(|bundle| bundle.stale);
+        let is_recovering = fleet.bundles().get(name).is_some_and(|bundle| bundle.stale);
         let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
-            item.spec.replaces.iter().any(|old| fleet.bundles.contains_key(&full_name(&item.source, old)))
+            item.spec.replaces.iter().any(|old| fleet.bundles().contains_key(&full_name(&item.source, old)))
         });
         let feature = if per_cluster.has_late_checks { Feature::LateChecks } else { Feature::PendingGoals };
         fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over

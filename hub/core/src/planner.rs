@@ -67,8 +67,8 @@ pub fn plan<'a>(
     inputs: &PlannerInputs,
     dirty: impl IntoIterator<Item = &'a String>,
 ) -> Moves {
-    if fleet.recovery.is_some() {
-        return Moves { parent: fleet.revision, ..Moves::default() };
+    if fleet.recovery().is_some() {
+        return Moves { parent: fleet.revision(), ..Moves::default() };
     }
     let mut plans = bundle_plans(index, fleet, facts, hub, &inputs.connectivity.offline, dirty);
     handover::leave_behind(fleet, &mut plans);
@@ -88,7 +88,7 @@ pub fn plan<'a>(
     });
     let waiting = plans.iter().filter(|plan| plan.depends_on_others()).map(|plan| plan.name.to_owned()).collect();
     let groups = moves.filter(|group| !group.is_empty()).collect();
-    Moves { parent: fleet.revision, groups, waiting, again_at_millis }
+    Moves { parent: fleet.revision(), groups, waiting, again_at_millis }
 }
 
 /// Builds the initial plans of the dirty bundles and of the bundles that take objects over from them.
@@ -109,7 +109,7 @@ fn bundle_plans<'a, 'b>(
         let can_move = |bundle: &crate::state::Bundle| {
             !bundle.stale || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
         };
-        let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| can_move(bundle));
+        let known = fleet.bundles().get_key_value(&name).filter(|(_, bundle)| can_move(bundle));
         let Some((name, bundle)) = known.filter(|_| seen.insert(name)) else { continue };
         let members = index.members(name, bundle, &mut cache);
         // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.
@@ -171,7 +171,7 @@ fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [
     if counted == 0 {
         return false;
     }
-    let recent = guard::fleet_recently_deleted(fleet, fleet.at_unix_millis);
+    let recent = guard::fleet_recently_deleted(fleet, fleet.at_unix_millis());
     if recent + counted <= guard::fleet_allowance(fleet, hub, facts) {
         return false;
     }

@@ -59,7 +59,7 @@ pub fn decide<'a>(
 ) -> Result<Decision<'a>, String> {
     let Request { manager, cluster, object_namespace: namespace, .. } = request;
     if !fleet.supports(Feature::Provisioning) {
-        return Err(Feature::Provisioning.unsupported_message(fleet.level));
+        return Err(Feature::Provisioning.unsupported_message(fleet.level()));
     }
     let grant = grants.iter().find(|grant| grant.covers(cluster, namespace)).ok_or_else(|| {
         format!(
@@ -67,14 +67,14 @@ pub fn decide<'a>(
              Cluster {manager} in the root source"
         )
     })?;
-    if let Some(known) = fleet.clusters.get(cluster).filter(|known| is_same_cluster(fleet, known, &request.uid)) {
+    if let Some(known) = fleet.clusters().get(cluster).filter(|known| is_same_cluster(fleet, known, &request.uid)) {
         return joined(cluster, known);
     }
     let labels = labels(grant, request)?;
     let object = format!("{namespace}/{}", request.object_name);
-    let origin = TokenOrigin { manager: manager.clone(), object, uid: request.uid.clone(), serial: fleet.revision };
-    fleet.check_name_is_free(cluster, &origin, now_unix_millis)?;
-    let pending = fleet.pending_provision_tokens(now_unix_millis).find(|(state, other)| {
+    let origin = TokenOrigin { manager: manager.clone(), object, uid: request.uid.clone(), serial: fleet.revision() };
+    fleet.membership().check_name_is_free(cluster, &origin, now_unix_millis)?;
+    let pending = fleet.membership().pending_provision_tokens(now_unix_millis).find(|(state, other)| {
         let is_same_origin = (&other.manager, &other.object, &other.uid) == (manager, &origin.object, &origin.uid);
         is_same_origin && state.token.names == [cluster.as_str()] && state.token.labels == labels
     });
@@ -83,7 +83,7 @@ pub fn decide<'a>(
 
 /// Until its spoke connects, only its token tells which cluster has joined.
 fn is_same_cluster(fleet: &Fleet, known: &Cluster, uid: &str) -> bool {
-    let of_token = || Some(&fleet.tokens.get(known.token.as_ref()?)?.origin.as_ref()?.uid);
+    let of_token = || Some(&fleet.tokens().get(known.token.as_ref()?)?.origin.as_ref()?.uid);
     known.key.is_some() && known.uid.as_ref().or_else(of_token).is_some_and(|known| known == uid)
 }
 

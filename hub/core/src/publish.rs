@@ -131,7 +131,7 @@ impl BundleUpdate {
 #[must_use]
 pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap<String, String>>) -> Option<Command> {
     let is_new = |name: &String, labels: &BTreeMap<String, String>| {
-        let known = fleet.clusters.get(name);
+        let known = fleet.clusters().get(name);
         known.is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
     };
     let mut budget = EntryBudget::default();
@@ -145,7 +145,7 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
         .map(|(name, labels)| (name.clone(), labels.clone()))
         .collect();
     let undeclared: BTreeSet<String> = fleet
-        .clusters
+        .clusters()
         .iter()
         .filter(|(name, known)| {
             known.declared_by.as_deref() == Some(source) && !known.declaration_removed && !clusters.contains_key(*name)
@@ -179,14 +179,14 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
     }
     // The goal that such a stage keeps must not pass for that of this commit.
     for name in head.held.difference(&head.unchanged) {
-        if fleet.bundles.get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
+        if fleet.bundles().get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
             bundles.push(BundleHead { bundle: name.clone(), is_held: true, ..BundleHead::default() });
         }
     }
     let prefix = format!("{}/", head.source);
     let mut held = head.held.iter().peekable();
     let removed: Vec<String> = fleet
-        .bundles
+        .bundles()
         .iter()
         .filter(|(name, bundle)| {
             while held.next_if(|other| *other < *name).is_some() {}
@@ -197,7 +197,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         })
         .map(|(name, _)| name.clone())
         .collect();
-    let source = fleet.sources.get(&head.source).filter(|source| fleet.is_published(source));
+    let source = fleet.sources().get(&head.source).filter(|source| fleet.is_published(source));
     let known = source.and_then(|source| source.head.as_ref());
     let gap = head.gap.clone().filter(|_| fleet.supports(Feature::Rollouts));
     let same_head = known.is_some_and(|known| {
@@ -276,13 +276,13 @@ impl EntryBudget {
 /// The bundles that would exceed some cluster's limit on bundles, given those that the Fleet has.
 #[must_use]
 pub fn over_bundle_limit<B>(fleet: &Fleet, goals: &Goals<B>, clusters_of: impl Fn(&B) -> RoaringBitmap) -> Vec<String> {
-    if fleet.bundles.len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
+    if fleet.bundles().len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
         return Vec::new();
     }
     let source = |name: &str| name.split('/').next().map(str::to_owned);
     let own = goals.bundles.keys().next().and_then(|name| source(name));
     let mut deployed = DeployedBundles::default();
-    for (name, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.goal.is_empty()) {
+    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.goal.is_empty()) {
         deployed.names.insert(name);
         if source(name) != own {
             bundle.goal.keys().for_each(|cluster| *deployed.from_other_sources.entry(*cluster).or_default() += 1);
@@ -292,7 +292,7 @@ pub fn over_bundle_limit<B>(fleet: &Fleet, goals: &Goals<B>, clusters_of: impl F
 }
 
 fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
-    Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision.to_be_bytes()])
+    Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision().to_be_bytes()])
 }
 
 /// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
@@ -306,7 +306,7 @@ fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<Roll
         (Some(StageRole::First), policy) => policy.unwrap_or_else(single_wave),
         (None, policy) => policy.filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?,
     };
-    let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
+    let is_deployed = fleet.bundles().get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
     }
@@ -314,7 +314,7 @@ fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<Roll
 }
 
 fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
-    let Some(bundle) = fleet.bundles.get(name) else {
+    let Some(bundle) = fleet.bundles().get(name) else {
         return false;
     };
     let stage = bundle.stage.as_deref();

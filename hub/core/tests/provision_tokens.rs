@@ -36,18 +36,18 @@ impl Hub {
     }
 
     fn apply(&mut self, command: Command) -> Result<(), String> {
-        let entry = Entry { parent: self.fleet.revision, at_unix_millis: self.now, commands: vec![command] };
+        let entry = Entry { parent: self.fleet.revision(), at_unix_millis: self.now, commands: vec![command] };
         self.fleet.apply(&entry).map(drop).map_err(|refused| refused.to_string())
     }
 
     fn operate(&mut self, action: OperatorAction) {
-        let request = self.fleet.revision.to_string();
+        let request = self.fleet.revision().to_string();
         self.apply(Command::Operator(OperatorRequest { request, actor: "ann".into(), reason: String::new(), action }))
             .unwrap();
     }
 
     fn token(&self, cluster: &str) -> Token {
-        let (id, names) = (format!("t{}", self.fleet.revision), vec![cluster.into()]);
+        let (id, names) = (format!("t{}", self.fleet.revision()), vec![cluster.into()]);
         Token { id, secret: Digest::default(), names, labels: [].into(), uses: 1, expires_unix_millis: self.now + HOUR }
     }
 
@@ -92,9 +92,9 @@ fn grant_limits_names_namespaces_and_labels() {
     let token = hub.ask(&with("region", "eu-1")).unwrap();
     hub.enrol("shop-1", &token).unwrap();
     let labels = json!({"tier": "store", "region": "eu-1", "drover.dev/enrolled-by": "m1"});
-    assert_eq!(json!(hub.fleet.clusters["shop-1"].labels()), labels);
-    assert_eq!(hub.fleet.audit.iter().map(|entry| entry.actor.as_str()).collect::<Vec<_>>(), ["cluster:m1"]);
-    hub.fleet.level = Feature::Provisioning.level() - 1;
+    assert_eq!(json!(hub.fleet.clusters()["shop-1"].labels()), labels);
+    assert_eq!(hub.fleet.audit().iter().map(|entry| entry.actor.as_str()).collect::<Vec<_>>(), ["cluster:m1"]);
+    hub.fleet.edit_for_test().level = Feature::Provisioning.level() - 1;
     hub.refuses(&request("m1", "a/shop-2", "u2"), "upgrade all replicas");
 }
 

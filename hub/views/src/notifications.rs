@@ -45,8 +45,8 @@ pub struct Scan<'a, S> {
 #[must_use]
 pub fn scan<S: StatusSource>(scan: &Scan<'_, S>) -> Option<Notify> {
     let Scan { fleet, subscriptions, .. } = *scan;
-    let state = &fleet.notifications;
-    if !fleet.supports(Feature::Notifications) || fleet.recovery.is_some() {
+    let state = fleet.notifications();
+    if !fleet.supports(Feature::Notifications) || fleet.recovery().is_some() {
         return None;
     }
     if let Some(receiver) = state.queues.keys().find(|name| !subscriptions.receivers().contains_key(*name)) {
@@ -74,7 +74,7 @@ pub fn overflow(fleet: &Fleet, command: &Notify) -> BTreeMap<String, usize> {
     for change in changes {
         let Change::Queue(_, receivers) = change else { continue };
         for receiver in receivers {
-            let queued = fleet.notifications.queues.get(receiver).map_or(0, imbl::Vector::len);
+            let queued = fleet.notifications().queues.get(receiver).map_or(0, imbl::Vector::len);
             *lengths.entry(receiver).or_insert(queued) += 1;
         }
     }

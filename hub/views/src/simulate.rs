@@ -158,7 +158,7 @@ impl Simulation {
         let offline =
             scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();
         let mut simulation = Self {
-            fleet: Fleet { level: hub_desired::feature::LEVEL, ..Fleet::new("simulation") },
+            fleet: Fleet::at_level("simulation", hub_desired::feature::LEVEL),
             queue: ProposalQueue::new(),
             status_source: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: PlannerInputs::default() },
             scenario,
@@ -218,12 +218,12 @@ impl Simulation {
             self.queue.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
         }
         self.settle()?;
-        for (name, known) in &self.fleet.clusters {
+        for (name, known) in self.fleet.clusters() {
             let command = admission::spoke_rules(&self.fleet, name, known.session_id(), APPLY_RULES);
             command.into_iter().for_each(|command| self.queue.push(command));
         }
         self.settle()?;
-        let number = |name: &String| self.fleet.clusters.get(name).map(|known| known.number);
+        let number = |name: &String| self.fleet.clusters().get(name).map(|known| known.number);
         let mut windows: BTreeMap<&[Window], RoaringBitmap> = BTreeMap::new();
         for (name, site) in self.scenario.clusters.iter().filter(|(_, site)| !site.maintenance.is_empty()) {
             windows.entry(&site.maintenance).or_default().extend(number(name));
@@ -240,7 +240,7 @@ impl Simulation {
         bundles: impl Iterator<Item = (String, Change)>,
         with_policy: bool,
     ) -> Result<(), Refused> {
-        let number = |name: &String| self.fleet.clusters.get(name).map(|known| known.number);
+        let number = |name: &String| self.fleet.clusters().get(name).map(|known| known.number);
         let wanted = bundles.map(|(name, change)| {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
             let policy = Some(change.policy).filter(|_| with_policy);
@@ -276,7 +276,7 @@ impl Simulation {
                 for number in &moves.clusters.0 {
                     if let Some((name, _)) = self.fleet.by_number(number) {
                         let key = (name.to_owned(), moves.bundle.clone());
-                        let revert = self.fleet.bundles.get(&moves.bundle).and_then(|one| one.permit(number).revert);
+                        let revert = self.fleet.bundles().get(&moves.bundle).and_then(|one| one.permit(number).revert);
                         let confirmation = revert.map_or(0, |terms| settle_millis(terms.after_secs));
                         let after = self.healthy_after_secs(&key) * 1_000 + confirmation;
                         self.due.insert((self.now + after, key.0, key.1));
@@ -309,7 +309,7 @@ impl Simulation {
     }
 
     fn report(&mut self, cluster: &str, bundle: &str, health: Health) {
-        let (Some(known), Some(one)) = (self.fleet.clusters.get(cluster), self.fleet.bundles.get(bundle)) else {
+        let (Some(known), Some(one)) = (self.fleet.clusters().get(cluster), self.fleet.bundles().get(bundle)) else {
             return;
         };
         let Some(pair) = self.fleet.assigned(one, known.number) else { return };
@@ -412,18 +412,18 @@ impl Simulation {
 
     /// Each bundle that waits for a freeze, with the explanation.
     fn freeze_waits(&self) -> Vec<(String, String)> {
-        let all = self.fleet.bundles.iter();
+        let all = self.fleet.bundles().iter();
         all.filter_map(|(name, bundle)| Some((name.clone(), status::freeze_wait(&self.fleet, name, bundle)?))).collect()
     }
 
     fn is_in_progress(&self) -> bool {
-        self.fleet.bundles.values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()))
+        self.fleet.bundles().values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()))
     }
 
     /// Advances time to the next event, and returns false if there is none.
     fn advance_time(&mut self) -> bool {
         let next_report = self.due.first().map(|(at, ..)| *at);
-        let is_running = self.fleet.bundles.values().filter_map(|one| one.rollout.as_ref());
+        let is_running = self.fleet.bundles().values().filter_map(|one| one.rollout.as_ref());
         let is_running =
             is_running.into_iter().any(|rollout| rollout.state == State::Running) || !self.freeze_waits().is_empty();
         // Timers have no effect unless a rollout is running.
@@ -450,7 +450,7 @@ impl Simulation {
     }
 
     fn has_new(&self, cluster: &str, bundle: &str) -> bool {
-        let (known, one) = (self.fleet.clusters.get(cluster), self.fleet.bundles.get(bundle));
+        let (known, one) = (self.fleet.clusters().get(cluster), self.fleet.bundles().get(bundle));
         let pair = known.zip(one).and_then(|(known, one)| self.fleet.assigned(one, known.number));
         pair.is_some_and(|pair| pair.variant != placeholder_variant())
     }
@@ -460,7 +460,7 @@ impl Simulation {
         let is_rolled_back = |one: &Bundle| {
             one.rollout.as_ref().is_some_and(|one| one.is_rollback || matches!(one.state, State::Aborted(_)))
         };
-        let (name, _) = self.fleet.bundles.iter().find(|(_, one)| is_rolled_back(one))?;
+        let (name, _) = self.fleet.bundles().iter().find(|(_, one)| is_rolled_back(one))?;
         Some(format!("the failed release of {name} was rolled back and is not retried without `drover rollout retry`"))
     }
 
@@ -492,7 +492,7 @@ impl Simulation {
 
     fn end(self, stopped: Option<String>) -> Outcome {
         let (mut wanted, mut reached) = (0, 0);
-        for bundle in self.fleet.bundles.values() {
+        for bundle in self.fleet.bundles().values() {
             let goal = bundle.latest_goal();
             wanted += goal.len() as u64;
             reached += goal.iter().filter(|(cluster, pair)| bundle.assigned.get(cluster) == Some(*pair)).count() as u64;

@@ -216,16 +216,21 @@ pub fn clusters(
     let defects = defects(fleet, replica);
     let holds = rollout_holds::RolloutHolds::new(fleet, replica.planner_inputs());
     holds.set_scope(
-        fleet.clusters.iter().filter(|(name, _)| wanted(only_clusters, name)).map(|(_, known)| known.number).collect(),
+        fleet
+            .clusters()
+            .iter()
+            .filter(|(name, _)| wanted(only_clusters, name))
+            .map(|(_, known)| known.number)
+            .collect(),
     );
     fleet
-        .clusters
+        .clusters()
         .iter()
         .filter(|(name, _)| wanted(only_clusters, name))
         .map(|(name, known)| {
             let connection = replica.connection(name);
             let bundles = fleet
-                .bundles
+                .bundles()
                 .iter()
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
                 .filter_map(|(bundle_name, bundle)| {
@@ -269,7 +274,7 @@ fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option
 
 /// The defects at the heads of all sources, by bundle.
 fn defects(fleet: &Fleet, replica: &impl StatusSource) -> BTreeMap<String, Defect> {
-    let heads = fleet.sources.values().filter_map(|source| source.head.as_ref());
+    let heads = fleet.sources().values().filter_map(|source| source.head.as_ref());
     heads.flat_map(|head| replica.defects(&head.defects)).collect()
 }
 
@@ -331,7 +336,7 @@ impl ClusterBundle<'_> {
         Some(BundleView {
             bundle: name.to_owned(),
             commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, pair, defect.is_some())),
-            change_commit: fleet.assigned_commit(bundle, number).map(str::to_owned),
+            change_commit: fleet.delivery().assigned_commit(bundle, number).map(str::to_owned),
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
@@ -361,13 +366,13 @@ fn commit(
     pair: Pair,
     is_defective: bool,
 ) -> Option<String> {
-    let source = fleet.sources.get(name.split('/').next()?)?;
+    let source = fleet.sources().get(name.split('/').next()?)?;
     if bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
     // Releases do not tell which commits had the same variables, nor which ones a later stage left out.
     if bundle.promoted_from().is_some() || pair.has_variables() && !bundle.commits.is_empty() {
-        return fleet.assigned_commit(bundle, number).map(str::to_owned);
+        return fleet.delivery().assigned_commit(bundle, number).map(str::to_owned);
     }
     let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;
     let first = &bundle.releases.get(at)?.commit;

@@ -139,7 +139,7 @@ impl PlannerBench {
         bench.publish("before", before, None);
         bench.settle()?;
         for name in (0..bundles).map(bundle) {
-            let assigned = bench.fleet.bundles.get(&name).map_or(0, |bundle| bundle.assigned.len());
+            let assigned = bench.fleet.bundles().get(&name).map_or(0, |bundle| bundle.assigned.len());
             ensure!(assigned == clusters, "{name} is assigned to {assigned} of {clusters} clusters");
             bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
@@ -208,12 +208,12 @@ impl PlannerBench {
     }
 
     fn all(&self) -> RoaringBitmap {
-        self.fleet.names.keys().copied().collect()
+        self.fleet.names().keys().copied().collect()
     }
 
     /// Clusters that were assigned a bundle's new release and have not reported on it.
     fn updating_clusters(&self, name: &str) -> RoaringBitmap {
-        let rollout = self.fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
+        let rollout = self.fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_ref());
         rollout.into_iter().flat_map(|rollout| rollout.unhealthy.keys().copied()).collect()
     }
 

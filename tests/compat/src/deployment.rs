@@ -236,7 +236,7 @@ fn goals(state: &State) -> Json {
     let pairs = |bundle: &hub_core::state::Bundle| -> Json {
         bundle.goal.keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
     };
-    state.bundles.iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
+    state.bundles().iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
 }
 
 fn read_state(hub_dir: &Path) -> Result<State> {
@@ -250,7 +250,7 @@ fn open_store(hub_dir: &Path) -> Result<Store> {
 
 fn bodies(hub_dir: &Path) -> Result<Vec<Sample>> {
     let (state, store) = (read_state(hub_dir)?, open_store(hub_dir)?);
-    let head = state.sources.values().find_map(|source| source.head.as_ref()).context("no head")?;
+    let head = state.sources().values().find_map(|source| source.head.as_ref()).context("no head")?;
     let (mut samples, mut identities) = (Vec::new(), Identities { orphans: true, ..Identities::default() });
     for digest in store.list(None, usize::MAX)? {
         let body = store.get(&digest)?.context("a listed body is missing")?.to_vec();

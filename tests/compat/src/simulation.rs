@@ -99,10 +99,10 @@ fn prepull_commands() -> Result<Log> {
     let policy = serde_json::from_value(serde_json::json!({"waves": [{"prepull": true}]}))?;
     let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
     let goal = Pair { variant: Digest::of(b"fixture"), variables: Digest::default() };
-    bundle.goal.insert(0, fleet.pairs.intern(goal));
+    bundle.goal.insert(0, fleet.edit_for_test().pairs.intern(goal));
     bundle.rollout = Some(Arc::new(Rollout::new(1, Digest::default(), Digest::default(), policy)));
-    fleet.bundles.insert("main/web".into(), Arc::new(bundle));
-    fleet.level = hub_core::state::LEVEL;
+    fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
+    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     let record = |problem: Option<Problem>| {
         let is_ready = problem.is_none();
@@ -112,7 +112,7 @@ fn prepull_commands() -> Result<Log> {
     for record in [record(Some(Problem::new(Cause::Denied, "web:1", "fixture"))), record(None), None] {
         let updates = vec![PrepullUpdate { cluster: 0, rollout: 1, goal: Some(goal), record }];
         let commands = vec![Command::Prepull { bundle: "main/web".into(), updates }];
-        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -130,12 +130,13 @@ fn metric_gate_commands() -> Result<Log> {
     rollout.members.0.insert(0);
     rollout.moved.0.insert(0);
     let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
-    let pair = fleet.pairs.intern(Pair { variant: Digest::of(b"fixture"), variables: Digest::default() });
+    let pair =
+        fleet.edit_for_test().pairs.intern(Pair { variant: Digest::of(b"fixture"), variables: Digest::default() });
     bundle.goal.insert(0, pair);
     bundle.assigned.insert(0, pair);
     bundle.rollout = Some(Arc::new(rollout));
-    fleet.bundles.insert("main/web".into(), Arc::new(bundle));
-    fleet.level = hub_core::state::LEVEL;
+    fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
+    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     for verdict in [
         GateVerdict::NoData { since_millis: 0, reason: "fixture".into() },
@@ -144,7 +145,7 @@ fn metric_gate_commands() -> Result<Log> {
     ] {
         let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
         let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
-        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -168,11 +169,11 @@ fn provision_commands() -> Result<Log> {
     };
     let enrol = |cluster: &str, id: &str| Command::Enrol { cluster: cluster.into(), token: id.into(), key: digest };
     let mut fleet = Fleet::new("fixture");
-    fleet.level = hub_core::state::LEVEL;
+    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     let manager = [Command::Token(token("t1", "mgmt")), enrol("mgmt", "t1")];
     for command in manager.into_iter().chain([provision("t2", 2), provision("t3", 3), enrol("shop", "t3")]) {
-        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command] };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -213,7 +214,7 @@ fn host_commands() -> Result<Log> {
         if let Command::Publish(publish) = &mut command {
             publish.bundles.iter_mut().for_each(|head| head.chart = "web-1.0.0".into());
         }
-        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command] };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -246,8 +247,8 @@ fn ca_rotation(cluster: &str, session: SessionId, operator: impl Fn(OperatorActi
 }
 
 fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
-    let name = fleet.sources.keys().next().context("no source")?.clone();
-    let cluster = fleet.clusters.keys().next().context("no cluster")?.clone();
+    let name = fleet.sources().keys().next().context("no source")?.clone();
+    let cluster = fleet.clusters().keys().next().context("no cluster")?.clone();
     let operator = |deed: OperatorAction| {
         Command::Operator(OperatorRequest {
             request: format!("{deed:?}"),
@@ -264,7 +265,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         verified: true,
     };
     let (digest, commit) = (Digest::of(b"fixture"), "0".repeat(40));
-    let session = fleet.clusters[&cluster].session_id();
+    let session = fleet.clusters()[&cluster].session_id();
     let rotation = ca_rotation(&cluster, session, operator);
     let commands = [
         Command::SpokeRules {
@@ -287,7 +288,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         operator(log_read(&cluster)),
         Command::Freeze(FreezeCommand::Declare { id: "sale@1".into(), name: "sale".into(), spec: Box::default() }),
         operator(OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis: 60_000 })),
-        operator(bulk_suspension(fleet.clusters[&cluster].number)),
+        operator(bulk_suspension(fleet.clusters()[&cluster].number)),
         operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
         operator(OperatorAction::RemoveCluster(cluster)),
@@ -304,7 +305,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     ];
     let mut log = Log::new(&fleet);
     for command in rotation.into_iter().chain(commands) {
-        let entry = Entry { parent: fleet.revision, at_unix_millis: fleet.at_unix_millis, commands: vec![command] };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }

@@ -55,7 +55,7 @@ impl SimulatedFleet {
 
     /// After a recovery, a cluster reports that it has exactly what the hub expects.
     fn resync(&mut self, cluster: &str) -> anyhow::Result<()> {
-        let known = self.fleet.clusters.get(cluster).with_context(|| format!("no cluster {cluster}"))?;
+        let known = self.fleet.clusters().get(cluster).with_context(|| format!("no cluster {cluster}"))?;
         self.proposals.push(Command::Recount(ResyncedCluster {
             cluster: cluster.into(),
             session: known.session,

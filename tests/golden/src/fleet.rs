@@ -160,7 +160,7 @@ impl SimulatedFleet {
             self.proposals.push(declare);
             self.run()?;
         }
-        let fresh = self.fleet.clusters.iter().filter(|(_, known)| known.key.is_none());
+        let fresh = self.fleet.clusters().iter().filter(|(_, known)| known.key.is_none());
         let names: Vec<String> = fresh.map(|(name, _)| name.clone()).collect();
         for cluster in names {
             let key = Digest::of(cluster.as_bytes());
@@ -193,13 +193,13 @@ impl SimulatedFleet {
     /// In a case with host spokes, tells the hub the backend of every spoke.
     fn connect_host_spokes(&mut self) -> anyhow::Result<()> {
         let is_host = |name: &String| name.ends_with("-hosts");
-        if !self.fleet.clusters.keys().any(is_host) {
+        if !self.fleet.clusters().keys().any(is_host) {
             return Ok(());
         }
         if !self.fleet.supports(Feature::Hosts) {
             self.proposals.push(Command::Level(Feature::Hosts.level()));
         }
-        for (name, _) in self.fleet.clusters.iter().filter(|(_, known)| known.session == 0) {
+        for (name, _) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());
             let backend = if is_host(name) { Backend::Ansible } else { Backend::Kubernetes };
             self.proposals.push(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend });
@@ -231,7 +231,7 @@ impl SimulatedFleet {
                 let pair = Pair { variant: content.variant, variables: content.variables.digest() };
                 self.replica.facts.add_variables(pair.variables, Arc::new(content.variables.clone()));
                 let members = tree.clusters().iter().filter(|cluster| numbers.contains(cluster.number));
-                let known = members.filter_map(|cluster| self.fleet.clusters.get(&cluster.name));
+                let known = members.filter_map(|cluster| self.fleet.clusters().get(&cluster.name));
                 desired.goal.push((pair, known.map(|known| known.number).collect()));
             }
             bundles.insert(name.clone(), desired);
@@ -248,7 +248,7 @@ impl SimulatedFleet {
         let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
         self.replica.defects.insert(defects, held);
         let numbered = |cluster: &ClusterFacts| {
-            Some(ClusterFacts { number: self.fleet.clusters.get(&cluster.name)?.number, ..cluster.clone() })
+            Some(ClusterFacts { number: self.fleet.clusters().get(&cluster.name)?.number, ..cluster.clone() })
         };
         let clusters: Vec<_> = tree.clusters().iter().filter_map(numbered).collect();
         Ok(publish::Head {
@@ -281,21 +281,21 @@ impl SimulatedFleet {
             if self.proposals.is_empty() {
                 return Ok(());
             }
-            let before = self.fleet.revision;
+            let before = self.fleet.revision();
             self.run()?;
-            if self.fleet.revision == before {
+            if self.fleet.revision() == before {
                 return Ok(());
             }
         }
     }
 
     fn collect_reports(&mut self) {
-        for (cluster, known) in &self.fleet.clusters {
+        for (cluster, known) in self.fleet.clusters() {
             let is_served = known.quarantine.is_none() && !known.revoked;
             if !is_served || self.replica.silent.contains(cluster) || self.replica.refused.contains_key(cluster) {
                 continue;
             }
-            for (name, bundle) in &self.fleet.bundles {
+            for (name, bundle) in self.fleet.bundles() {
                 let assigned = self.fleet.assigned(bundle, known.number);
                 if assigned.is_none() && !bundle.removing.contains(known.number) {
                     continue;
@@ -312,7 +312,7 @@ impl SimulatedFleet {
     }
 
     pub(crate) fn approve(&mut self, bundle: &str) -> anyhow::Result<()> {
-        let known = self.fleet.bundles.get(bundle).with_context(|| format!("no bundle {bundle}"))?;
+        let known = self.fleet.bundles().get(bundle).with_context(|| format!("no bundle {bundle}"))?;
         let shown = guard::held_digest(&guard::held(&self.fleet, known));
         self.operate(OperatorAction::ApproveDeletions { bundle: bundle.into(), shown })
     }

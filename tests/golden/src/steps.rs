@@ -25,7 +25,7 @@ impl SimulatedFleet {
     /// Scripts the reports that spokes will send for this commit's content.
     pub(crate) fn script_reports(&mut self, commit: &Commit, head: &Head) {
         for ((cluster, bundle), text) in &commit.reports {
-            let Some(known) = self.fleet.clusters.get(cluster) else { continue };
+            let Some(known) = self.fleet.clusters().get(cluster) else { continue };
             let goal = head.bundles.get(bundle).into_iter().flat_map(|desired| &desired.goal);
             let pair = goal.into_iter().find(|(_, clusters)| clusters.contains(known.number)).map(|(pair, _)| *pair);
             self.replica.scripted.entry((cluster.clone(), bundle.clone())).or_default().push((pair, text.clone()));
@@ -37,7 +37,7 @@ impl SimulatedFleet {
         if !self.has_rollouts {
             return;
         }
-        let silent = self.replica.silent.iter().filter_map(|name| self.fleet.clusters.get(name));
+        let silent = self.replica.silent.iter().filter_map(|name| self.fleet.clusters().get(name));
         let silent: roaring::RoaringBitmap = silent.map(|known| known.number).collect();
         let liveness = Connectivity {
             disconnected: silent.clone(),
@@ -75,15 +75,15 @@ impl SimulatedFleet {
         let (text, rest) = step.split_once(' ').unwrap_or((step, ""));
         match text {
             "silent" => {
-                ensure!(self.fleet.clusters.contains_key(rest), "no cluster {rest}");
+                ensure!(self.fleet.clusters().contains_key(rest), "no cluster {rest}");
                 self.replica.silent.insert(rest.into());
             }
             "reconnect" => ensure!(self.replica.silent.remove(rest), "{rest} is not silent"),
             "reports" => {
                 let ((cluster, bundle), text) =
                     ScriptedReport::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
-                let known = self.fleet.clusters.get(&cluster).with_context(|| format!("no cluster {cluster}"))?;
-                let entry = self.fleet.bundles.get(&bundle).with_context(|| format!("no bundle {bundle}"))?;
+                let known = self.fleet.clusters().get(&cluster).with_context(|| format!("no cluster {cluster}"))?;
+                let entry = self.fleet.bundles().get(&bundle).with_context(|| format!("no bundle {bundle}"))?;
                 let pair = self.fleet.assigned(entry, known.number);
                 self.replica.scripted.entry((cluster, bundle)).or_default().push((pair, text));
             }
@@ -114,7 +114,7 @@ impl SimulatedFleet {
 
     fn rollout_command(&mut self, text: &str, rest: &str) -> anyhow::Result<()> {
         let (name, argument) = rest.split_once(' ').unwrap_or((rest, ""));
-        let bundle = self.fleet.bundles.get(name).with_context(|| format!("no bundle {name:?}"))?;
+        let bundle = self.fleet.bundles().get(name).with_context(|| format!("no bundle {name:?}"))?;
         let action = match text {
             "approve" if !argument.is_empty() => RolloutAction::Approve {
                 wave: argument.parse::<u32>()?.checked_sub(1).context("waves are numbered from 1")?,

@@ -104,7 +104,7 @@ fn drive(world: &mut World) {
             .report_violation("liveness", format!("the fleet became unsettled again: {}", unsettled.join("; ")));
     }
     // Clusters that left the fleet need not have settled.
-    let clusters = world.fleet().map(|fleet| fleet.clusters.keys().cloned().collect::<Vec<_>>());
+    let clusters = world.fleet().map(|fleet| fleet.clusters().keys().cloned().collect::<Vec<_>>());
     let ledgers = hub_loss::ledgers(world, &clusters.unwrap_or_default());
     world.lose_hub();
     world.cause_drift_everywhere();

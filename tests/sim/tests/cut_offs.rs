@@ -102,7 +102,7 @@ fn canary_undoes_a_cut_off_through_restarts_and_stops_the_wave() {
         }
         pass(&mut world, 300_000);
         assert_eq!((content(&world), reverted_sites(&world)), ((before, 1), 1), "seed {seed}");
-        let bundle = &world.fleet().unwrap().bundles[BUNDLE];
+        let bundle = &world.fleet().unwrap().bundles()[BUNDLE];
         let rollout = bundle.rollout.as_ref().unwrap();
         let is_stopped = match seed % 2 {
             0 => matches!(rollout.state, State::Failed(_)) && bundle.reverted.0.len() == 1,

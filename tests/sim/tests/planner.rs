@@ -62,12 +62,12 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
     let paced: Arc<RolloutPolicySpec> = Arc::new(serde_json::from_str(PACED).unwrap());
     for n in 0..BUNDLES {
         let name = format!("main/b{n}");
-        let known = fleet.bundles.get(&name);
+        let known = fleet.bundles().get(&name);
         if rng.chance(150) {
             continue;
         }
         let mut goal: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
-        for cluster in fleet.clusters.values().map(|cluster| cluster.number) {
+        for cluster in fleet.clusters().values().map(|cluster| cluster.number) {
             let now = known.and_then(|bundle| fleet.goal(bundle, cluster));
             let pair = match now.filter(|_| rng.chance(700)) {
                 Some(pair) => pair,
@@ -121,7 +121,7 @@ fn drain(queue: &mut ProposalQueue, fleet: &mut Fleet, world: &World, now: u64, 
         world,
         &guard,
         queue.inputs(),
-        fleet.bundles.keys(),
+        fleet.bundles().keys(),
     );
     assert_eq!(
         everything.groups,

@@ -26,7 +26,7 @@ fn production_advances_with_a_commit_every_ten_minutes_and_a_one_hour_soak() {
             world.run_until(step * 600_000);
             assert_eq!(world.violation(), None, "{soaks:?}");
             let fleet = world.fleet().unwrap();
-            let commit = |name: &str| fleet.assigned_commit(&fleet.bundles[name], 0).map(str::to_owned);
+            let commit = |name: &str| fleet.delivery().assigned_commit(&fleet.bundles()[name], 0).map(str::to_owned);
             assert!(soaks[0] > 0 || commit("main/b0") == Some(head), "{soaks:?}: dev missed commit {step}");
             releases.extend(commit("main/b2"));
             assert!(step > 6 || soaks[..2] == [0, 0] || releases.is_empty(), "{soaks:?}: promoted during the soak");

@@ -79,7 +79,7 @@ pub fn authorize(
     action: Action<'_>,
     now_unix_millis: u64,
 ) -> Result<Rights, Denial> {
-    let (subject, rights) = (&principal.subject, Rights::of(&fleet.access, principal, now_unix_millis)?);
+    let (subject, rights) = (&principal.subject, Rights::of(fleet.access(), principal, now_unix_millis)?);
     let Some(role) = action.role() else { return Ok(rights) };
     if rights.highest_role() < Some(role) {
         return Err(missing_role(subject, rights.highest_role(), role));
@@ -147,7 +147,8 @@ impl Action<'_> {
             Self::Suspend { cluster: name, bundle: Some(bundle) } | Self::ReadLog { cluster: name, bundle } => {
                 cluster(name)?;
                 // A suspension can outlive its bundle.
-                let is_known = visible.has_bundle(fleet, bundle) || fleet.suspensions_of(name).contains_key(bundle);
+                let is_known =
+                    visible.has_bundle(fleet, bundle) || fleet.holds().suspensions_of(name).contains_key(bundle);
                 check(is_known && visible.has_deployment(fleet, name, bundle), "bundle", bundle)
             }
             Self::Suspend { cluster: name, bundle: None } | Self::ManageCluster { cluster: name } => cluster(name),
@@ -163,7 +164,7 @@ impl Action<'_> {
         let rollout =
             |bundle, release| unless(granted.has_rollout(fleet, bundle, release), format!("all clusters of {bundle}"));
         let is_running = |bundle: &str| {
-            let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_ref());
+            let rollout = fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_ref());
             rollout.is_some_and(|rollout| rollout.state == State::Running)
         };
         match self {
@@ -180,7 +181,7 @@ impl Action<'_> {
                 unless(granted.has_deployment(fleet, cluster, bundle), format!("{bundle} in cluster {cluster}"))
             }
             Self::Suspend { cluster, bundle: None } | Self::ManageCluster { cluster } => {
-                let number = fleet.clusters.get(cluster).map(|known| known.number);
+                let number = fleet.clusters().get(cluster).map(|known| known.number);
                 let is_covered = number.is_some_and(|number| granted.whole_clusters().contains(number));
                 unless(is_covered, format!("all sources in cluster {cluster}"))
             }

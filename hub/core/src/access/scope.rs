@@ -48,7 +48,7 @@ impl Scope {
     pub fn evaluate(&self, fleet: &Fleet) -> Visible {
         self.evaluate_with(|selector| {
             let is_all = *selector == Selector::default();
-            let selected = fleet.clusters.values().filter(|cluster| is_all || selector.matches(&cluster.labels()));
+            let selected = fleet.clusters().values().filter(|cluster| is_all || selector.matches(&cluster.labels()));
             selected.map(|cluster| cluster.number).collect()
         })
     }
@@ -122,10 +122,10 @@ impl Visible {
         if self.has_whole_source(name) {
             return Coverage::Full;
         }
-        let Some(bundle) = fleet.bundles.get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
+        let Some(bundle) = fleet.bundles().get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
         let (covered, affected) = (self.clusters_of(name), clusters(bundle));
         let failed = bundle.history.iter().flat_map(|record| &record.failed);
-        let failed = failed.filter_map(|failed| Some(fleet.clusters.get(&failed.0)?.number));
+        let failed = failed.filter_map(|failed| Some(fleet.clusters().get(&failed.0)?.number));
         let mut failed = failed.chain(bundle.rollout.iter().flat_map(|rollout| &rollout.failed.0));
         if affected.is_disjoint(&covered) {
             Coverage::None
@@ -143,8 +143,8 @@ impl Visible {
     pub fn mask(&self, fleet: &Fleet, text: &str) -> String {
         let (mut masked, mut is_in_labels) = (String::with_capacity(text.len()), false);
         for (word, rest) in words(text) {
-            let is_hidden = word.contains('/') && fleet.bundles.contains_key(word) && !self.has_source(word)
-                || is_in_labels && fleet.clusters.contains_key(word) && !self.has_cluster(fleet, word);
+            let is_hidden = word.contains('/') && fleet.bundles().contains_key(word) && !self.has_source(word)
+                || is_in_labels && fleet.clusters().contains_key(word) && !self.has_cluster(fleet, word);
             let word = if is_hidden && !masked.ends_with(WAITS_FOR_BUNDLE) { HIDDEN } else { word };
             masked.extend([word, rest]);
             // A metrics server names the stores that failed by their labels.
@@ -168,9 +168,9 @@ impl Visible {
             let mut affected = affected_clusters(bundle);
             affected |= release.map(|_| bundle.rollback_clusters()).unwrap_or_default();
             let outside = &affected - self.clusters_of(name);
-            !affected.is_empty() && outside.iter().all(|number| !fleet.names.contains_key(&number))
+            !affected.is_empty() && outside.iter().all(|number| !fleet.names().contains_key(&number))
         };
-        self.has_whole_source(name) || fleet.bundles.get(name).is_some_and(|bundle| is_covered(bundle))
+        self.has_whole_source(name) || fleet.bundles().get(name).is_some_and(|bundle| is_covered(bundle))
     }
 
     #[must_use]
@@ -180,12 +180,12 @@ impl Visible {
 
     /// The names of the covered clusters.
     pub fn cluster_names<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = &'f str> + use<'f> {
-        self.clusters().into_iter().filter_map(|number| fleet.names.get(&number).map(String::as_str))
+        self.clusters().into_iter().filter_map(|number| fleet.names().get(&number).map(String::as_str))
     }
 
     /// The full names of the bundles that are covered at least in part.
     pub fn bundle_names<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = &'f str> {
-        fleet.bundles.keys().map(String::as_str).filter(move |name| self.has_bundle(fleet, name))
+        fleet.bundles().keys().map(String::as_str).filter(move |name| self.has_bundle(fleet, name))
     }
 }
 
@@ -202,7 +202,7 @@ fn words(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn includes<'a>(mut areas: impl Iterator<Item = &'a Area>, fleet: &Fleet, cluster: &str) -> bool {
-    let number = fleet.clusters.get(cluster).map(|known| known.number);
+    let number = fleet.clusters().get(cluster).map(|known| known.number);
     areas.any(|area| !area.has_selector || number.is_some_and(|number| area.clusters.contains(number)))
 }
 

@@ -50,7 +50,7 @@ impl SuspensionQuery<'_> {
         let seen = visible.as_ref().map(|one| self.bundle.map_or_else(|| one.clusters(), |name| one.clusters_of(name)));
         let allowed = granted.map(|one| self.bundle.map_or_else(|| one.whole_clusters(), |name| one.clusters_of(name)));
         let (mut targets, mut has_match) = (SuspensionTargets::default(), false);
-        for (name, cluster) in &fleet.clusters {
+        for (name, cluster) in fleet.clusters() {
             let is_in = |set: &Option<RoaringBitmap>| set.as_ref().is_none_or(|set| set.contains(cluster.number));
             if !is_in(&seen) || !cluster.matches_filter(&self.selector) {
                 continue;
@@ -59,9 +59,9 @@ impl SuspensionQuery<'_> {
             let applies = if self.is_resume {
                 let stays = self.stays_suspended(fleet, visible.as_ref(), name, cluster.number);
                 targets.still_suspended += usize::from(stays);
-                fleet.has_suspension(name, self.bundle)
+                fleet.holds().has_suspension(name, self.bundle)
             } else {
-                self.bundle.is_none_or(|bundle| fleet.can_suspend(cluster.number, bundle))
+                self.bundle.is_none_or(|bundle| fleet.delivery().can_suspend(cluster.number, bundle))
             };
             if applies && is_in(&allowed) {
                 targets.names.push(name.clone());
@@ -81,9 +81,9 @@ impl SuspensionQuery<'_> {
     /// Whether another suspension at the hub overlaps the one that ends.
     fn stays_suspended(&self, fleet: &Fleet, visible: Option<&Visible>, cluster: &str, number: u32) -> bool {
         if let Some(bundle) = self.bundle {
-            return fleet.has_suspension(cluster, None) && fleet.can_suspend(number, bundle);
+            return fleet.holds().has_suspension(cluster, None) && fleet.delivery().can_suspend(number, bundle);
         }
-        let mut scopes = fleet.suspensions.get(cluster).into_iter().flat_map(|all| all.keys());
+        let mut scopes = fleet.suspensions().get(cluster).into_iter().flat_map(|all| all.keys());
         scopes.any(|scope| scope != CLUSTER && visible.is_none_or(|one| one.has_deployment(fleet, cluster, scope)))
     }
 }

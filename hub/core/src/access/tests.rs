@@ -28,7 +28,7 @@ fn parse(text: &str, may: Option<&May>, last: Option<&Catalog>) -> Parsed {
 }
 
 fn apply(fleet: &mut Fleet, at_unix_millis: u64, commands: Vec<Command>) -> Result<(), Refused> {
-    fleet.apply(&Entry { parent: fleet.revision, at_unix_millis, commands }).map(drop)
+    fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis, commands }).map(drop)
 }
 
 /// Clusters `eu` (0) and `us` (1), and the bundles `a/eu`, `a/us`, `a/both` and `b/eu`.
@@ -39,7 +39,7 @@ fn fleet(bindings: &str) -> Fleet {
     apply(&mut fleet, 0, vec![Command::Level(Feature::Access.level()), declare]).unwrap();
     for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
         let goal = clusters.iter().map(|number| (*number, 0_u32)).collect();
-        fleet.bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::new() }));
+        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::new() }));
     }
     let parsed = parse(bindings, None, None);
     assert_eq!(parsed.defects, []);
@@ -116,7 +116,7 @@ fn roles_and_areas_of_different_bindings_do_not_mix() {
         assert_eq!(decide(&fleet, action), "forbidden", "{action:?}");
     }
     // The bundle is still being removed from a cluster outside the scope.
-    Arc::make_mut(fleet.bundles.get_mut("a/eu").unwrap()).removing.0.insert(1);
+    Arc::make_mut(fleet.edit_for_test().bundles.get_mut("a/eu").unwrap()).removing.0.insert(1);
     assert_eq!(steer(&fleet)[0], "forbidden");
 }
 

@@ -24,19 +24,19 @@ pub(super) fn changes(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Opti
         // The entry may have replaced the rollout after it made this assignment.
         let by_rollout = || new.into_iter().chain(old).find_map(|bundle| rollout_commit(bundle, cluster, pair));
         let commit = match new.filter(|_| fleet.supports(Feature::Revisions)) {
-            Some(bundle) => fleet.assigned_commit(bundle, cluster),
+            Some(bundle) => fleet.delivery().assigned_commit(bundle, cluster),
             None => by_rollout().or_else(|| content_commit(fleet, name, new?, (cluster, pair), previous)),
         };
         (cluster, Some(commit.unwrap_or_default()))
     });
-    group(changed, fleet.at_unix_millis)
+    group(changed, fleet.at_unix_millis())
 }
 
 /// All assignments of a bundle. `Fleet` does not know when they were made.
 pub(super) fn current(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Assigned> {
     let all = bundle.assigned.iter().map(|(&cluster, &pair)| {
         let commit = match fleet.supports(Feature::Revisions) {
-            true => fleet.assigned_commit(bundle, cluster),
+            true => fleet.delivery().assigned_commit(bundle, cluster),
             false => rollout_commit(bundle, cluster, pair)
                 .or_else(|| content_commit(fleet, name, bundle, (cluster, pair), None)),
         };
@@ -68,12 +68,12 @@ fn content_commit<'a>(
     (cluster, pair): (u32, u32),
     previous: Option<u32>,
 ) -> Option<&'a str> {
-    let variant_of = |pair: u32| fleet.pairs.pair(pair).map(|pair| pair.variant);
+    let variant_of = |pair: u32| fleet.pairs().pair(pair).map(|pair| pair.variant);
     let variant = variant_of(pair)?;
     // A commit that changes only variables adds no release. Without a rollout, it is assigned as it is published.
     let is_direct = bundle.rollout.is_none() && bundle.goal.get(&cluster) == Some(&pair);
     if is_direct && previous.and_then(variant_of) == Some(variant) {
-        return Some(&fleet.sources.get(source_of(name))?.head.as_ref()?.commit);
+        return Some(&fleet.sources().get(source_of(name))?.head.as_ref()?.commit);
     }
     let newest_release = || bundle.releases.iter().rev().find(|release| release.variants.contains(&variant));
     proven_commit(bundle, variant).or_else(|| Some(&newest_release()?.commit))

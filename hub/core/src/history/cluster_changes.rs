@@ -80,9 +80,9 @@ pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
         let Command::Observe(reports) = command else { continue };
         for report in &reports.items {
             let Some(name) = reports.bundles.get(report.bundle as usize) else { continue };
-            let Some(bundle) = before.bundles.get(name) else { continue };
+            let Some(bundle) = before.bundles().get(name) else { continue };
             for state in entered(bundle, report).into_iter().flatten() {
-                let commit = before.assigned_commit(bundle, report.cluster).filter(|_| knows_commits);
+                let commit = before.delivery().assigned_commit(bundle, report.cluster).filter(|_| knows_commits);
                 groups.entry((name.as_str(), state, commit.unwrap_or_default())).or_default().0.insert(report.cluster);
             }
         }

@@ -15,11 +15,11 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
     let (mut events, mut heads) = (Vec::new(), BTreeMap::new());
     for command in &entry.commands {
         let Command::Publish(publish) = command else { continue };
-        let accepted = || Some(&before.sources.get(&publish.source)?.head.as_ref()?.commit);
+        let accepted = || Some(&before.sources().get(&publish.source)?.head.as_ref()?.commit);
         let is_new = heads.insert(&publish.source, &publish.commit).or_else(accepted) != Some(&publish.commit);
         let mut bundles = published_bundles(before, entry, publish);
         // A head is published again when a cluster joins, which is no event, and when a slow rendering finishes.
-        let release = |fleet: &Fleet, name: &str| fleet.bundles.get(name).map(|bundle| bundle.release);
+        let release = |fleet: &Fleet, name: &str| fleet.bundles().get(name).map(|bundle| bundle.release);
         bundles.retain(|name| is_new || release(before, name) != release(after, name));
         if is_new || !bundles.is_empty() {
             let verb = if is_new { "Accepted" } else { "Rendered" };
@@ -32,7 +32,7 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
 
 /// The bundles whose goal a publish changes, including those in its staged parts.
 fn published_bundles(before: &Fleet, entry: &Entry, publish: &Publish) -> BTreeSet<String> {
-    let staged = before.staged.iter().flat_map(|staged| &staged.heads).map(|part| &**part);
+    let staged = before.staged().into_iter().flat_map(|staged| &staged.heads).map(|part| &**part);
     let own = entry.commands.iter().filter_map(|one| if let Command::Heads(part) = one { Some(part) } else { None });
     let parts = staged.chain(own).filter(|part| part.publish == publish.publish);
     let lists = parts.map(|part| (&part.bundles, &part.gone)).chain([(&publish.bundles, &publish.gone)]);
@@ -56,14 +56,14 @@ pub(super) fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTre
 /// The audit records that an entry appended, with the cluster and bundle from the command behind each.
 pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> {
     let is_report = |command: &Command| matches!(command, Command::Observe(_) | Command::Move(_) | Command::Pass(_));
-    if entry.commands.iter().all(is_report) || before.audit.ptr_eq(&after.audit) {
+    if entry.commands.iter().all(is_report) || before.audit().ptr_eq(after.audit()) {
         return Vec::new();
     }
     let (mut requests, mut seen, mut by_text) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
     for command in &entry.commands {
         match command {
             // A repeated request is not audited again.
-            Command::Operator(one) if !before.requests.contains_key(&one.request) && seen.insert(&one.request) => {
+            Command::Operator(one) if !before.requests().contains_key(&one.request) && seen.insert(&one.request) => {
                 requests.push(one);
             }
             Command::Left { cluster } => by_text.extend([(stored_text::cluster_left(cluster), about(cluster, None))]),
@@ -78,7 +78,7 @@ pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> 
         }
     }
     let mut requests = requests.into_iter().peekable();
-    let events = after.audit.iter().skip(kept_audit_records(before, after)).map(|record| {
+    let events = after.audit().iter().skip(kept_audit_records(before, after)).map(|record| {
         let request = requests.next_if(|one| one.actor == record.actor && one.reason == record.reason);
         let subject = request.map(|one| subject(before, &one.action)).or_else(|| by_text.remove(&record.action));
         audit_event(record, subject.unwrap_or_default())
@@ -89,7 +89,7 @@ pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> 
 /// How many records at the start of the later audit log were already in the earlier one. A full log drops a record for
 /// each that it gains, so the lengths do not tell.
 fn kept_audit_records(before: &Fleet, after: &Fleet) -> usize {
-    let (old, new) = (&before.audit, &after.audit);
+    let (old, new) = (before.audit(), after.audit());
     let overlaps = |kept: &usize| old.iter().skip(old.len() - kept).eq(new.iter().take(*kept));
     (0..=old.len().min(new.len())).rev().find(overlaps).unwrap_or_default()
 }
@@ -126,7 +126,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
             ..
         } => about(cluster, Some(bundle)),
         OperatorAction::Rollout { bundle, action: RolloutAction::RollBack { to }, .. } => {
-            let target = fleet.bundles.get(bundle).and_then(|known| known.release_and_commit(to));
+            let target = fleet.bundles().get(bundle).and_then(|known| known.release_and_commit(to));
             Event { commit: target.map(|(_, commit)| commit.to_owned()).unwrap_or_default(), ..about("", Some(bundle)) }
         }
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
@@ -152,7 +152,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
 /// The audit log and the commits of the retained releases, oldest first.
 pub(super) fn remembered(fleet: &Fleet) -> Vec<Event> {
     let mut commits: BTreeMap<(u64, &str, &str), BTreeSet<String>> = BTreeMap::new();
-    for (name, bundle) in &fleet.bundles {
+    for (name, bundle) in fleet.bundles() {
         for release in &bundle.releases {
             let key = (release.at_unix_millis, source_of(name), &*release.commit);
             commits.entry(key).or_default().insert(name.clone());
@@ -162,7 +162,7 @@ pub(super) fn remembered(fleet: &Fleet) -> Vec<Event> {
         at_unix_millis,
         ..commit_event("Accepted", source, commit, bundles)
     });
-    let audit = fleet.audit.iter().map(|record| audit_event(record, Event::default()));
+    let audit = fleet.audit().iter().map(|record| audit_event(record, Event::default()));
     let mut events: Vec<Event> = commits.chain(audit).collect();
     events.sort_by_key(|event| event.at_unix_millis);
     events.into_iter().zip(0..).map(|(event, number)| Event { number, ..event }).collect()

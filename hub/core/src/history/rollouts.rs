@@ -102,7 +102,7 @@ impl EventList<'_> {
 
     fn clusters_failed(&mut self, old: Option<&Rollout>, rollout: &Rollout, failed: &[FailedCluster]) {
         for cluster in failed {
-            let number = self.fleet.clusters.get(&cluster.0).map(|known| known.number);
+            let number = self.fleet.clusters().get(&cluster.0).map(|known| known.number);
             if !old.zip(number).is_some_and(|(old, number)| old.failed.contains(number)) {
                 let event =
                     self.event(rollout, &format!("failed in cluster {}: {}", cluster.0, cluster.reason()), None);

@@ -10,10 +10,10 @@ pub(super) fn events(before: &Fleet, entry: &Entry) -> Vec<Event> {
     for command in &entry.commands {
         let Command::Operator(OperatorRequest { request, actor, reason, action }) = command else { continue };
         let OperatorAction::BulkSuspension(bulk) = action else { continue };
-        if before.requests.contains_key(request) {
+        if before.requests().contains_key(request) {
             continue;
         }
-        for name in bulk.clusters.0.iter().filter_map(|number| before.names.get(&number)) {
+        for name in bulk.clusters.0.iter().filter_map(|number| before.names().get(&number)) {
             let (cluster, bundle) = (name.clone(), bulk.bundle.clone());
             let single = match bulk.duration_millis {
                 Some(duration_millis) => OperatorAction::Suspend { cluster, bundle, duration_millis },

@@ -45,7 +45,7 @@ impl Log {
     /// Applies an entry and returns the messages of its events.
     fn apply(&mut self, commands: Vec<Command>) -> Vec<String> {
         let before = self.fleet.clone();
-        let entry = Entry { parent: before.revision, at_unix_millis: before.at_unix_millis + 1_000, commands };
+        let entry = Entry { parent: before.revision(), at_unix_millis: before.at_unix_millis() + 1_000, commands };
         self.fleet.apply(&entry).unwrap();
         let record = derive(&before, &entry, &self.fleet);
         // A replica that started from a snapshot shares no structure between the two states.
@@ -62,7 +62,7 @@ impl Log {
 
     fn publish(&mut self, commit: &str, variant: &str, variables: &str) -> Vec<String> {
         let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Digest::of(variables.as_bytes()) };
-        let goal = vec![(pair, self.fleet.names.keys().copied().collect())];
+        let goal = vec![(pair, self.fleet.names().keys().copied().collect())];
         let policy = self.policy.map(|text| Arc::new(serde_json::from_str(text).unwrap()));
         let bundles = [(WEB.to_owned(), DesiredBundle { goal, policy, ..DesiredBundle::default() })].into();
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
@@ -75,12 +75,12 @@ impl Log {
     }
 
     fn request(&self, action: OperatorAction) -> Command {
-        let request = self.fleet.revision.to_string();
+        let request = self.fleet.revision().to_string();
         Command::Operator(OperatorRequest { request, actor: "ada".into(), reason: "planned".into(), action })
     }
 
     fn operate(&mut self, action: RolloutAction) -> Vec<String> {
-        let goal = self.fleet.action_digest(&self.fleet.bundles[WEB], &action);
+        let goal = self.fleet.action_digest(&self.fleet.bundles()[WEB], &action);
         let messages = self.apply(vec![self.request(OperatorAction::Rollout { bundle: WEB.into(), goal, action })]);
         messages.into_iter().skip(1).collect()
     }
@@ -131,7 +131,7 @@ fn records_each_step_of_a_rollout_and_a_manual_rollback() {
 
     log.advance(vec![Step::Enter(wave(0), bits(&[0]))], &[0]);
     assert_eq!(log.commits(), "a=c3 b=c2 c=c2");
-    let to = log.fleet.bundles[WEB].find_release("").unwrap();
+    let to = log.fleet.bundles()[WEB].find_release("").unwrap();
     assert_eq!(log.operate(RolloutAction::RollBack { to }), ["Rollout 2 is being rolled back", "Rollback 3 started"]);
     assert_eq!(log.advance(vec![Step::End], &[0]), ["Rollback 3 finished"]);
     assert_eq!(log.commits(), "a=c2 b=c2 c=c2");
@@ -182,7 +182,7 @@ fn records_each_action_once_when_the_audit_log_is_full() {
         action: "took a backup of the hub".into(),
         reason: String::new(),
     };
-    log.fleet.audit.extend((0..limits::AUDIT_KEPT as u64).map(filler));
+    log.fleet.edit_for_test().audit.extend((0..limits::AUDIT_KEPT as u64).map(filler));
     let revoke = log.request(OperatorAction::RevokeCluster("b".into()));
     assert_eq!(log.apply(vec![revoke.clone(), revoke.clone()]), ["revoked cluster b"]);
     let records = log.records.len();

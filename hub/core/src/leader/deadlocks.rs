@@ -28,13 +28,13 @@ impl DeadlockBreaker {
         self.due_millis = now_millis + limits::DEADLOCK_CHECK_SECS * 1_000;
         let before = std::mem::take(&mut self.suspects);
         for Deadlock { bundle, needed_by } in deadlock::find(fleet, facts) {
-            let rollout = fleet.bundles.get(bundle)?.rollout.as_ref()?;
+            let rollout = fleet.bundles().get(bundle)?.rollout.as_ref()?;
             let progress = (rollout.number, rollout.moved.0.len());
             if before.get(bundle) == Some(&progress) {
                 self.suspects.clear();
                 let (goal, action) = (rollout.goal, RolloutAction::Supersede);
                 return Some(OperatorRequest {
-                    request: format!("deadlock-{}-{}", fleet.epoch, fleet.revision),
+                    request: format!("deadlock-{}-{}", fleet.epoch(), fleet.revision()),
                     actor: stored_text::DEADLOCK_DETECTION.into(),
                     reason: format!(
                         "the rollout waits for {needed_by}, which needs the release that is queued behind it"

@@ -20,7 +20,7 @@ fn id(item: &Declared<FreezeSpec>) -> String {
 
 #[must_use]
 pub fn additions<'a>(fleet: &Fleet, declared: impl IntoIterator<Item = &'a Declared<FreezeSpec>>) -> Vec<Command> {
-    let new = declared.into_iter().map(|item| (id(item), item)).filter(|(id, _)| !fleet.freezes.contains_key(id));
+    let new = declared.into_iter().map(|item| (id(item), item)).filter(|(id, _)| !fleet.freezes().contains_key(id));
     let commands = new.map(|(id, item)| FreezeCommand::Declare {
         id,
         name: item.name.clone(),
@@ -32,18 +32,23 @@ pub fn additions<'a>(fleet: &Fleet, declared: impl IntoIterator<Item = &'a Decla
 #[must_use]
 pub fn removals(fleet: &Fleet, root: &Catalog) -> Vec<Command> {
     let declared: BTreeSet<String> = root.freezes.values().map(id).collect();
-    let gone = fleet.freezes.iter().filter(|(id, freeze)| freeze.actor.is_none() && !declared.contains(*id));
+    let gone = fleet.freezes().iter().filter(|(id, freeze)| freeze.actor.is_none() && !declared.contains(*id));
     gone.map(|(id, _)| Command::Freeze(FreezeCommand::Remove { id: id.clone() })).collect()
 }
 
 /// The milliseconds until a freeze starts or ends.
 pub(super) fn due_in(fleet: &Fleet, now_unix_millis: u64) -> Option<u64> {
-    fleet.freezes.values().filter_map(|freeze| freeze.next_change()).min().map(|at| at.saturating_sub(now_unix_millis))
+    fleet
+        .freezes()
+        .values()
+        .filter_map(|freeze| freeze.next_change())
+        .min()
+        .map(|at| at.saturating_sub(now_unix_millis))
 }
 
 /// Starts and ends the freezes that are due.
 pub(super) fn transitions(fleet: &Fleet, now_unix_millis: u64) -> Vec<Command> {
-    let due = fleet.freezes.iter().filter(|(_, freeze)| freeze.next_change().is_some_and(|at| at <= now_unix_millis));
+    let due = fleet.freezes().iter().filter(|(_, freeze)| freeze.next_change().is_some_and(|at| at <= now_unix_millis));
     let commands = due.map(|(id, freeze)| {
         let phase = if freeze.actor.is_some() { FreezePhase::Ended } else { phase_at(&freeze.spec, now_unix_millis) };
         Command::Freeze(FreezeCommand::Enter { id: id.clone(), phase })
@@ -53,7 +58,11 @@ pub(super) fn transitions(fleet: &Fleet, now_unix_millis: u64) -> Vec<Command> {
 
 /// Call it when the planner has no moves.
 pub(super) fn unpark(fleet: &Fleet) -> Option<Command> {
-    fleet.bundles.values().any(|bundle| bundle.frozen.has_leftovers()).then_some(Command::Freeze(FreezeCommand::Unpark))
+    fleet
+        .bundles()
+        .values()
+        .any(|bundle| bundle.frozen.has_leftovers())
+        .then_some(Command::Freeze(FreezeCommand::Unpark))
 }
 
 /// The phase always ends after the given time.

@@ -51,11 +51,11 @@ impl GateScheduler {
     /// The checks to start at fleet time `now_millis`. A bundle gets no other until its check is finished.
     pub fn due(&mut self, fleet: &Fleet, now_millis: u64) -> Vec<Check> {
         self.waves.retain(|name, checks| {
-            let rollout = fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_deref());
+            let rollout = fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_deref());
             checks.is_in_flight || rollout.is_some_and(|rollout| is_gating(rollout, checks.rollout, &checks.group))
         });
         let mut due = Vec::new();
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| is_soaking(rollout)) else { continue };
             let Some((group, server)) = rollout.current.as_ref().zip(rollout.policy.prometheus.as_ref()) else {
                 continue;
@@ -86,7 +86,7 @@ impl GateScheduler {
     pub fn finish(&mut self, fleet: &Fleet, check: Check, measurements: &[Measurement]) -> Option<GateResult> {
         let checks = self.waves.get_mut(&check.bundle)?;
         checks.is_in_flight = false;
-        let rollout = fleet.bundles.get(&check.bundle)?.rollout.as_deref()?;
+        let rollout = fleet.bundles().get(&check.bundle)?.rollout.as_deref()?;
         if !is_gating(rollout, check.rollout, &check.group) {
             return None;
         }
@@ -118,7 +118,7 @@ fn is_soaking(rollout: &Rollout) -> bool {
 fn filled_gates(fleet: &Fleet, name: &str, bundle: &Bundle, rollout: &Rollout) -> Vec<MetricGate> {
     let clusters = bundle.gated_clusters(rollout);
     // Cluster names are DNS labels, so they need no escaping.
-    let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names.get(&number)?.as_str())).collect();
+    let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
     if names.is_empty() {
         return Vec::new();
     }

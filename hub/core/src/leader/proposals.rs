@@ -68,7 +68,7 @@ impl Planned {
     /// Whether the planner would still produce the same moves.
     fn is_current(&self, fleet: &Fleet) -> bool {
         self.moves.iter().zip(&self.bundles).all(|(moves, old)| {
-            fleet.bundles.get(&moves.bundle).is_some_and(|now| {
+            fleet.bundles().get(&moves.bundle).is_some_and(|now| {
                 let same_moves = now.goal.ptr_eq(&old.goal) && now.assigned.ptr_eq(&old.assigned);
                 let same_guard = now.held.ptr_eq(&old.held)
                     && now.approved.ptr_eq(&old.approved)
@@ -155,11 +155,11 @@ impl ProposalQueue {
     /// The next entry to propose, if any. Commands and moves alternate and never share an entry, because moves must be
     /// planned from a `Fleet` that already includes the commands.
     pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
-        let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis);
+        let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
         // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
         // the guard's counts from then have expired.
-        let fleet = &Fleet { at_unix_millis, ..fleet.clone() };
-        let entry = |commands| Entry { parent: fleet.revision, at_unix_millis, commands };
+        let fleet = &fleet.at_time(at_unix_millis);
+        let entry = |commands| Entry { parent: fleet.revision(), at_unix_millis, commands };
         let mut invalid_moves = Vec::new();
         // Before anything else, so that no move and no spoke's session gets ahead of a freeze that is due.
         let transitions = freezes::transitions(fleet, now_unix_millis);
@@ -185,7 +185,7 @@ impl ProposalQueue {
 
     fn take_commands(&mut self, fleet: &Fleet, facts: &impl Facts, at_unix_millis: u64) -> Vec<Command> {
         let (mut out, mut bytes) = (Vec::new(), 256);
-        let mut scratch = Fleet { at_unix_millis, ..fleet.clone() };
+        let mut scratch = fleet.at_time(at_unix_millis);
         let expiry = Command::Lapse(self.suspension_timers.take(fleet));
         if expiry != Command::Lapse(Vec::new()) && scratch.try_command(&expiry) {
             bytes += encoded_bytes(&expiry);
@@ -223,17 +223,17 @@ impl ProposalQueue {
     /// Marks the bundles that the first queued command affects.
     fn mark_dirty(&mut self, fleet: &Fleet) {
         // A deletion may be held only for another bundle's withheld goal.
-        let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty()).map(|(name, _)| name.clone());
+        let held = fleet.bundles().iter().filter(|(_, bundle)| !bundle.held.is_empty()).map(|(name, _)| name.clone());
         match self.commands.front() {
             Some(Command::Heads(part)) => {
                 self.publishing.extend(part.bundles.iter().map(|head| head.bundle.clone()));
                 self.publishing.extend(part.gone.iter().cloned());
             }
             Some(Command::Publish(publish)) => {
-                let head = fleet.sources.get(&publish.source).and_then(|source| source.head.as_ref());
+                let head = fleet.sources().get(&publish.source).and_then(|source| source.head.as_ref());
                 self.all_dirty |= head.and_then(|head| head.gap.as_ref()) != publish.gap.as_ref();
                 // A force-push also withdraws the commits of stages that it leaves unchanged.
-                self.all_dirty |= fleet.sources.get(&publish.source).is_some_and(|source| source.rewind.is_some());
+                self.all_dirty |= fleet.sources().get(&publish.source).is_some_and(|source| source.rewind.is_some());
                 self.dirty.append(&mut self.publishing);
                 self.dirty.extend(affected_by(fleet, publish).cloned().chain(held));
             }
@@ -269,11 +269,11 @@ impl ProposalQueue {
             // A cluster that enrolls after a recovery has not resynchronized yet.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
             Some(Command::Attach { cluster, backend, .. }) => {
-                let known = fleet.clusters.get(cluster);
+                let known = fleet.clusters().get(cluster);
                 self.all_dirty |= known.is_some_and(|known| known.backend() != *backend);
                 // The first Hello can show that a spoke will never run a bundle that its site waits for.
                 if known.is_some_and(|known| known.reported_backend().is_none()) {
-                    let waiting = fleet.bundles.iter().filter(|(_, bundle)| !bundle.site_dependencies.is_empty());
+                    let waiting = fleet.bundles().iter().filter(|(_, bundle)| !bundle.site_dependencies.is_empty());
                     self.dirty.extend(waiting.map(|(name, _)| name.clone()));
                 }
             }
@@ -305,7 +305,7 @@ impl ProposalQueue {
             };
             let next = u32::try_from(index.len()).unwrap_or(u32::MAX);
             let bundle = *index.entry(name.clone()).or_insert(next);
-            let has_rollout = fleet.bundles.get(&name).is_some_and(|bundle| bundle.rollout.is_some());
+            let has_rollout = fleet.bundles().get(&name).is_some_and(|bundle| bundle.rollout.is_some());
             if item.status.is_none() || has_rollout {
                 self.dirty.insert(name);
             }
@@ -359,7 +359,7 @@ impl ProposalQueue {
                 |one: &BundleMoves| !one.steps.is_empty() || !one.fallbacks.is_empty() || !one.held.is_empty();
             // The end of a guard hold can free another bundle's first install.
             let was_held =
-                |moves: &BundleMoves| fleet.bundles.get(&moves.bundle).is_some_and(|bundle| !bundle.held.is_empty());
+                |moves: &BundleMoves| fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.held.is_empty());
             if clusters > 0 || moves.iter().any(|moves| needs_replan(moves) || was_held(moves)) {
                 self.replan.extend(moves.iter().map(|one| one.bundle.clone()));
             }
@@ -379,7 +379,7 @@ impl ProposalQueue {
     /// all of them.
     fn plan(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard) {
         let mut dirty = std::mem::take(&mut self.dirty);
-        let hour = fleet.at_unix_millis / 3_600_000;
+        let hour = fleet.at_unix_millis() / 3_600_000;
         let is_later = std::mem::replace(&mut self.hour, hour) != hour;
         let all = std::mem::take(&mut self.all_dirty) || is_later;
         if self.stopped {
@@ -395,20 +395,20 @@ impl ProposalQueue {
         dirty.append(&mut self.waiting);
         // Always replan held bundles: the fleet-wide guard sums all deletions, and its limit grows with new
         // assignments.
-        let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
+        let held = fleet.bundles().iter().filter(|(_, bundle)| !bundle.held.is_empty());
         dirty.extend(held.map(|(name, _)| name.clone()));
         dirty.extend(dependents(&self.index, fleet, facts));
-        let later = fleet.stages_after(|name| dirty.contains(name));
+        let later = fleet.delivery().stages_after(|name| dirty.contains(name));
         dirty.extend(later.into_iter().map(str::to_owned));
         let moves = match all {
-            true => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, fleet.bundles.keys()),
+            true => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, fleet.bundles().keys()),
             false => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &dirty),
         };
         self.waiting = moves.waiting;
         self.clock.again_at.retain(|name, _| !all && !dirty.contains(name));
         self.clock.again_at.extend(moves.again_at_millis);
         let planned = moves.groups.into_iter().filter_map(|moves| {
-            let bundles = moves.iter().map(|one| fleet.bundles.get(&one.bundle).map(Arc::clone));
+            let bundles = moves.iter().map(|one| fleet.bundles().get(&one.bundle).map(Arc::clone));
             Some(Planned {
                 bundles: bundles.collect::<Option<_>>()?,
                 moves: moves.into_iter().map(BundleMoves::from).collect(),
@@ -420,7 +420,7 @@ impl ProposalQueue {
 
 /// The bundles of a publish, and those that may exchange objects with them.
 fn affected_by<'a>(fleet: &'a Fleet, publish: &'a Publish) -> impl Iterator<Item = &'a String> {
-    let changing = fleet.bundles.iter().filter(|(_, bundle)| {
+    let changing = fleet.bundles().iter().filter(|(_, bundle)| {
         !bundle.declared || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
     });
     publish.bundles.iter().map(|head| &head.bundle).chain(&publish.gone).chain(changing.map(|(name, _)| name))
@@ -447,7 +447,7 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<St
         let is_known = || index.has_dependencies(name, bundle);
         !rollout.unhealthy.is_empty() && is_known().unwrap_or_else(|| rollout.unhealthy.keys().any(depends))
     };
-    fleet.bundles.iter().filter(depend).map(|(name, _)| name.clone()).collect()
+    fleet.bundles().iter().filter(depend).map(|(name, _)| name.clone()).collect()
 }
 
 /// The last status messages of the clusters that fail in these moves. They go into the entry because reports are not
@@ -458,7 +458,7 @@ fn failure_messages(
     inputs: &PlannerInputs,
     moves: &BundleMoves,
 ) -> Vec<(u32, String)> {
-    let Some(bundle) = fleet.bundles.get(&moves.bundle) else { return Vec::new() };
+    let Some(bundle) = fleet.bundles().get(&moves.bundle) else { return Vec::new() };
     let failed =
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });
     let message = |cluster: u32| {
@@ -489,8 +489,8 @@ pub fn changes_fleet(fleet: &Fleet, cluster: &str, session: SessionId, report: &
 /// The change that a report makes to `Fleet`. `None` if it changes nothing, is not about the current assignment, or is
 /// not from the latest session, whose replica has newer information.
 fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) -> Option<Observation> {
-    let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
-    let bundle = fleet.bundles.get(&report.bundle)?;
+    let known = fleet.clusters().get(cluster).filter(|known| known.session_id() == session)?;
+    let bundle = fleet.bundles().get(&report.bundle)?;
     let number = known.number;
     if report.generation > known.generation || bundle.is_stale_report(number, report.generation) {
         return None;

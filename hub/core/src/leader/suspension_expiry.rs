@@ -23,7 +23,7 @@ impl SuspensionTimers {
         let before = std::mem::take(&mut self.ends);
         self.expired.clear();
         let mut next = None::<u64>;
-        for (cluster, all) in &fleet.suspensions {
+        for (cluster, all) in fleet.suspensions() {
             for (scope, one) in all {
                 let key = ExpiredSuspension { cluster: cluster.clone(), scope: scope.clone(), id: one.id };
                 let duration = one.until_unix_millis.saturating_sub(one.at_unix_millis);
@@ -48,7 +48,7 @@ impl SuspensionTimers {
     /// Takes as many expired suspensions as fit into a shared entry.
     pub(super) fn take(&mut self, fleet: &Fleet) -> Vec<ExpiredSuspension> {
         let is_stored = |one: &ExpiredSuspension| {
-            let all = fleet.suspensions.get(&one.cluster);
+            let all = fleet.suspensions().get(&one.cluster);
             all.and_then(|all| all.get(&one.scope)).is_some_and(|known| known.id == one.id)
         };
         let expired = std::mem::take(&mut self.expired);

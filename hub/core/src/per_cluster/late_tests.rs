@@ -28,7 +28,7 @@ struct Hub {
 
 impl Hub {
     fn new(level: u32) -> Self {
-        let mut fleet = Fleet { level, ..Fleet::new("h") };
+        let mut fleet = Fleet::at_level("h", level);
         let source = Command::Source {
             source: "main".into(),
             url: "/r".into(),
@@ -76,7 +76,7 @@ impl Hub {
             common: &SharedDeclarations::of([catalog]),
             source_recipes: &source_recipes(catalog, &snapshot, "1.33".into()),
             clusters: &Vec::from_iter(
-                self.fleet.clusters.iter().map(|(name, known)| publish::cluster_facts(name, known)),
+                self.fleet.clusters().iter().map(|(name, known)| publish::cluster_facts(name, known)),
             ),
             renderings: &Renderings::default(),
             tools: &Tools::default(),
@@ -108,8 +108,8 @@ impl Hub {
         commands.iter().for_each(|command| assert!(self.fleet.try_command(command)));
         self.requested = goals.missing;
         self.is_sampled = goals.sampled.contains("main/b");
-        let Some(bundle) = self.fleet.bundles.get("main/b") else { return "held".into() };
-        let word = |cluster: &u32| match self.fleet.goal_in(bundle.latest_goal(), *cluster) {
+        let Some(bundle) = self.fleet.bundles().get("main/b") else { return "held".into() };
+        let word = |cluster: &u32| match self.fleet.delivery().goal_in(bundle.latest_goal(), *cluster) {
             Goal::Run(_) => "run",
             Goal::Unchecked { .. } => "unchecked",
             Goal::Withheld { .. } => "refused",
@@ -129,7 +129,7 @@ fn each_set_is_checked_once_before_its_clusters_get_content() {
     assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
     assert_eq!(hub.requested.len(), 3);
     assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
-    let revision = |hub: &Hub| hub.fleet.bundles["main/b"].revisions.newest().unwrap().id;
+    let revision = |hub: &Hub| hub.fleet.bundles()["main/b"].revisions.newest().unwrap().id;
     let first = revision(&hub);
     assert_eq!(hub.check("pilot").publish(), "run unchecked unchecked refused");
 
@@ -151,7 +151,7 @@ fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
     hub.declare(["a", "b"]).publish();
     assert_eq!(hub.check("a").publish(), "held", "an old replica knows no unchecked goal");
     assert_eq!(hub.check("b").publish(), "run run");
-    hub.fleet.level = hub_desired::feature::LEVEL;
+    hub.fleet.edit_for_test().level = hub_desired::feature::LEVEL;
     hub.renderings = Renderings::default();
     assert_eq!(hub.declare(["a", "pilot"]).publish(), "run run");
     assert_eq!(hub.check("a").publish(), "run run");

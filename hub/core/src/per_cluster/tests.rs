@@ -18,7 +18,7 @@ const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmeta
                       spec: {waves: [{selector: {matchLabels: {name: c}}}, {}]}\n";
 
 fn fleet(level: u32) -> Fleet {
-    let mut fleet = Fleet { level, ..Fleet::new("h") };
+    let mut fleet = Fleet::at_level("h", level);
     let (url, reference, path) = ("/r".into(), "main".into(), String::new());
     assert!(fleet.try_command(&Command::Source { source: "main".into(), url, reference, path, verified: false }));
     let declared = ["a", "b", "c"].map(|name| (name.to_owned(), [("name".to_owned(), name.to_owned())].into()));
@@ -41,7 +41,7 @@ fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
     let snapshot = snapshot(&[("drover.yaml", &declarations), ("b/x.yaml", "x")]);
     let catalog = &catalog(&snapshot);
     let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
-    let clusters = &Vec::from_iter(fleet.clusters.iter().map(|(name, known)| publish::cluster_facts(name, known)));
+    let clusters = &Vec::from_iter(fleet.clusters().iter().map(|(name, known)| publish::cluster_facts(name, known)));
     let (common, tools) = (&SharedDeclarations::of([catalog]), &Tools::default());
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: &Renderings::default(), tools };
     let (input, mut renderings) = (goals(inputs, &Default::default()).missing.remove(0), Renderings::default());
@@ -106,7 +106,7 @@ fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
 #[test]
 fn waits_for_all_clusters_while_a_replica_is_old() {
     let fleet = &mut fleet(8);
-    fleet.clusters.get_mut("b").unwrap().key = Some(Digest::default());
+    fleet.edit_for_test().clusters.get_mut("b").unwrap().key = Some(Digest::default());
     assert_eq!(publish(fleet, "1", &["c"]), held(1, "b, a"), "joined clusters come first");
     assert_eq!(publish(fleet, "1", &["a", "b", "c"]), "goal");
 }

@@ -116,7 +116,7 @@ impl<'a> BundlePlan<'a> {
         let mut removals = self.removals.clone();
         removals.retain(|cluster, _| available.contains(*cluster));
         let mut held: RoaringBitmap =
-            guard::guarded(bundle, hub, &removals, fleet.at_unix_millis).into_iter().collect();
+            guard::guarded(bundle, hub, &removals, fleet.at_unix_millis()).into_iter().collect();
         let mut awaiting_rendering = RoaringBitmap::new();
         for cluster in guard::possible_transfers(fleet, facts, (self.name, bundle), &removals) {
             let awaited = removals
@@ -278,7 +278,7 @@ impl<'a> BundlePlan<'a> {
 
 /// Whether the moves would change the state: an assignment, a rollout step or the guard's holds.
 pub(super) fn changes_state(fleet: &Fleet, moves: &BundleMoves) -> bool {
-    let bundle = fleet.bundles.get(&moves.bundle);
+    let bundle = fleet.bundles().get(&moves.bundle);
     let before = bundle.into_iter().flat_map(|bundle| &bundle.held);
     let before = by_objects(before.map(|(cluster, hold)| (*cluster, hold.objects)));
     let moves_any = !moves.clusters.0.is_empty() || !moves.fallbacks.is_empty();

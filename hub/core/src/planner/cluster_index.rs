@@ -32,11 +32,11 @@ pub(super) struct ClusterIndex {
 
 impl ClusterIndex {
     pub(super) fn update(&mut self, fleet: &Fleet) {
-        if self.epoch != fleet.epoch {
-            *self = Self { epoch: fleet.epoch, labels_version: self.labels_version + 1, ..Self::default() };
+        if self.epoch != fleet.epoch() {
+            *self = Self { epoch: fleet.epoch(), labels_version: self.labels_version + 1, ..Self::default() };
         }
-        let before = std::mem::replace(&mut self.clusters, fleet.clusters.clone());
-        for change in before.diff(&fleet.clusters) {
+        let before = std::mem::replace(&mut self.clusters, fleet.clusters().clone());
+        for change in before.diff(fleet.clusters()) {
             let (old, new) = match change {
                 DiffItem::Add(_, new) => (None, Some(new)),
                 DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),

@@ -25,9 +25,9 @@ pub(crate) struct Deadlock<'a> {
 
 /// The rollouts that a cycle runs through, in the order of their names.
 pub(crate) fn find<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Vec<Deadlock<'a>> {
-    let stalled = fleet.bundles.iter().filter_map(|(name, bundle)| Some((name, stalled_clusters(fleet, bundle)?)));
+    let stalled = fleet.bundles().iter().filter_map(|(name, bundle)| Some((name, stalled_clusters(fleet, bundle)?)));
     let stalled: Vec<_> = stalled.collect();
-    if stalled.is_empty() || fleet.recovery.is_some() {
+    if stalled.is_empty() || fleet.recovery().is_some() {
         return Vec::new();
     }
     let mut queued = QueuedTransfers::default();
@@ -44,7 +44,7 @@ fn stalled_clusters(fleet: &Fleet, bundle: &Bundle) -> Option<RoaringBitmap> {
     let (rollout, queued) = (bundle.rollout.as_deref()?, bundle.queued.as_ref()?);
     let is_idle = rollout.state == State::Running && rollout.in_flight() <= rollout.blocked.0.len();
     // A rejected goal would not start, and a rollback that is cut short for it would leave the failed content in place.
-    if !is_idle || bundle.stale || bundle.pinned.is_some() || fleet.is_rejected(bundle, &queued.goal) {
+    if !is_idle || bundle.stale || bundle.pinned.is_some() || fleet.delivery().is_rejected(bundle, &queued.goal) {
         return None;
     }
     let members = (&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0;
@@ -65,16 +65,16 @@ impl<'a, F: Facts> WaitGraph<'a, '_, F> {
     /// Follows the waits of `start` in `clusters` to a bundle that needs the queued goal of `start`.
     fn close_cycle(&mut self, start: &'a str, clusters: &RoaringBitmap) -> Option<&'a str> {
         let fleet = self.fleet;
-        let everywhere: RoaringBitmap = fleet.names.keys().copied().collect();
+        let everywhere: RoaringBitmap = fleet.names().keys().copied().collect();
         let (mut open, mut seen) = (vec![(start, clusters)], BTreeSet::from([start]));
         while let Some((name, clusters)) = open.pop() {
-            let Some(bundle) = fleet.bundles.get(name) else { continue };
+            let Some(bundle) = fleet.bundles().get(name) else { continue };
             let mut awaited = self.awaited_queued_goals(name, bundle, clusters);
             if awaited.iter().any(|other| other == start) {
                 return Some(name);
             }
             awaited.extend(self.awaited_bundles(name, bundle, clusters));
-            let awaited = awaited.iter().filter_map(|other| Some(fleet.bundles.get_key_value(other)?.0.as_str()));
+            let awaited = awaited.iter().filter_map(|other| Some(fleet.bundles().get_key_value(other)?.0.as_str()));
             open.extend(awaited.filter(|other| seen.insert(other)).map(|other| (other, &everywhere)));
         }
         None

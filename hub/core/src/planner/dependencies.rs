@@ -84,7 +84,7 @@ pub(super) fn hold(
         });
     }
     for (other_name, dependents) in members.current_dependencies() {
-        let Some(other) = fleet.bundles.get(other_name) else { continue };
+        let Some(other) = fleet.bundles().get(other_name) else { continue };
         let clusters = behind(fleet, name, bundle, other_name, other) & dependents & (updates() - installing());
         holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, other_name, other, &clusters));
         holds.add(Reason::Dependency, clusters.clone());
@@ -116,7 +116,7 @@ fn site_dependencies<'a>(
     bundle: &'a Bundle,
 ) -> impl Iterator<Item = (&'a SiteDependency, &'a Bundle)> {
     let all = bundle.site_dependencies.iter().filter(|_| !bundle.is_rolling_back() && !bundle.is_at_goal());
-    all.filter_map(|dependency| Some((dependency, &**fleet.bundles.get(&dependency.bundle)?)))
+    all.filter_map(|dependency| Some((dependency, &**fleet.bundles().get(&dependency.bundle)?)))
 }
 
 /// The clusters in which a dependency lacks a change up to the commit that the dependent bundle deploys.

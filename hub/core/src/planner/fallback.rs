@@ -58,7 +58,7 @@ pub(super) fn plan_fallback(
     let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
     let mut fallback = Fallback::default();
     let new = plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.removing.0));
-    let installs = fleet.first_installs(bundle, new.clusters()).into_iter().filter(|(cluster, pair)| {
+    let installs = fleet.delivery().first_installs(bundle, new.clusters()).into_iter().filter(|(cluster, pair)| {
         let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
         fallback.awaits_other_bundle |= !is_free;
         is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
@@ -82,7 +82,7 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
     let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
     if !variants.is_empty() {
         // After a rename, the peers still run the bundle under its old name.
-        let removed = fleet.bundles.values().map(|other| &**other).filter(|other| !other.declared);
+        let removed = fleet.bundles().values().map(|other| &**other).filter(|other| !other.declared);
         for owner in removed.chain([bundle]) {
             for pair in owner.settled().iter().filter_map(|cluster| fleet.assigned(owner, cluster)) {
                 variants.remove(&pair.variant);
@@ -109,7 +109,9 @@ fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, 
             let is_free =
                 stored_holds(fleet, name, owner, &[cluster].into()).against(Route::Relabel, cluster).next().is_none();
             let first = |other: &Bundle| {
-                fleet.assigned(other, cluster).or_else(|| Some(fleet.first_installs(other, &[cluster].into()).pop()?.1))
+                fleet
+                    .assigned(other, cluster)
+                    .or_else(|| Some(fleet.delivery().first_installs(other, &[cluster].into()).pop()?.1))
             };
             Some(is_free && guard::have_new_owners(fleet, facts, cluster, &removals, first))
         };
@@ -177,6 +179,6 @@ fn owners<'a>(
         wanted.objects.keys().any(|object| !object.kind.is_shared() && theirs.objects.contains_key(object))
     };
     let others =
-        fleet.bundles.iter().filter(move |(other, _)| *other != name).map(|(name, other)| (name.as_str(), &**other));
+        fleet.bundles().iter().filter(move |(other, _)| *other != name).map(|(name, other)| (name.as_str(), &**other));
     others.filter(move |(_, other)| fleet.assigned(other, cluster).is_some_and(&overlaps))
 }

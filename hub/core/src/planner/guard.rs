@@ -95,7 +95,7 @@ pub trait Facts {
 
 /// The objects of a pair, from its variant or, if that is lost, from a spoke's report.
 pub(super) fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
-    facts.identities(pair).or_else(|| facts.reported_identities(fleet.lost.get(pair)?.as_ref()?))
+    facts.identities(pair).or_else(|| facts.reported_identities(fleet.lost().get(pair)?.as_ref()?))
 }
 
 /// The removals if a cluster moved to the bundle's goal; `None` while a body is missing.
@@ -136,8 +136,7 @@ pub fn is_approved(bundle: &Bundle, cluster: u32) -> bool {
 }
 
 /// A copy of the bundle in which the goal of these clusters is the last proven release.
-#[must_use]
-pub fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
+pub(super) fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
     let mut copy = bundle.clone();
     let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proven.get(&cluster)?)));
     copy.goal.extend(proven);
@@ -145,8 +144,7 @@ pub fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>
 }
 
 /// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
-#[must_use]
-pub fn is_harmless(removals: &Removals, guards: [&Guard; 2]) -> bool {
+pub(super) fn is_harmless(removals: &Removals, guards: [&Guard; 2]) -> bool {
     let is_guarded =
         removals.counted > 0 || removals.empties || guards.iter().any(|guard| removals.is_protected(guard));
     !is_guarded && removals.surviving() == 0
@@ -177,11 +175,10 @@ pub(super) fn guarded(
 
 /// The number of objects that may be deleted fleet-wide within the guard's time window: the hub guard's share of all
 /// objects, with a minimum per cluster.
-#[must_use]
-pub fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
+pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
     let mut total = 0;
     let mut clusters = BTreeSet::new();
-    for bundle in fleet.bundles.values() {
+    for bundle in fleet.bundles().values() {
         let mut by_pair: BTreeMap<u32, u64> = BTreeMap::new();
         for (cluster, pair) in &bundle.assigned {
             clusters.insert(*cluster);
@@ -196,9 +193,8 @@ pub fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
 }
 
 /// The number of unapproved deletions fleet-wide within the guard's time window.
-#[must_use]
-pub fn fleet_recently_deleted(fleet: &Fleet, now_unix_millis: u64) -> u64 {
-    let bundles = fleet.bundles.values();
+pub(super) fn fleet_recently_deleted(fleet: &Fleet, now_unix_millis: u64) -> u64 {
+    let bundles = fleet.bundles().values();
     bundles
         .flat_map(|bundle| bundle.deleted.keys().map(|cluster| bundle.recently_deleted(*cluster, now_unix_millis)))
         .sum()
@@ -245,7 +241,7 @@ fn validate_bundle(
 ) -> Vec<InvalidMove> {
     let fleet = cache.fleet();
     let name = || moves.bundle.clone();
-    let Some(bundle) = fleet.bundles.get(&moves.bundle) else {
+    let Some(bundle) = fleet.bundles().get(&moves.bundle) else {
         return vec![InvalidMove::NoBundle(name())];
     };
     let mut errors = Vec::new();
@@ -266,7 +262,8 @@ fn validate_bundle(
         if known.is_undeclared() && (keeps_assignment(known, bundle) || !is_approved(bundle, cluster)) {
             errors.push(InvalidMove::Undeclared { bundle: name(), cluster });
         }
-        if fleet.recovery.is_some() || bundle.stale && !bundle.must_release(known.number) || !fleet.is_resynced(known) {
+        if fleet.recovery().is_some() || bundle.stale && !bundle.must_release(known.number) || !fleet.is_resynced(known)
+        {
             errors.push(InvalidMove::Recovering { bundle: name(), cluster });
         }
         if fleet.suspension(cluster_name, &moves.bundle).is_some() {
@@ -291,7 +288,7 @@ fn validate_bundle(
         let early = removals.pending_owners.iter().find(|to| !moves_too(to));
         errors.extend(early.map(|to| InvalidMove::BeforeNewOwner { bundle: name(), cluster, to: to.clone() }));
     }
-    let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis);
+    let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis());
     held.extend(possible_transfers(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
     let held = held.into_iter().chain(unsafe_fallbacks(hub, cache, moves, bundle));
     errors.extend(held.map(|cluster| InvalidMove::Guarded { bundle: name(), cluster }));

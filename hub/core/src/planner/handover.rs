@@ -25,11 +25,11 @@ pub type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
 pub fn pending_transfers<'a>(fleet: &'a Fleet, facts: &impl Facts) -> PendingTransfers<'a> {
     let (mut cache, mut transfers) = (RemovalCache::new(fleet, facts), PendingTransfers::new());
-    for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
+    for (old_owner, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
         let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
         for (cluster, removals) in cache.for_clusters(old_owner, bundle, off_goal) {
             for (new_owner, _) in
-                removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner))
+                removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles().get_key_value(new_owner))
             {
                 transfers.entry(cluster).or_default().push((old_owner, new_owner));
             }

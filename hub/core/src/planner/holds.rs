@@ -54,7 +54,7 @@ impl Subject<'_> {
         }
         let mut hold = |reason: Reason, held: &RoaringBitmap| holds.add(reason, held & off_goal);
         // A goal from before a hub recovery would redeploy old content.
-        hold(Reason::Recovery, if fleet.recovery.is_some() { off_goal } else { &clusters.unsynced });
+        hold(Reason::Recovery, if fleet.recovery().is_some() { off_goal } else { &clusters.unsynced });
         if bundle.stale {
             hold(Reason::Recovery, &off_goal.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
         }
@@ -89,13 +89,13 @@ impl Subject<'_> {
         let dependencies = dependencies::hold(self, facts, offline, &mut holds);
         let mut queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
         for (other, clusters) in &mut queued_transfers {
-            let Some(other) = self.fleet.bundles.get(other) else { continue };
+            let Some(other) = self.fleet.bundles().get(other) else { continue };
             *clusters = off_goal
                 .iter()
                 .filter(|cluster| self.awaits_queued(other, *cluster, clusters.contains(*cluster)))
                 .collect();
             // A later stage gets the commit only after this rollout has ended.
-            let is_later_stage = self.fleet.earlier_stages(other).any(|name| name == self.name);
+            let is_later_stage = self.fleet.delivery().earlier_stages(other).any(|name| name == self.name);
             holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, clusters.clone());
         }
         let claims = queued.claims(self.fleet, facts, self.name, self.bundle, off_goal);
@@ -120,8 +120,8 @@ impl Subject<'_> {
 }
 
 pub(super) fn suspended_at_hub(fleet: &Fleet, bundle: &str) -> RoaringBitmap {
-    let suspended = fleet.suspensions.keys().filter(|cluster| fleet.suspension(cluster, bundle).is_some());
-    suspended.filter_map(|cluster| Some(fleet.clusters.get(cluster)?.number)).collect()
+    let suspended = fleet.suspensions().keys().filter(|cluster| fleet.suspension(cluster, bundle).is_some());
+    suspended.filter_map(|cluster| Some(fleet.clusters().get(cluster)?.number)).collect()
 }
 
 /// Decides for some clusters of one state of the fleet, without the planner's index of all of them.

@@ -78,14 +78,14 @@ impl PlannerIndex {
         self.clusters.update(fleet);
         // The objects of a lost pair can change at any time, through another report or a restored body, so cache
         // nothing.
-        let has_lost_pairs = !fleet.lost.is_empty();
+        let has_lost_pairs = !fleet.lost().is_empty();
         if std::mem::replace(&mut self.had_lost_pairs, has_lost_pairs) || has_lost_pairs {
             self.bundles.clear();
             self.queued_transfers = QueuedTransfers::default();
         }
         self.queued_transfers.update(fleet, facts);
-        if self.bundles.len() > fleet.bundles.len() {
-            self.bundles.retain(|name, _| fleet.bundles.contains_key(name));
+        if self.bundles.len() > fleet.bundles().len() {
+            self.bundles.retain(|name, _| fleet.bundles().contains_key(name));
         }
     }
 
@@ -116,7 +116,7 @@ impl PlannerIndex {
         let fleet = cache.fleet();
         let mut blocked = RoaringBitmap::new();
         for (Dependency { bundle, until }, clusters) in &members.dependencies {
-            let Some(other) = fleet.bundles.get(bundle) else { continue };
+            let Some(other) = fleet.bundles().get(bundle) else { continue };
             let other_index = self.members(bundle, other, cache);
             let met = match until {
                 Until::Installed => other.installed.0.clone(),
@@ -177,7 +177,7 @@ impl BundleIndex {
     fn index_goals(&mut self, fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, clusters: &RoaringBitmap) {
         let mut by_variant: BTreeMap<Digest, RoaringBitmap> = BTreeMap::new();
         for cluster in clusters {
-            let goal = fleet.goal_in(&bundle.goal, cluster);
+            let goal = fleet.delivery().goal_in(&bundle.goal, cluster);
             set_membership(&mut self.targeted, cluster, goal != Goal::Remove);
             set_membership(&mut self.deployed, cluster, bundle.assigned.contains_key(&cluster));
             set_membership(&mut self.off_goal, cluster, !bundle.has_goal(cluster));

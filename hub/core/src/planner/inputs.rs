@@ -176,7 +176,7 @@ impl PlannerInputs {
 pub fn maintenance<'a>(fleet: &Fleet, catalogs: impl IntoIterator<Item = &'a Catalog>) -> Maintenance {
     let (mut found, mut seen) = (BTreeMap::<&[Window], RoaringBitmap>::new(), RoaringBitmap::new());
     for (name, item) in catalogs.into_iter().flat_map(|catalog| &catalog.clusters) {
-        let Some(known) = fleet.clusters.get(name).filter(|_| !item.spec.maintenance.is_empty()) else { continue };
+        let Some(known) = fleet.clusters().get(name).filter(|_| !item.spec.maintenance.is_empty()) else { continue };
         if seen.insert(known.number) {
             found.entry(&item.spec.maintenance).or_default().insert(known.number);
         }

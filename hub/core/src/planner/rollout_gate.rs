@@ -42,7 +42,7 @@ pub(super) fn evaluate_plan(
         healthy: &((bundle.passing() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
         failing: &bundle.failing(),
-        has_waiting_fix: fleet.has_waiting_fix(bundle),
+        has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };
@@ -74,7 +74,7 @@ pub fn check_rollback(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &D
     if let Some(cluster) = target
         .unreached
         .min()
-        .and_then(|number| fleet.names.get(&number))
+        .and_then(|number| fleet.names().get(&number))
         .filter(|_| is_unchanged && !bundle.is_rolling_back())
     {
         return Err(format!(

@@ -83,14 +83,14 @@ struct Poll {
 impl PrepullScheduler {
     /// The checks to start now. Each must be passed to [`Self::finish`]. Apply [`Self::take_commands`] before each call.
     pub fn due(&mut self, fleet: &Fleet, inputs: &PlannerInputs, now_millis: u64) -> Vec<Check> {
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             if is_active(bundle) && !self.bundles.contains_key(name) {
                 self.bundles.insert(name.clone(), BundlePolls::default());
             }
         }
         let mut due = Vec::new();
         self.bundles.retain(|name, own| {
-            let bundle = fleet.bundles.get(name).map(|bundle| &**bundle).filter(|bundle| is_active(bundle));
+            let bundle = fleet.bundles().get(name).map(|bundle| &**bundle).filter(|bundle| is_active(bundle));
             let rounds = bundle.map(|bundle| own.rounds(fleet, inputs, (name, bundle), now_millis)).unwrap_or_default();
             own.polls.retain(|number, poll| {
                 let round = rounds.get(number).copied();
@@ -103,7 +103,7 @@ impl PrepullScheduler {
                 if is_needed && is_reachable && !poll.is_in_flight && poll.next_millis <= now_millis {
                     due.extend(check(fleet, name, *number, round).map(|check| (poll.next_millis, check)));
                 }
-                poll.is_in_flight || fleet.names.contains_key(number) && (is_needed || bundle.is_some())
+                poll.is_in_flight || fleet.names().contains_key(number) && (is_needed || bundle.is_some())
             });
             bundle.is_some() || !own.polls.is_empty()
         });
@@ -134,7 +134,7 @@ impl PrepullScheduler {
         }
         let age = now_millis.saturating_sub(poll.started_millis);
         poll.next_millis = now_millis + (age / 8).clamp(500, limits::PREPULL_POLL_MILLIS_MAX);
-        let rollout = fleet.bundles.get(&check.bundle).and_then(|bundle| bundle.rollout.as_deref());
+        let rollout = fleet.bundles().get(&check.bundle).and_then(|bundle| bundle.rollout.as_deref());
         let Some((round, rollout)) = check.round.zip(rollout) else { return };
         let known = rollout.prepulls.get(check.number);
         let mut progress = match result {
@@ -255,7 +255,7 @@ fn check(fleet: &Fleet, name: &str, number: u32, round: Option<Round>) -> Option
         }
         Some(Some(goal)) => {
             // A site that undid its assignment may never have had those images.
-            let bundle = fleet.bundles.get(name).filter(|bundle| !bundle.reverted.contains(number));
+            let bundle = fleet.bundles().get(name).filter(|bundle| !bundle.reverted.contains(number));
             Task::Pull { goal, assigned: bundle.and_then(|bundle| fleet.assigned(bundle, number)) }
         }
     };

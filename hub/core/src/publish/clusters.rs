@@ -20,10 +20,10 @@ pub fn cluster_facts(name: &str, known: &Cluster) -> ClusterFacts {
 
 impl KnownClusters for Fleet {
     fn has_joined(&self, cluster: &str) -> bool {
-        self.clusters.get(cluster).is_some_and(|known| known.key.is_some())
+        self.clusters().get(cluster).is_some_and(|known| known.key.is_some())
     }
 
     fn token_labels(&self, cluster: &str) -> BTreeMap<String, String> {
-        self.clusters.get(cluster).map(|known| (*known.token_labels).clone()).unwrap_or_default()
+        self.clusters().get(cluster).map(|known| (*known.token_labels).clone()).unwrap_or_default()
     }
 }

@@ -17,11 +17,11 @@ pub fn commands(fleet: &Fleet, source: &str, catalog: &Catalog) -> Vec<Command> 
     if !fleet.supports(Feature::LiveFields) {
         return Vec::new();
     }
-    let known = fleet.live_fields.keys().filter(|name| name.split('/').next() == Some(source));
+    let known = fleet.live_fields().keys().filter(|name| name.split('/').next() == Some(source));
     let mut wanted: BTreeMap<&String, FieldDefinitions> = known.map(|name| (name, Arc::default())).collect();
     for (name, item) in catalog.bundles.iter().filter(|(_, item)| !item.spec.report.is_empty()) {
         wanted.insert(name, Arc::new(item.spec.report.iter().map(ReportedField::definition).collect()));
     }
-    wanted.retain(|name, fields| !catalog.held.contains_key(*name) && fleet.live_fields.get(*name) != Some(&*fields));
+    wanted.retain(|name, fields| !catalog.held.contains_key(*name) && fleet.live_fields().get(*name) != Some(&*fields));
     wanted.into_iter().map(|(name, fields)| Command::LiveFields { bundle: name.clone(), fields }).collect()
 }

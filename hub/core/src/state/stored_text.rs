@@ -10,6 +10,7 @@ use proto_model::plural::counted;
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, time};
 
+use super::holds::freezes::next_freeze_name;
 use super::{Audit, Fleet, template};
 use crate::state::command::{
     AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
@@ -32,14 +33,14 @@ pub(crate) const SPOKE_DISCONNECTED: &str = "its spoke was not heard";
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
     if let OperatorAction::Freeze(FreezeAction::Start { .. }) = action {
-        return format!("{text}, as freeze {}", fleet.next_freeze_name());
+        return format!("{text}, as freeze {}", next_freeze_name(fleet.revision()));
     }
     let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
     if matches!(kind, RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
         return text;
     }
     if let RolloutAction::RollBack { to } = kind
-        && let Some(known) = fleet.bundles.get(bundle).filter(|known| !known.revisions.is_empty())
+        && let Some(known) = fleet.bundles().get(bundle).filter(|known| !known.revisions.is_empty())
         && let Some((release, commit)) = known.release_and_commit(to)
     {
         let target = release_name(release, commit);
@@ -48,7 +49,7 @@ pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
         }
         return format!("rolled {bundle} back to {target}");
     }
-    let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
+    let rollout = fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_deref());
     let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
     else {
         return text;

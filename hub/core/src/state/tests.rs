@@ -121,7 +121,7 @@ impl Hub {
     }
 
     fn publish(&mut self, commit: &str, bundles: &[(&str, Pair)]) {
-        let all: Vec<String> = self.fleet.clusters.keys().cloned().collect();
+        let all: Vec<String> = self.fleet.clusters().keys().cloned().collect();
         self.publish_to(commit, bundles, &all.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
@@ -133,7 +133,7 @@ impl Hub {
     }
 
     fn commands(&self, commit: &str, bundles: &[(&str, Pair)], to: &[&str]) -> Vec<Command> {
-        let clusters: roaring::RoaringBitmap = to.iter().map(|name| self.fleet.clusters[*name].number).collect();
+        let clusters: roaring::RoaringBitmap = to.iter().map(|name| self.fleet.clusters()[*name].number).collect();
         let head = publish::Head {
             source: "main".into(),
             commit: commit.into(),
@@ -164,7 +164,7 @@ impl Hub {
     fn publish_strictly(&mut self, commit: &str, web: Pair, to: &[&str]) -> Guard {
         let none = hub_desired::source::catalog::Allowance { percent: None, count: Some(0) };
         let strict = Guard { max_deleted_objects: none, ..Guard::default() };
-        let goal = vec![(web, to.iter().map(|name| self.fleet.clusters[*name].number).collect())];
+        let goal = vec![(web, to.iter().map(|name| self.fleet.clusters()[*name].number).collect())];
         let wanted = DesiredBundle { path: "web".into(), guard: strict.clone(), goal, ..DesiredBundle::default() };
         let bundles = BTreeMap::from([("main/web".to_owned(), wanted)]);
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
@@ -174,11 +174,11 @@ impl Hub {
     }
 
     fn bundle(&self, name: &str) -> Arc<Bundle> {
-        self.fleet.bundles[&format!("main/{name}")].clone()
+        self.fleet.bundles()[&format!("main/{name}")].clone()
     }
 
     fn generation(&self, cluster: &str) -> u64 {
-        self.fleet.clusters[cluster].generation
+        self.fleet.clusters()[cluster].generation
     }
 
     /// Applied and Healthy at the first generation.
@@ -202,7 +202,7 @@ impl Hub {
     }
 
     fn session(&self, cluster: &str) -> SessionId {
-        self.fleet.clusters.get(cluster).map(Cluster::session_id).unwrap_or_default()
+        self.fleet.clusters().get(cluster).map(Cluster::session_id).unwrap_or_default()
     }
 
     fn report(&mut self, cluster: &str, bundle: &str, generation: u64, pair: Option<Pair>) {
@@ -242,9 +242,9 @@ fn publish_moves_every_cluster_once() {
     hub.publish("c1", &[("web", pair)]);
     assert!(hub.bundle("web").is_at_goal());
     assert_eq!((hub.generation("a"), hub.generation("b")), (1, 1));
-    let revision = hub.fleet.revision;
+    let revision = hub.fleet.revision();
     hub.publish("c1", &[("web", pair)]);
-    assert_eq!(hub.fleet.revision, revision, "the same head changes nothing");
+    assert_eq!(hub.fleet.revision(), revision, "the same head changes nothing");
     hub.publish("c2", &[("web", pair)]);
     assert_eq!(hub.generation("a"), 1, "the same content under another commit moves nothing");
 }
@@ -283,7 +283,7 @@ fn emptied_repository_is_held_until_approved() {
     assert_eq!(hub.bundle("web").removing.0.len(), 1);
     assert_eq!(hub.generation("a"), generation + 1, "the cluster's assignments changed");
     hub.report("b", "web", generation, None);
-    assert!(!hub.fleet.bundles.contains_key("main/web"), "dropped once it is removed everywhere");
+    assert!(!hub.fleet.bundles().contains_key("main/web"), "dropped once it is removed everywhere");
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn undeclared_cluster_keeps_its_assignments() {
     let only_a = BTreeMap::from([("a".to_owned(), BTreeMap::from([("a".into(), "b".into())]))]);
     hub.queue.push(publish::declare(&hub.fleet, "main", &only_a).unwrap());
     hub.run();
-    assert!(hub.fleet.clusters["b"].declaration_removed);
+    assert!(hub.fleet.clusters()["b"].declaration_removed);
     let old = hub.facts.variant("ConfigMap", &names(3));
     hub.publish_to("c2", &[("web", old)], &["a"]);
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 1), Some(pair), "neither an update nor a removal");
@@ -403,7 +403,7 @@ fn operator(request: &str, action: OperatorAction) -> Command {
 }
 
 fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<CommandOutput>, Refused> {
-    let entry = Entry { parent: fleet.revision, at_unix_millis: 1, commands: vec![command] };
+    let entry = Entry { parent: fleet.revision(), at_unix_millis: 1, commands: vec![command] };
     fleet.apply(&entry)
 }
 
@@ -425,7 +425,7 @@ fn enrollment_checks_name_key_and_use_count() {
         action: OperatorAction::ReplaceCluster("edge-1".into()),
     };
     apply(&mut fleet, Command::Operator(replace)).unwrap();
-    assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
+    assert_eq!(fleet.clusters()["edge-1"].incarnation, 2);
     apply(&mut fleet, enrol("edge-1", 3)).unwrap();
 }
 
@@ -457,7 +457,7 @@ fn revoked_cluster_needs_a_newer_token() {
     }
     apply(&mut fleet, token("fresh")).unwrap();
     apply(&mut fleet, enrol("fresh", 1)).unwrap();
-    assert!(!fleet.clusters["edge-1"].revoked);
+    assert!(!fleet.clusters()["edge-1"].revoked);
     // A replacement allows a new key, but not the old tokens.
     apply(&mut fleet, operator("r2", OperatorAction::ReplaceCluster("edge-1".into()))).unwrap();
     assert!(apply(&mut fleet, enrol("unused", 2)).is_err());
@@ -471,7 +471,7 @@ fn reused_cluster_name_gets_a_new_incarnation() {
     let enrol = Command::Enrol { cluster: "edge-1".into(), token: "t".into(), key: Digest([1; 32]) };
     apply(&mut fleet, enrol.clone()).unwrap();
     apply(&mut fleet, operator("r1", OperatorAction::ReplaceCluster("edge-1".into()))).unwrap();
-    assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
+    assert_eq!(fleet.clusters()["edge-1"].incarnation, 2);
     // A Hello from just before the replacement must not set the new cluster's UID.
     let late = Command::Attach {
         cluster: "edge-1".into(),
@@ -482,10 +482,10 @@ fn reused_cluster_name_gets_a_new_incarnation() {
         backend: <_>::default(),
     };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
-    assert_eq!(fleet.clusters["edge-1"].uid, None);
+    assert_eq!(fleet.clusters()["edge-1"].uid, None);
     apply(&mut fleet, operator("r2", OperatorAction::RemoveCluster("edge-1".into()))).unwrap();
     apply(&mut fleet, enrol).unwrap();
-    assert_eq!(fleet.clusters["edge-1"].incarnation, 3);
+    assert_eq!(fleet.clusters()["edge-1"].incarnation, 3);
 }
 
 #[test]
@@ -523,9 +523,9 @@ fn repeated_request_returns_the_first_result() {
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let first = hub.approve("web", "r1");
-    let audit = hub.fleet.audit.len();
+    let audit = hub.fleet.audit().len();
     assert_eq!(hub.approve("web", "r1"), first);
-    assert_eq!(hub.fleet.audit.len(), audit);
+    assert_eq!(hub.fleet.audit().len(), audit);
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Admitted {
 /// not read the command.
 #[must_use]
 pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u32) -> Option<Command> {
-    let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
+    let known = fleet.clusters().get(cluster).filter(|known| known.session_id() == session)?;
     let apply_rules = reported.max(BASELINE_APPLY_RULES);
     (fleet.supports(Feature::SpokeRules) && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
         cluster: cluster.to_owned(),
@@ -82,7 +82,7 @@ pub enum Denied {
 /// Checks that the holder of a certificate may be served. Runs at Hello, on every change of `Fleet` and at each
 /// renewal, because a resumed TLS session skips the certificate verifier.
 pub fn check_identity<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a Cluster, Refusal> {
-    let known = fleet.clusters.get(cluster).ok_or(Refusal::Removed)?;
+    let known = fleet.clusters().get(cluster).ok_or(Refusal::Removed)?;
     // After a replacement no key is valid until the new cluster enrolls.
     if known.revoked || known.key != Some(key) {
         return Err(Refusal::Revoked);
@@ -108,7 +108,7 @@ pub fn admit(
         return Err(Denied::Refused(Refusal::Retry));
     }
     if !hello.fence.hub_id.is_empty() {
-        if hello.fence.hub_id != fleet.hub_id {
+        if hello.fence.hub_id != fleet.hub_id() {
             return Err(Denied::Refused(Refusal::ForeignFence));
         }
         if !mac.knows_fence(cluster, &hello.fence, &hello.fence_mac) {
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn host_spoke_waits_until_every_replica_can_store_its_backend() {
         let host = Hello { backend: Backend::Ansible, ..hello(None) };
-        let at = |level| admit(&Fleet { level, ..Fleet::new(HUB) }, &cluster(0), &host, 0);
+        let at = |level| admit(&Fleet::at_level(HUB, level), &cluster(0), &host, 0);
         assert_eq!(
             (at(Feature::Hosts.level() - 1), at(Feature::Hosts.level())),
             (Err(Denied::Refused(Refusal::Retry)), Ok(0))
@@ -301,7 +301,7 @@ mod tests {
         ahead.fence = fence;
         assert_eq!(admit(&fleet, &cluster(5), &ahead, 5), Ok(8));
         // After the resync, a newer token is refused again.
-        let resynced = Cluster { resynced_in: fleet.epoch, ..cluster(5) };
+        let resynced = Cluster { resynced_in: fleet.epoch(), ..cluster(5) };
         assert_eq!(admit(&fleet, &resynced, &ahead, 5), Err(Denied::Ahead));
     }
 
@@ -342,14 +342,14 @@ mod tests {
         let mut fleet = Fleet::new(HUB);
         let key = Digest::of(b"key");
         assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Removed));
-        fleet.clusters.insert("a".into(), cluster(1));
+        fleet.edit_for_test().clusters.insert("a".into(), cluster(1));
         assert!(check_identity(&fleet, "a", key).is_ok());
-        fleet.clusters.insert("a".into(), Cluster { key: None, ..cluster(1) });
+        fleet.edit_for_test().clusters.insert("a".into(), Cluster { key: None, ..cluster(1) });
         assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Revoked));
-        fleet.clusters.insert("a".into(), Cluster { revoked: true, ..cluster(1) });
+        fleet.edit_for_test().clusters.insert("a".into(), Cluster { revoked: true, ..cluster(1) });
         assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Revoked));
         let quarantine = Some(Quarantine::OtherCluster);
-        fleet.clusters.insert("a".into(), Cluster { quarantine, ..cluster(1) });
+        fleet.edit_for_test().clusters.insert("a".into(), Cluster { quarantine, ..cluster(1) });
         assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::OtherCluster));
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn update(&mut self, fleet: &Fleet, cluster: u32) {
-        let bundles = fleet.bundles.iter().filter(|_| fleet.supports(Feature::Verdicts));
+        let bundles = fleet.bundles().iter().filter(|_| fleet.supports(Feature::Verdicts));
         let current: Vec<RolloutNotice> =
             bundles.filter_map(|(name, bundle)| notice(fleet, name, bundle, cluster)).collect();
         let ended =

@@ -111,11 +111,11 @@ impl Balancer {
 /// a wave waits for updated clusters that are disconnected.
 #[must_use]
 pub fn may_redirect(fleet: &Fleet, cluster: &str) -> bool {
-    let Some(number) = fleet.clusters.get(cluster).map(|known| known.number) else { return false };
+    let Some(number) = fleet.clusters().get(cluster).map(|known| known.number) else { return false };
     let is_in_wave = |rollout: &Rollout| {
         rollout.state == State::Running && rollout.members.contains(number) && rollout.moved.contains(number)
     };
-    !fleet.bundles.values().any(|bundle| {
+    !fleet.bundles().values().any(|bundle| {
         let may_revert = bundle.permits.get(&number).is_some_and(|permit| permit.revert.is_some());
         may_revert && !bundle.is_settled(number) || bundle.rollout.as_deref().is_some_and(is_in_wave)
     })
@@ -191,13 +191,13 @@ mod tests {
         let (mut fleet, mut bundle) = (Fleet::new("h"), Bundle::new());
         let names = ["on-trial", "updated", "waiting", "earlier-wave"];
         for (number, name) in (0..).zip(names) {
-            fleet.clusters.insert(name.into(), Cluster { number, ..Cluster::default() });
+            fleet.edit_for_test().clusters.insert(name.into(), Cluster { number, ..Cluster::default() });
         }
         let revert = Some(Box::new(RevertPermit { after_secs: 4, attempt: 1, protected_kinds: Default::default() }));
         bundle.permits.insert(0, Permit { revert, ..Permit::default() });
         let (members, moved) = (Bits([1, 2].into()), Bits([1, 3].into()));
         bundle.rollout = Some(Arc::new(Rollout { state: State::Running, members, moved, ..Rollout::default() }));
-        fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+        fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
         assert_eq!(names.map(|name| may_redirect(&fleet, name)), [false, false, true, true]);
     }
 }

@@ -45,12 +45,12 @@ pub struct Difference {
 
 #[must_use]
 pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: &impl Bodies) -> Difference {
-    let known = fleet.clusters.get(spoke.cluster);
+    let known = fleet.clusters().get(spoke.cluster);
     // If a variable table is missing, adopt every assignment from the spoke.
     let target = known.and_then(|known| Target::of(fleet, known, |digest| bodies.variables(digest)));
     let entries = target.unwrap_or_default().entries();
     let names: BTreeSet<&str> = reported.iter().map(|one| &*one.bundle).collect();
-    let recorded = known.map(|known| fleet.bundles_in(known)).unwrap_or_default();
+    let recorded = known.map(|known| fleet.delivery().bundles_in(known)).unwrap_or_default();
     let gone = recorded.into_iter().filter(|name| !names.contains(name)).map(str::to_owned).collect();
     let (mut held, mut tables, mut lists) = (Vec::new(), Vec::new(), Vec::new());
     for Recount { bundle, entry, objects, orphans } in reported {
@@ -64,7 +64,7 @@ pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: 
                 let pair = Pair { variant: run.variant, variables: add(&mut tables, run.variables.encode()) };
                 let mut all = Identities { objects, orphans };
                 if let Some(before) =
-                    fleet.lost.get(&pair).and_then(|reported| bodies.reported_identities(reported.as_ref()?))
+                    fleet.lost().get(&pair).and_then(|reported| bodies.reported_identities(reported.as_ref()?))
                 {
                     all.join(&before);
                 }

@@ -100,9 +100,9 @@ impl Target {
         let mut holding = Vec::with_capacity(self.entries.len());
         let mut entries = Vec::with_capacity(self.entries.len());
         let mut claimed = BTreeSet::new();
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             let pair = match bundle.assigned.contains_key(&known.number) {
-                true if fleet.is_stray(bundle, known.number) => continue,
+                true if fleet.delivery().is_stray(bundle, known.number) => continue,
                 true => Some(fleet.assigned(bundle, known.number)?),
                 false if bundle.removing.contains(known.number) => None,
                 false => continue,
@@ -172,10 +172,10 @@ impl Target {
 /// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
 /// may be the new owner.
 fn parked(fleet: &Fleet, cluster: u32) -> BTreeSet<String> {
-    if !fleet.bundles.values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
+    if !fleet.bundles().values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
         return BTreeSet::new();
     }
-    let waiting = fleet.bundles.iter().filter(|(_, bundle)| {
+    let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
         let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
         bundle.frozen.parked.contains(cluster) || is_giving
     });
@@ -210,9 +210,9 @@ mod tests {
     fn assign(fleet: &mut Fleet, name: &str, variant: &str, change: impl FnOnce(&mut Bundle)) {
         let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Variables::default().digest() };
         let mut bundle = Bundle::new();
-        bundle.assigned.insert(0, fleet.pairs.intern(pair));
+        bundle.assigned.insert(0, fleet.edit_for_test().pairs.intern(pair));
         change(&mut bundle);
-        fleet.bundles.insert(name.into(), Arc::new(bundle));
+        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(bundle));
     }
 
     #[test]
@@ -229,7 +229,7 @@ mod tests {
             reads.set(reads.get() + 1);
             Some(Arc::new(Variables::default()))
         };
-        let known = fleet.clusters["one"].clone();
+        let known = fleet.clusters()["one"].clone();
         let before = Target::of(&fleet, &known, variables).unwrap();
 
         assign(&mut fleet, "main/added", "v1", |_| {});
@@ -241,7 +241,7 @@ mod tests {
             bundle.assigned.remove(&0);
             bundle.removing.0.insert(0);
         });
-        fleet.bundles.remove("main/gone");
+        fleet.edit_for_test().bundles.remove("main/gone");
         reads.set(0);
         let after = before.updated(&fleet, &known, variables).unwrap();
         assert_eq!(reads.get(), 3);

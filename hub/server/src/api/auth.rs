@@ -188,7 +188,7 @@ impl Presented {
             Self::Bearer(Bearer::Session(claims)) => return Ok((claims, Authentication::Session)),
             Self::Certificate(principal) => (principal, Authentication::Certificate),
             Self::Bearer(Bearer::ApiToken(id, created)) => {
-                let record = fleet.access.credentials.get(&id).filter(|one| one.created_unix_millis == created);
+                let record = fleet.access().credentials.get(&id).filter(|one| one.created_unix_millis == created);
                 let record = record.ok_or_else(|| {
                     Status::unauthenticated(
                         "the API token expired long ago, or is newer than this replica's state; create a new one \

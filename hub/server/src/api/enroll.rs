@@ -70,7 +70,7 @@ impl EnrollService {
     async fn refuse_expired(&self, fleet: &Fleet, cluster: &str, expired: SystemTime) -> Status {
         let reason = "the certificate expired too long ago to be renewed; join again with a new token";
         warn!(cluster, reason, "refused to renew a certificate");
-        let is_new = fleet.clusters.get(cluster).is_some_and(|known| known.expired_unix_millis.is_none());
+        let is_new = fleet.clusters().get(cluster).is_some_and(|known| known.expired_unix_millis.is_none());
         if is_new && fleet.supports(Feature::Restores) {
             let expired_unix_millis =
                 expired.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() * 1_000;
@@ -88,7 +88,7 @@ impl EnrollService {
         let pem = authority
             .sign(request, &name, SystemTime::now())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let known = state.fleet().clusters.get(cluster);
+        let known = state.fleet().clusters().get(cluster);
         self.metrics.enrolments.inc();
         Ok(Response::new(JoinResponse {
             certificates: pem.into_bytes().into(),
@@ -106,7 +106,7 @@ impl Enroll for EnrollService {
         self.check_rate(&request)?;
         let JoinRequest { token_id, secret, cluster, csr } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
-        let is_known = |fleet: &Fleet| fleet.tokens.get(&token_id).is_some_and(|known| known.token.secret == secret);
+        let is_known = |fleet: &Fleet| fleet.tokens().get(&token_id).is_some_and(|known| known.token.secret == secret);
         // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
         if !self.has_token(is_known).await? {
             return Err(Status::permission_denied(
@@ -156,7 +156,8 @@ impl admission_server::Admission for EnrollService {
         self.check_rate(&request)?;
         let peer::JoinRequest { token_id, secret, replica, address } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
-        let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
+        let is_known =
+            |fleet: &Fleet| fleet.replica_tokens().get(&token_id).is_some_and(|known| known.secret == secret);
         // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
         if !self.has_token(is_known).await? {
             return Err(Status::permission_denied(

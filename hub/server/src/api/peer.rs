@@ -154,7 +154,7 @@ impl Peer for PeerService {
         for one in &request.get_ref().reports {
             let (session, report) = report_codec::decode(one)?;
             let state = self.log.state();
-            let last = state.fleet().clusters.get(&one.cluster).map(Cluster::session_id);
+            let last = state.fleet().clusters().get(&one.cluster).map(Cluster::session_id);
             let Some(session) = session.or(last) else { continue };
             self.leader.report(&one.cluster, session, report, now).await;
         }

@@ -53,7 +53,7 @@ impl Provisioner {
     }
 
     fn grants_of(&self, fleet: &Fleet, manager: &str) -> Result<Vec<EnrollGrant>, Status> {
-        let Some(head) = fleet.sources.get(ROOT_SOURCE).and_then(|source| source.head.as_ref()) else {
+        let Some(head) = fleet.sources().get(ROOT_SOURCE).and_then(|source| source.head.as_ref()) else {
             return Ok(Vec::new());
         };
         let mut cached = self.grants.lock();

@@ -97,7 +97,7 @@ impl SourceRefresher {
     /// The accepted commit, and the one that awaits approval.
     fn heads(&self, name: &str) -> Result<(Option<String>, Option<String>), Status> {
         let state = self.replicas.log().state();
-        let source = state.fleet().sources.get(name).ok_or_else(|| {
+        let source = state.fleet().sources().get(name).ok_or_else(|| {
             let name: String = name.chars().take(200).collect();
             Status::not_found(format!("source {name:?} not found; list sources with `drover get sources`"))
         })?;

@@ -39,7 +39,7 @@ impl BackupWriter {
         }
         // A restore takes a rotated CA from `fleet`, and any other from the files.
         let authority = self.identity.authority();
-        if authority.stage().serial != state.fleet().ca_serial() {
+        if authority.stage().serial != state.fleet().access_control().ca_serial() {
             return Err(Error::CaChanged);
         }
         let keys = self.identity.keys(&authority);
@@ -48,7 +48,7 @@ impl BackupWriter {
             hub_id: self.identity.hub.hub_id.clone(),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             applied_index: state.index,
-            at_unix_millis: state.fleet().at_unix_millis,
+            at_unix_millis: state.fleet().at_unix_millis(),
             replicas: self.replicas.members().iter().map(|member| format!("{:016x}", member.id)).collect(),
         };
         let failed = |source| Error::Io { what: "cannot write the backup".into(), source };

@@ -24,7 +24,7 @@ pub fn recover(dir: &DataDir) -> Result<RestoreSummary, Error> {
     if log.exists() {
         let stored = hub_raft::read(&log, FleetMachine::new(Fleet::new(&hub_id)))?;
         let fleet = stored.machine.into_fleet();
-        if fleet.revision == 0 {
+        if fleet.revision() == 0 {
             return Err(Error::Empty(dir.root().to_owned()));
         }
         let key = SealingKey::load(&dir.sealing_key()).map_err(identity::Error::from)?;
@@ -32,15 +32,15 @@ pub fn recover(dir: &DataDir) -> Result<RestoreSummary, Error> {
         let fleet = fleet.with_lost_bodies(&lost).recovered(unix_millis());
         remove(&next)?;
         let index = stored.index + limits::RECOVERY_ENTRIES_SKIPPED;
-        hub_raft::bootstrap_from(&next, &fleet.encode(), (fleet.epoch, index), stored.replicas)?;
+        hub_raft::bootstrap_from(&next, &fleet.encode(), (fleet.epoch(), index), stored.replicas)?;
         let old_log = old_log_path(dir);
         fs::rename(&log, &old_log).map_err(io(format!("move {} aside", log.display())))?;
     }
     fs::rename(&next, &log).map_err(io(format!("move {} into place", next.display())))?;
     sync_dir(dir.root()).map_err(io(format!("write {}", dir.root().display())))?;
     let fleet = hub_raft::read(&log, FleetMachine::new(Fleet::new(&hub_id)))?.machine.into_fleet();
-    let state_unix_millis = fleet.recovery.as_ref().map_or(0, |recovery| recovery.state_unix_millis);
-    Ok(RestoreSummary { hub_id, context: None, state_unix_millis, clusters: fleet.clusters.len() })
+    let state_unix_millis = fleet.recovery().map_or(0, |recovery| recovery.state_unix_millis);
+    Ok(RestoreSummary { hub_id, context: None, state_unix_millis, clusters: fleet.clusters().len() })
 }
 
 /// An unused path for the old log, so that logs from earlier recoveries are kept.

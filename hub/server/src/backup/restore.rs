@@ -31,15 +31,15 @@ pub fn restore(
     let about = parts.about;
     let fleet = Fleet::decode(&parts.fleet)?;
     let missing = gc::missing(&fleet, &store)?.len();
-    if fleet.hub_id != about.hub_id || missing > 0 {
+    if fleet.hub_id() != about.hub_id || missing > 0 {
         return Err(Error::Corrupt(format!("{missing} bodies are missing, or the hub ids do not match")));
     }
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
-    let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
+    let (state_unix_millis, clusters) = (fleet.at_unix_millis(), fleet.clusters().len());
     let fleet = fleet.recovered(unix_millis());
     let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_SKIPPED);
-    hub_raft::bootstrap_from(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
-    if let Some(ca) = &fleet.ca {
+    hub_raft::bootstrap_from(&dir.raft(), &fleet.encode(), (fleet.epoch(), index), replicas)?;
+    if let Some(ca) = fleet.ca() {
         identity::rotated::write(dir, &ca.keys)?;
     }
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };

@@ -142,7 +142,7 @@ impl Identity {
 
     /// The current CA, once it is at least as new as that of `fleet`.
     pub(crate) async fn authority_at(&self, fleet: &Fleet) -> Result<Arc<Authority>, Status> {
-        let (wanted, mut authorities) = (fleet.ca.as_ref().map(|ca| ca.keys.stage()), self.authorities());
+        let (wanted, mut authorities) = (fleet.ca().map(|ca| ca.keys.stage()), self.authorities());
         let current = authorities.wait_for(|authority| Some(authority.stage()) >= wanted);
         match tokio::time::timeout(Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX), current).await {
             Ok(Ok(authority)) => Ok(Arc::clone(&authority)),

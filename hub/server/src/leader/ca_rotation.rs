@@ -44,7 +44,7 @@ impl CaRotator {
         let mut applied = log.subscribe();
         loop {
             applied.mark_unchanged();
-            let rotation = log.state().fleet().ca.clone();
+            let rotation = log.state().fleet().ca().cloned();
             match rotation.map(|ca| self.identity.adopt(&ca.keys)).transpose() {
                 Ok(Some(true)) => self.log_switch(),
                 Ok(_) => {}
@@ -100,14 +100,14 @@ impl CaRotator {
     }
 
     fn export(&self, fleet: &Fleet) {
-        let end = fleet.ca_overlap().map_or(0, |ca| ca.ends_unix_millis / 1_000);
+        let end = fleet.access_control().ca_overlap().map_or(0, |ca| ca.ends_unix_millis / 1_000);
         self.metrics.ca_overlap_end.set(i64::try_from(end).unwrap_or(i64::MAX));
         self.metrics.clusters_on_old_ca.set(i64::try_from(fleet.clusters_on_old_ca().len()).unwrap_or(i64::MAX));
     }
 
     async fn report(&self, fleet: &Fleet, stored: Option<CaStage>) {
-        let (id, serial) = (self.replicas.own_id(), fleet.ca_serial());
-        let is_unreported = fleet.ca.as_ref().is_some_and(|ca| !ca.moved_replicas.contains(&id));
+        let (id, serial) = (self.replicas.own_id(), fleet.access_control().ca_serial());
+        let is_unreported = fleet.ca().is_some_and(|ca| !ca.moved_replicas.contains(&id));
         if is_unreported
             && stored.is_some_and(|stage| stage.serial == serial)
             && let Err(error) = self.leader.command(Command::Ca(CaEvent::Replica { id, serial })).await
@@ -117,7 +117,7 @@ impl CaRotator {
     }
 
     async fn expire(&self, fleet: &Fleet) {
-        let expiry = fleet.ca_expiry(&self.replicas.voters(), unix_millis());
+        let expiry = fleet.access_control().ca_expiry(&self.replicas.voters(), unix_millis());
         let Some(expiry) = expiry.filter(|_| self.replicas.is_leader()) else { return };
         match (self.leader.command(expiry).await, fleet.clusters_on_old_ca().len()) {
             (Ok(_), 0) => {}

@@ -31,7 +31,7 @@ impl ClusterChanges {
     /// Whether all goals must be recomputed now.
     pub(super) fn take_due(&mut self, fleet: &Fleet, now: Instant) -> bool {
         let mut has_changed = false;
-        for change in self.seen.diff(&fleet.clusters) {
+        for change in self.seen.diff(fleet.clusters()) {
             match change {
                 DiffItem::Add(_, new) => self.has_joins |= facts(new).is_some(),
                 DiffItem::Remove(_, old) => has_changed |= facts(old).is_some(),
@@ -43,7 +43,7 @@ impl ClusterChanges {
                 }
             }
         }
-        self.seen = fleet.clusters.clone();
+        self.seen = fleet.clusters().clone();
         let is_due = has_changed || self.due_in(now) == Some(Duration::ZERO);
         if is_due {
             (self.has_joins, self.paused_until) = (false, Some(now + join_pacing::pause(fleet)));
@@ -81,7 +81,7 @@ mod tests {
     fn add(fleet: &mut Fleet, name: &str, region: &str) {
         let declared = [(name.to_owned(), [("region".to_owned(), region.to_owned())].into())].into();
         let commands = vec![Command::Declare { source: "main".into(), declared, undeclared: BTreeSet::new() }];
-        fleet.apply(&Entry { parent: fleet.revision, at_unix_millis: 0, commands }).unwrap();
+        fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis: 0, commands }).unwrap();
     }
 
     #[test]
@@ -92,8 +92,10 @@ mod tests {
         add(&mut fleet, "a", "eu");
         assert!(changes.take_due(&fleet, Instant::now()));
         for (key, value, is_due) in [(NODES, "3", false), (KUBERNETES, "1.31", true)] {
-            let stored = fleet.clusters.get_mut("a").unwrap().profile.get_or_insert_default();
+            let mut edit = fleet.edit_for_test();
+            let stored = edit.clusters.get_mut("a").unwrap().profile.get_or_insert_default();
             Arc::make_mut(stored).reported.facts.insert(key.into(), value.into());
+            drop(edit);
             assert_eq!(changes.take_due(&fleet, Instant::now()), is_due, "{key}");
         }
     }
@@ -105,7 +107,7 @@ mod tests {
         for cluster in 0..5_000 {
             bundle.goal.insert(cluster, 0);
         }
-        fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+        fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
         let at = |millis| start + Duration::from_millis(millis);
 
         add(&mut fleet, "a", "eu");

@@ -34,7 +34,7 @@ impl LostBodies {
     pub(super) async fn check(&mut self, replicas: &Replicas, bodies: &Arc<BodyCache>, leader: &LeaderHandle) {
         let (state, started) = (replicas.log().state(), Instant::now());
         let fleet = state.fleet();
-        let wait = if fleet.sources.ptr_eq(&self.checked) { RECHECK } else { Duration::ZERO };
+        let wait = if fleet.sources().ptr_eq(&self.checked) { RECHECK } else { Duration::ZERO };
         if !fleet.was_recovered()
             || !fleet.supports(Feature::Restores)
             || self.not_before.is_some_and(|at| started < at + wait)
@@ -42,7 +42,7 @@ impl LostBodies {
             return;
         }
         match give_up(fleet.clone(), replicas, Arc::clone(bodies), leader).await {
-            Ok(0) => self.checked = fleet.sources.clone(),
+            Ok(0) => self.checked = fleet.sources().clone(),
             Ok(bodies) => info!(bodies, "gave up on content of earlier releases that no replica has"),
             Err(error) => debug!(%error, "cannot check for lost content"),
         }

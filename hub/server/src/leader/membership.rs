@@ -57,7 +57,7 @@ impl MembershipManager {
             let members = self.replicas.members();
             let voters = members.iter().filter(|member| member.votes).count();
             self.metrics.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
-            self.metrics.recovering.set(i64::from(self.log.state().fleet().recovery.is_some()));
+            self.metrics.recovering.set(i64::from(self.log.state().fleet().recovery().is_some()));
             if self.raft.was_removed(self.replicas.own_id()) {
                 self.raft.stop_as_removed();
             }
@@ -102,7 +102,7 @@ impl MembershipManager {
         let (own_id, members) = (self.replicas.own_id(), self.replicas.members());
         let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
         let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
-        let Some(level) = next_common_level(self.log.state().fleet().level, voters) else { return };
+        let Some(level) = next_common_level(self.log.state().fleet().level(), voters) else { return };
         match self.leader.command(Command::Level(level)).await {
             Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
             Err(error) => debug!(%error, level, "cannot raise the feature level yet"),

@@ -54,7 +54,7 @@ impl MetricGates {
             tokio::select! {
                 _ = tick.tick() => {
                     let state = self.log.state();
-                    let now_millis = self.status.planner_inputs().now_millis.max(state.fleet().clock_millis);
+                    let now_millis = self.status.planner_inputs().now_millis.max(state.fleet().clock_millis());
                     for check in scheduler.due(state.fleet(), now_millis) {
                         checks.spawn(measure(check, self.credentials_dir.clone(), Arc::clone(&slots)));
                     }

@@ -56,14 +56,14 @@ impl RolloutMonitor {
             return true;
         }
         self.sampled_at = Some(Instant::now());
-        let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
+        let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
         let now = unix_millis();
         let changes = status.connection_changes();
         if std::mem::replace(&mut self.connection_changes, changes) != changes {
             self.connected.0.clear();
         }
-        let contacts = fleet.clusters.iter().map(|(name, known)| {
+        let contacts = fleet.clusters().iter().map(|(name, known)| {
             if known.key.is_some() && self.connected.0.contains(known.number) {
                 return (known.number, ConnectionState::Connected);
             }
@@ -83,7 +83,7 @@ impl RolloutMonitor {
         self.log_impaired(liveness.is_impaired, liveness.disconnected.len());
         // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
         let max_skew = limits::WINDOW_CLOCK_SKEW_SECS_MAX * 1_000;
-        let is_skewed = fleet.at_unix_millis > now + max_skew || status.remote().max_clock_skew_millis() > max_skew;
+        let is_skewed = fleet.at_unix_millis() > now + max_skew || status.remote().max_clock_skew_millis() > max_skew;
         self.log_skew(is_skewed);
         let minute = (!is_skewed).then_some(now / 60_000);
         self.load_catalogs(fleet, bodies);
@@ -94,13 +94,13 @@ impl RolloutMonitor {
 
     /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
     fn has_active_rollout(&mut self, fleet: &Fleet) -> bool {
-        if self.idle.len() > fleet.bundles.len() {
-            self.idle.retain(|name, _| fleet.bundles.contains_key(name));
+        if self.idle.len() > fleet.bundles().len() {
+            self.idle.retain(|name, _| fleet.bundles().contains_key(name));
         }
         // Usually both maps have the same names, which saves a lookup for each.
         let mut known = self.idle.values();
         let is_changed = |(_, now): &(&String, &Arc<Bundle>)| known.next().is_none_or(|known| !Arc::ptr_eq(known, now));
-        let changed = Vec::from_iter(fleet.bundles.iter().filter(is_changed));
+        let changed = Vec::from_iter(fleet.bundles().iter().filter(is_changed));
         changed.into_iter().any(|(name, bundle)| {
             if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
@@ -115,7 +115,7 @@ impl RolloutMonitor {
 
     /// Loads the current catalogs from the body store, which works while Git is unreachable.
     fn load_catalogs(&mut self, fleet: &Fleet, bodies: &BodyCache) {
-        let heads = || fleet.sources.values().filter_map(|source| Some(source.head.as_ref()?.catalog));
+        let heads = || fleet.sources().values().filter_map(|source| Some(source.head.as_ref()?.catalog));
         self.catalogs.retain(|digest, _| heads().any(|head| head == *digest));
         for digest in heads().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
             self.catalogs.extend(bodies.catalog(&digest).map(|catalog| (digest, Arc::new(catalog))));
@@ -155,11 +155,11 @@ mod tests {
         };
         let bundle = |state| Arc::new(Bundle { rollout: Some(Arc::new(rollout(state))), ..Bundle::new() });
         let (mut fleet, mut monitor) = (Fleet::new("h"), RolloutMonitor::default());
-        fleet.bundles.insert("main/web".into(), bundle(State::Done));
+        fleet.edit_for_test().bundles.insert("main/web".into(), bundle(State::Done));
         assert!(!monitor.has_active_rollout(&fleet) && !monitor.has_active_rollout(&fleet));
-        fleet.bundles.insert("main/web".into(), bundle(State::Running));
+        fleet.edit_for_test().bundles.insert("main/web".into(), bundle(State::Running));
         assert!(monitor.has_active_rollout(&fleet));
-        fleet.bundles.remove("main/web");
+        fleet.edit_for_test().bundles.remove("main/web");
         assert!(!monitor.has_active_rollout(&fleet) && monitor.idle.is_empty());
     }
 }

@@ -66,7 +66,7 @@ fn missing_feature(fleet: &Fleet, head: &PreparedCommit) -> Option<Feature> {
     // Older replicas would not mask decrypted values.
     let decrypts = head.wanted.recipes.values().any(|recipe| recipe.decryption_key.is_some());
     let decryption = Some(Feature::DecryptedValues).filter(|feature| decrypts && !fleet.supports(*feature));
-    head.catalog.features_above(fleet.level).pop().or(decryption)
+    head.catalog.features_above(fleet.level()).pop().or(decryption)
 }
 
 /// Keeps a command far below the size limit of an entry.
@@ -189,7 +189,7 @@ impl Publisher {
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
         // At a higher level, a defect may hold only some clusters, and a note has its reason.
         let outdated = self.last.extract_if(.., |_, last| {
-            (last.error_count > 0 || !last.sampled.is_empty()) && last.level != state.fleet().level
+            (last.error_count > 0 || !last.sampled.is_empty()) && last.level != state.fleet().level()
         });
         self.dirty.extend(outdated.map(|(source, _)| source));
         // Move on to the next source if one produces no commands.
@@ -363,17 +363,17 @@ impl Publisher {
     /// Drops cached renderings once there are far more than the current commits need. Waits until every source has been
     /// read, because its needs are unknown before that.
     fn collect(&self, fleet: &Fleet) -> Vec<Command> {
-        if fleet.renderings.len() <= limits::RENDERINGS_SPARE_MAX
-            || fleet.sources.keys().any(|source| !self.heads.contains_key(source))
+        if fleet.renderings().len() <= limits::RENDERINGS_SPARE_MAX
+            || fleet.sources().keys().any(|source| !self.heads.contains_key(source))
         {
             return Vec::new();
         }
         let needed: BTreeSet<Digest> =
             self.heads.values().flat_map(|head| head.renderings.done.keys().copied()).collect();
-        if fleet.renderings.len() <= needed.len() + limits::RENDERINGS_SPARE_MAX {
+        if fleet.renderings().len() <= needed.len() + limits::RENDERINGS_SPARE_MAX {
             return Vec::new();
         }
-        let old: Vec<Digest> = fleet.renderings.keys().filter(|input| !needed.contains(*input)).copied().collect();
+        let old: Vec<Digest> = fleet.renderings().keys().filter(|input| !needed.contains(*input)).copied().collect();
         let parts = old.chunks(2 * RENDERINGS_PER_COMMAND);
         parts.map(|part| Command::Collect { renderings: part.to_vec() }).collect()
     }
@@ -395,7 +395,7 @@ fn is_publish_command(command: &Command) -> bool {
 pub(crate) fn assignable(fleet: &Fleet, catalog: &Catalog) -> impl Iterator<Item = ClusterFacts> {
     // Otherwise a node count that nothing uses would make the next commit recompute every bundle.
     let used = catalog.used_facts();
-    fleet.clusters.iter().filter(|(_, cluster)| gets_goals(cluster)).map(move |(name, cluster)| {
+    fleet.clusters().iter().filter(|(_, cluster)| gets_goals(cluster)).map(move |(name, cluster)| {
         let all = publish::cluster_facts(name, cluster);
         ClusterFacts { facts: all.facts.into_iter().filter(|(key, _)| used.contains(key.as_str())).collect(), ..all }
     })
@@ -448,7 +448,7 @@ fn plan(
         head,
         all,
         clusters,
-        level: fleet.level,
+        level: fleet.level(),
         awaits_rendering: false,
         bundles: BTreeSet::new(),
         sampled: BTreeSet::new(),
@@ -494,7 +494,7 @@ fn plan(
 
 /// Adds the commit's defects to those of its goals. Also returns the number of errors.
 fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, bodies: &BodyCache) -> (Defects, usize) {
-    let known = fleet.sources.get(&head.source).and_then(|source| source.head.as_ref());
+    let known = fleet.sources().get(&head.source).and_then(|source| source.head.as_ref());
     let before = known.and_then(|known| bodies.defects(&known.defects));
     defects.extend(head.defects.iter().cloned());
     defects.sort();
@@ -508,12 +508,12 @@ fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, b
 
 /// The number of bundles that are in the fleet or in the catalog.
 fn bundle_count(fleet: &Fleet, catalog: &Catalog) -> usize {
-    let mut known = fleet.bundles.keys().peekable();
+    let mut known = fleet.bundles().keys().peekable();
     let is_new = |name: &&String| {
         while known.next_if(|other| *other < *name).is_some() {}
         known.next_if_eq(name).is_none()
     };
-    fleet.bundles.len() + catalog.bundles.keys().filter(is_new).count()
+    fleet.bundles().len() + catalog.bundles.keys().filter(is_new).count()
 }
 
 impl GoalInputs {
@@ -547,7 +547,7 @@ fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
         .renderings
         .done
         .iter()
-        .filter(|(input, rendering)| fleet.renderings.get(*input) != Some(&rendering.variant))
+        .filter(|(input, rendering)| fleet.renderings().get(*input) != Some(&rendering.variant))
         .map(|(input, rendering)| (*input, rendering.variant))
         .collect();
     unrecorded.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()

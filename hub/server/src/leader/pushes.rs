@@ -14,7 +14,7 @@ use crate::storage::commit_notes::pushed_with;
 pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies: &Arc<BodyCache>) {
     for command in commands {
         let Command::Publish(publish) = command else { continue };
-        let accepted = fleet.sources.get(&publish.source).and_then(|source| source.head.as_ref());
+        let accepted = fleet.sources().get(&publish.source).and_then(|source| source.head.as_ref());
         if !fleet.supports(Feature::CommitHistory) || accepted.is_some_and(|head| head.commit == publish.commit) {
             continue;
         }

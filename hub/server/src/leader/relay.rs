@@ -85,12 +85,12 @@ impl Relay {
         let state = FleetState::of(&self.applied.borrow());
         let fleet = state.fleet();
         let reports = match self.checked.replace(fleet.clone()) {
-            Some(before) if before.revision == fleet.revision => return,
+            Some(before) if before.revision() == fleet.revision() => return,
             // A resync can make a report count without changing its bundle.
-            Some(before) if before.level == fleet.level && !fleet.was_recovered() => {
-                let all = fleet.bundles.iter();
+            Some(before) if before.level() == fleet.level() && !fleet.was_recovered() => {
+                let all = fleet.bundles().iter();
                 let changed =
-                    all.filter(|(name, now)| before.bundles.get(*name).is_none_or(|old| !Arc::ptr_eq(old, now)));
+                    all.filter(|(name, now)| before.bundles().get(*name).is_none_or(|old| !Arc::ptr_eq(old, now)));
                 changed.flat_map(|(name, _)| status.reports_on(name)).collect()
             }
             _ => status.reports(),

@@ -17,7 +17,7 @@ impl Catalogs {
     pub(super) fn subscriptions(&mut self, fleet: &Fleet, bodies: &BodyCache) -> Option<Subscriptions> {
         let mut before = std::mem::take(&mut self.0);
         let mut read = |source: &str| {
-            let digest = fleet.sources.get(source)?.head.as_ref()?.catalog;
+            let digest = fleet.sources().get(source)?.head.as_ref()?.catalog;
             let declarations = match before.remove(source) {
                 Some((known, declarations)) if known == digest => declarations,
                 _ => bodies.catalog(&digest)?.into(),

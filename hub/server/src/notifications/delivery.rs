@@ -57,7 +57,7 @@ impl Delivery {
         }
         loop {
             let has_messages =
-                |fleet: &Fleet| fleet.recovery.is_none() && fleet.notifications.queues.contains_key(&self.receiver);
+                |fleet: &Fleet| fleet.recovery().is_none() && fleet.notifications().queues.contains_key(&self.receiver);
             if applied.wait_for(|now| has_messages(state_machine::fleet(now))).await.is_err() {
                 return;
             }
@@ -76,7 +76,7 @@ impl Delivery {
         // The credentials are read for each batch, so that rotating them needs no restart.
         let client = self.client().await;
         let (state, mut done) = (self.queues.log.state(), None);
-        let queue = state.fleet().notifications.queues.get(&self.receiver).into_iter().flatten();
+        let queue = state.fleet().notifications().queues.get(&self.receiver).into_iter().flatten();
         for queued in queue.take(limits::NOTIFICATIONS_PER_BATCH_MAX) {
             if notifications::is_expired(queued, unix_millis()) {
                 warn!(

@@ -163,7 +163,7 @@ impl Deliveries {
             is_current
         });
         for (name, spec) in receivers {
-            metrics.set_queued(name, state.fleet().notifications.queues.get(name).map_or(0, imbl::Vector::len));
+            metrics.set_queued(name, state.fleet().notifications().queues.get(name).map_or(0, imbl::Vector::len));
             self.running.entry(name.clone()).or_insert_with(|| {
                 let delivery = Delivery::new(name, spec, notifier);
                 (spec.clone(), self.tasks.spawn(delivery.run()))

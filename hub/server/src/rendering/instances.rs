@@ -51,17 +51,17 @@ impl LatestVariants {
     /// that this one replaces.
     pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
         let Some(instance @ Instance { purpose: Purpose::GeneratedValues, .. }) = &mut input.instance else { return };
-        let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
+        let number = fleet.clusters().get(&instance.cluster).map(|cluster| cluster.number);
         let bundles =
-            [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles.get(name));
+            [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles().get(name));
         let pairs = bundles.flat_map(|bundle| {
             let columns = [bundle.latest_goal(), bundle.wanted().0, &bundle.assigned];
             let pairs = columns.into_iter().filter_map(move |column| fleet.pair_of(column.get(&number?).copied()));
             // A withheld goal has taken the place of one that may have values which the running variant lacks.
-            let displaced = number.and_then(|number| fleet.goal_before_withheld(bundle, number));
+            let displaced = number.and_then(|number| fleet.delivery().goal_before_withheld(bundle, number));
             displaced.into_iter().chain(pairs.filter(|pair| !pair.is_withheld()))
         });
-        let stored = pairs.filter(|pair| !fleet.lost.contains_key(pair)).map(|pair| pair.variant);
+        let stored = pairs.filter(|pair| !fleet.lost().contains_key(pair)).map(|pair| pair.variant);
         let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();
         // It may have been garbage collected if it never became a goal.
         let latest = latest.filter(|variant| bodies.store().has(variant).unwrap_or(false));
@@ -103,7 +103,7 @@ fn load(digests: &[Digest], bodies: &BodyCache) -> Option<Vec<Object>> {
 /// The template's objects as other bundles have them in the cluster, those that run first. Only the same source counts,
 /// because a chart can copy a value to any place.
 fn transferred(input: &RenderInput, instance: &Instance, fleet: &Fleet, bodies: &BodyCache) -> Option<Vec<Digest>> {
-    let Some(cluster) = fleet.clusters.get(&instance.cluster) else { return Some(Vec::new()) };
+    let Some(cluster) = fleet.clusters().get(&instance.cluster) else { return Some(Vec::new()) };
     let template = bodies.meta(&instance.template)?;
     let late = input.late.as_ref().and_then(|late| Some(late.table(late.clusters.get(&instance.cluster)?)));
     let late = late.unwrap_or_default();
@@ -111,11 +111,11 @@ fn transferred(input: &RenderInput, instance: &Instance, fleet: &Fleet, bodies: 
     let wanted: BTreeSet<_> = generated.filter_map(|object| object.bound(&late, &template.binds).ok()).collect();
 
     let is_sibling = |name: &str| name != input.bundle && name.split('/').next() == input.bundle.split('/').next();
-    let siblings = || fleet.bundles.iter().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
+    let siblings = || fleet.bundles().iter().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
     let columns = siblings().map(|bundle| &bundle.assigned).chain(siblings().map(|bundle| bundle.latest_goal()));
     let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&cluster.number).copied()));
     let mut found = Vec::new();
-    for pair in pairs.filter(|pair| !pair.is_withheld() && !fleet.lost.contains_key(pair)) {
+    for pair in pairs.filter(|pair| !pair.is_withheld() && !fleet.lost().contains_key(pair)) {
         let meta = bodies.meta(&pair.variant)?;
         let table = if meta.binds_identities() { bodies.variables(&pair.variables)? } else { Arc::default() };
         let identities = meta.identities(&table).unwrap_or_default();

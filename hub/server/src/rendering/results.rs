@@ -486,7 +486,7 @@ pub(crate) async fn sizes(
 
 /// An earlier rendering of this input, if its bodies are on this replica.
 fn cached(fleet: &Fleet, bodies: &BodyCache, input: &Digest, before: Option<Rendering>) -> Option<Rendering> {
-    let variant = *fleet.renderings.get(input)?;
+    let variant = *fleet.renderings().get(input)?;
     if let Some(before) = before.filter(|before| before.variant == variant) {
         return Some(before);
     }
@@ -495,7 +495,7 @@ fn cached(fleet: &Fleet, bodies: &BodyCache, input: &Digest, before: Option<Rend
 
 /// The stored notes of the source's current commit, by input digest.
 fn stored_notes(fleet: &Fleet, source: &str, bodies: &BodyCache) -> BTreeMap<Digest, Vec<Defect>> {
-    let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
+    let head = fleet.sources().get(source).and_then(|source| source.head.as_ref());
     let stored = head.and_then(|head| bodies.defects(&head.defects));
     let mut notes_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
     for RenderNote { note, rendering } in stored.unwrap_or_default().notes {

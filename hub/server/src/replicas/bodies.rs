@@ -149,7 +149,7 @@ impl BodySync {
                 () = stopping(&mut stop) => return,
                 () = self.bodies.missing_added() => {}
                 _ = interval.tick() => {
-                    let now = self.log.state().fleet().sources.clone();
+                    let now = self.log.state().fleet().sources().clone();
                     if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::GC_INTERVAL_SECS) {
                         (checked, sources) = (Instant::now(), now);
                         self.check_missing().await;

@@ -90,7 +90,7 @@ pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: A
         let digests = &replicas.digests;
         let has_peers = !replicas.others().is_empty();
         if let Some(fleet) = log.state().take_checkpoint().filter(|_| has_peers) {
-            let revision = fleet.revision;
+            let revision = fleet.revision();
             // Encoding the whole state is slow for a large fleet.
             if let Ok(Ok(digest)) = spawn_blocking(move || Digest::of_written(|out| fleet.write(out))).await {
                 digests.add(StateDigest { revision, version: env!("CARGO_PKG_VERSION").to_owned(), digest });

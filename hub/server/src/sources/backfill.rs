@@ -110,7 +110,7 @@ impl Job<'_> {
     }
 
     async fn heads(&self) -> Result<Arc<Heads>, SourceError> {
-        let sources = self.fleet.sources.iter();
+        let sources = self.fleet.sources().iter();
         let mut heads =
             Vec::from_iter(sources.filter_map(|(name, source)| Some((name, source.head.as_ref()?.catalog))));
         heads.sort_by_key(|(name, _)| *name != ROOT_SOURCE);
@@ -127,7 +127,8 @@ impl Job<'_> {
         let Checkout { compiled, recipes, mirror } = self.check_out(&goal.commit).await?;
         let has_defects = compiled.defects().iter().any(|defect| !defect.note);
         let commit = EarlierCommit::new(bundle, &compiled.catalog, &recipes, has_defects, Arc::clone(heads));
-        let known = self.fleet.bundles.get(bundle).map(|bundle| self.fleet.retained_pairs(bundle, goal.id));
+        let known =
+            self.fleet.bundles().get(bundle).map(|bundle| self.fleet.delivery().retained_pairs(bundle, goal.id));
         let known = known.unwrap_or_default();
         let mut peers = Vec::from_iter(assignable(self.fleet, &compiled.catalog));
         let mut clusters = Vec::from_iter(peers.extract_if(.., |cluster| newcomers.contains_key(&cluster.number)));

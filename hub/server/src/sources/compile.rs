@@ -42,7 +42,7 @@ impl CompileOptions {
             permissions: spec.permissions.clone(),
             kube_version: service.rendering.renderer().kube_version.clone(),
             // The authors of a local root source already have access to this machine.
-            is_local: state.fleet().sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url)),
+            is_local: state.fleet().sources().get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url)),
             decryption_key: spec.decryption_key.clone(),
             loaded_bytes_max: limits::BUILD_FILES_BYTES_MAX as u64,
         }

@@ -72,7 +72,7 @@ impl Runner {
     /// Passes the policies of the published catalogs to the scheduler, decoding each catalog once.
     async fn read_sources(&mut self) {
         let state = self.service.log.state();
-        let sources = &state.fleet().sources;
+        let sources = state.fleet().sources();
         let heads: Vec<_> =
             sources.iter().filter_map(|(name, source)| Some((name, source, source.head.as_ref()?))).collect();
         let mut changed = Vec::new();

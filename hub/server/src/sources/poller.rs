@@ -119,7 +119,7 @@ fn schedule(spec: &SourceConfig) -> Schedule {
 
 /// The commit of an approved rewind that has not been submitted yet.
 fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Option<&str>) -> Option<&'a str> {
-    let rewind = fleet.sources.get(source)?.rewind.as_ref()?;
+    let rewind = fleet.sources().get(source)?.rewind.as_ref()?;
     let is_pending = rewind.approved && submitted != Some(&rewind.commit);
     is_pending.then_some(rewind.commit.as_str())
 }
@@ -139,7 +139,7 @@ impl Poller {
     /// Returns the commit that the ref points to.
     async fn poll(&mut self) -> Result<String, SourceError> {
         let state = self.service.log.state();
-        let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        let head = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
         let accepted = head.map(|head| head.commit.clone());
         let started = SystemTime::now();
         match self.fetch(accepted.clone()).await {
@@ -236,7 +236,7 @@ impl Poller {
     /// Clears a pending rewind when the source returns to the accepted commit.
     async fn clear_rewind(&self, commit: &str) -> Result<(), SourceError> {
         let state = self.service.log.state();
-        if state.fleet().sources.get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
+        if state.fleet().sources().get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
             return Ok(());
         }
         info!(source = self.spec.name, %commit, "the source is back at the accepted commit");
@@ -251,7 +251,7 @@ impl Poller {
     /// Records a rewind, which then waits for an operator's approval.
     async fn hold(&mut self, commit: String, accepted: String, reason: &str) -> Result<(), SourceError> {
         let state = self.service.log.state();
-        let known = state.fleet().sources.get(&self.spec.name);
+        let known = state.fleet().sources().get(&self.spec.name);
         let rewind = known.and_then(|source| source.rewind.as_ref());
         if rewind.is_none_or(|rewind| rewind.commit != commit) {
             warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; holding the new commit for approval");

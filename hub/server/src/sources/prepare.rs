@@ -98,12 +98,12 @@ impl Preparer {
     pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<PreparedCommit>, SourceError> {
         let state = self.service.log.state();
         if self.last.is_none() {
-            let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+            let head = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
             self.last = head.and_then(|head| self.service.bodies.catalog(&head.catalog)).map(Arc::new);
         }
         let (compiled, mut wanted) = self.compile(commit).await?;
         let (catalog, snapshot) = (Arc::clone(&compiled.catalog), compiled.snapshot());
-        let stored = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        let stored = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
         if let Some(before) =
             stored.filter(|head| head.commit == commit).and_then(|head| self.service.bodies.defects(&head.defects))
         {
@@ -283,7 +283,7 @@ impl Preparer {
         let is_complete = |input: &Digest| {
             earlier
                 .get(input)
-                .is_some_and(|done| !done.meta.is_template() && fleet.renderings.get(input) == Some(&done.variant))
+                .is_some_and(|done| !done.meta.is_template() && fleet.renderings().get(input) == Some(&done.variant))
         };
         let (kept, rest) = std::mem::take(&mut self.planned).carry_over(inputs, is_complete);
         // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
@@ -313,7 +313,7 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
         assignable(fleet, catalog).map(|cluster| (cluster.name.clone(), cluster)).collect();
     let free = (0..=u32::MAX).rev();
     for (number, (name, item)) in free.zip(&catalog.clusters) {
-        let known = fleet.clusters.get(name);
+        let known = fleet.clusters().get(name);
         let mut labels = known.map(|known| (*known.token_labels).clone()).unwrap_or_default();
         labels.extend(item.labels.clone());
         let number = known.map_or(number, |known| known.number);

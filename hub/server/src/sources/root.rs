@@ -88,7 +88,7 @@ async fn record(service: &Arc<SourceService>, dir: &DataDir, args: &Run) -> anyh
 }
 
 fn spec(fleet: &Fleet, dir: &DataDir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
-    let known = fleet.sources.get(ROOT_SOURCE);
+    let known = fleet.sources().get(ROOT_SOURCE);
     let (url, reference, path) = match (&args.source, known) {
         (Some(url), _) => (absolute(url)?, args.reference.clone(), args.path.trim_matches('/').to_owned()),
         (None, Some(known)) => (known.url.clone(), known.reference.clone(), known.path.clone()),
@@ -119,14 +119,14 @@ fn spec(fleet: &Fleet, dir: &DataDir, args: &Run) -> anyhow::Result<Option<Sourc
 pub(crate) fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
     match &args.source {
         Some(url) => check(fleet, &absolute(url)?, args),
-        None => fleet.sources.get(ROOT_SOURCE).map_or(Ok(()), |known| check(fleet, &known.url, args)),
+        None => fleet.sources().get(ROOT_SOURCE).map_or(Ok(()), |known| check(fleet, &known.url, args)),
     }
 }
 
 /// Rejects a disallowed URL, and signature verification that would be dropped by accident.
 fn check(fleet: &Fleet, url: &str, args: &Run) -> anyhow::Result<()> {
     check_url(url).map_err(|reason| anyhow::anyhow!("--source: {reason}"))?;
-    let was_verified = fleet.sources.get(ROOT_SOURCE).is_some_and(|known| known.verified);
+    let was_verified = fleet.sources().get(ROOT_SOURCE).is_some_and(|known| known.verified);
     anyhow::ensure!(
         args.verify_with.is_some() || args.unverified || !was_verified,
         "the previous start required signed commits; pass --verify-with again, or --unverified to stop \

@@ -82,8 +82,8 @@ struct RelevantState {
 
 impl RelevantState {
     fn of(fleet: &Fleet) -> Self {
-        let root = fleet.sources.get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
-        let sources = fleet.sources.keys().map(|name| (name.clone(), has_bundles(fleet, name))).collect();
+        let root = fleet.sources().get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
+        let sources = fleet.sources().keys().map(|name| (name.clone(), has_bundles(fleet, name))).collect();
         Self { catalog: root.map(|head| head.catalog), sources }
     }
 }
@@ -142,7 +142,7 @@ fn steps(
     running: &BTreeMap<String, &SourceConfig>,
     retired: &BTreeSet<String>,
 ) -> Vec<Step> {
-    let root_is_local = fleet.sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url));
+    let root_is_local = fleet.sources().get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url));
     let changed = wanted.iter().filter(|spec| running.get(&spec.name) != Some(spec));
     let started = changed.map(|spec| match refusal(spec, root_is_local) {
         Some(reason) => Step::Refuse(Box::new(spec.clone()), reason),
@@ -150,7 +150,7 @@ fn steps(
     });
     let mut steps = Vec::new();
     let is_wanted = |name: &String| name == ROOT_SOURCE || wanted.iter().any(|spec| spec.name == *name);
-    for name in fleet.sources.keys().filter(|name| !is_wanted(name)) {
+    for name in fleet.sources().keys().filter(|name| !is_wanted(name)) {
         if !retired.contains(name) {
             steps.push(Step::Retire(name.clone()));
         } else if !has_bundles(fleet, name) {
@@ -171,7 +171,7 @@ fn refusal(spec: &SourceConfig, root_is_local: bool) -> Option<&'static str> {
 
 fn has_bundles(fleet: &Fleet, source: &str) -> bool {
     let prefix = format!("{source}/");
-    fleet.bundles.range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
+    fleet.bundles().range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
 }
 
 impl Supervisor {
@@ -179,7 +179,7 @@ impl Supervisor {
     async fn reconcile(&mut self) -> Result<bool, SourceError> {
         let state = self.service.log.state();
         // Until the root has been read, its declarations are unknown, so nothing is stopped.
-        let root = state.fleet().sources.get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
+        let root = state.fleet().sources().get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
         let Some(digest) = root.map(|head| head.catalog) else { return Ok(true) };
         if self.catalog != Some(digest) {
             self.declared = self.read(digest).await?;
@@ -195,7 +195,7 @@ impl Supervisor {
         let wanted: Vec<SourceConfig> = self.declared.iter().map(|(name, spec)| self.dirs.spec(name, spec)).collect();
         let running = self.running.iter().map(|(name, one)| (name.clone(), &one.spec)).collect();
         self.service.status.retain_sources(|name| {
-            name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources.contains_key(name)
+            name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources().contains_key(name)
         });
         let mut succeeded = true;
         for step in steps(state.fleet(), &wanted, &running, &self.retired) {
@@ -237,7 +237,7 @@ impl Supervisor {
         self.service.triggers.remove(&spec.name);
         self.retired.remove(&spec.name);
         let state = self.service.log.state();
-        let known = state.fleet().sources.get(&spec.name);
+        let known = state.fleet().sources().get(&spec.name);
         let same = known
             .is_some_and(|known| known.url == spec.url && known.reference == spec.reference && known.path == spec.path);
         let verified = spec.signers.is_some();
@@ -299,7 +299,7 @@ impl Supervisor {
             "removed: {ROOT_SOURCE} no longer declares this source; it is listed until its last bundle is deleted"
         );
         self.service.status.update_source(name, |state| state.error = Some(reason));
-        let head = fleet.sources.get(name).and_then(|source| source.head.as_ref());
+        let head = fleet.sources().get(name).and_then(|source| source.head.as_ref());
         let commit = head.map(|head| head.commit.clone()).unwrap_or_default();
         if has_bundles(fleet, name) {
             let prepared = self.empty_commit(name, commit).await?;
@@ -386,9 +386,11 @@ mod tests {
     fn fleet(root: &str, others: &[&str], bundles: &[&str]) -> Fleet {
         let mut fleet = Fleet::new("h");
         let source = |url: &str| hub_core::state::Source { url: url.into(), ..Default::default() };
-        fleet.sources.insert(ROOT_SOURCE.into(), source(root));
-        others.iter().for_each(|name| drop(fleet.sources.insert((*name).into(), source("https://h/x"))));
-        bundles.iter().for_each(|name| drop(fleet.bundles.insert((*name).into(), Arc::default())));
+        fleet.edit_for_test().sources.insert(ROOT_SOURCE.into(), source(root));
+        others
+            .iter()
+            .for_each(|name| drop(fleet.edit_for_test().sources.insert((*name).into(), source("https://h/x"))));
+        bundles.iter().for_each(|name| drop(fleet.edit_for_test().bundles.insert((*name).into(), Arc::default())));
         fleet
     }
 

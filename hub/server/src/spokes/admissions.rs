@@ -16,7 +16,7 @@ pub(super) async fn follow(server: &SpokeServer) {
     let (mut applied, mut loaded) = (server.log.subscribe(), None);
     loop {
         let head =
-            server.log.state().fleet().sources.get(ROOT_SOURCE).and_then(|root| Some(root.head.as_ref()?.catalog));
+            server.log.state().fleet().sources().get(ROOT_SOURCE).and_then(|root| Some(root.head.as_ref()?.catalog));
         if let Some(digest) = head.filter(|_| head != loaded) {
             let bodies = Arc::clone(&server.bodies);
             let Ok(Some(now)) = spawn_blocking(move || read(&bodies.get(&digest)?)).await else {
@@ -26,7 +26,7 @@ pub(super) async fn follow(server: &SpokeServer) {
             loaded = head;
             let before = server.admissions.write().replace(now.clone());
             if before != Some(now) {
-                server.log.state().fleet().clusters.keys().for_each(|name| server.registry.wake(name));
+                server.log.state().fleet().clusters().keys().for_each(|name| server.registry.wake(name));
             }
         }
         if applied.changed().await.is_err() {

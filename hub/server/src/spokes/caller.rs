@@ -129,12 +129,12 @@ impl SpokeCaller {
 
 /// The full name of a bundle that the cluster runs or is removing. The source may be omitted if the rest is unique.
 pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Result<String, Status> {
-    let Some(known) = fleet.clusters.get(cluster) else {
+    let Some(known) = fleet.clusters().get(cluster) else {
         return Err(Status::not_found(format!(
             "cluster {cluster:?} not found; list clusters with `drover cluster list`"
         )));
     };
-    let mut matches = fleet.bundles.iter().filter(|(full, bundle)| {
+    let mut matches = fleet.bundles().iter().filter(|(full, bundle)| {
         let is_named = *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
         is_named && (fleet.assigned(bundle, known.number).is_some() || bundle.removing.contains(known.number))
     });

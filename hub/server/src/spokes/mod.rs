@@ -135,7 +135,7 @@ impl SpokeServer {
         while applied.changed().await.is_ok() {
             let now = FleetState::of(&applied.borrow_and_update());
             self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
-            let changes: Vec<_> = before.fleet().clusters.diff(&now.fleet().clusters).collect();
+            let changes: Vec<_> = before.fleet().clusters().diff(now.fleet().clusters()).collect();
             for (count, change) in (1_usize..).zip(changes) {
                 if count.is_multiple_of(WAKES_PER_TURN) {
                     tokio::task::yield_now().await;
@@ -148,26 +148,26 @@ impl SpokeServer {
                     }
                 }
             }
-            for change in before.fleet().suspensions.diff(&now.fleet().suspensions) {
+            for change in before.fleet().suspensions().diff(now.fleet().suspensions()) {
                 let (DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. }) =
                     change;
                 self.registry.wake(name);
             }
-            for change in before.fleet().bundles.diff(&now.fleet().bundles) {
+            for change in before.fleet().bundles().diff(now.fleet().bundles()) {
                 if let DiffItem::Update { old: (_, old), new: (_, new) } = change
                     && old.is_soaking() != new.is_soaking()
                 {
                     let soaking = if new.is_soaking() { new } else { old };
                     let updated = soaking.rollout.iter().flat_map(|rollout| &rollout.moved.0);
                     updated
-                        .filter_map(|number| now.fleet().names.get(&number))
+                        .filter_map(|number| now.fleet().names().get(&number))
                         .for_each(|name| self.registry.wake(name));
                 }
             }
             // Suspensions are sent again when a recovered hub is resumed.
-            let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
-            let has_new_fields = before.fleet().live_fields.diff(&now.fleet().live_fields).next().is_some();
-            if is_resumed || has_new_fields || before.fleet().level != now.fleet().level {
+            let is_resumed = before.fleet().recovery().is_some() && now.fleet().recovery().is_none();
+            let has_new_fields = before.fleet().live_fields().diff(now.fleet().live_fields()).next().is_some();
+            if is_resumed || has_new_fields || before.fleet().level() != now.fleet().level() {
                 self.registry.wake_all();
             }
             before = now;

@@ -61,7 +61,7 @@ impl ProfileWriter {
 
 fn admitted(server: &SpokeServer, cluster: &str, sent: &Profile) -> Profile {
     let variables = sent.variables.as_ref().and_then(|reported| {
-        let labels = server.log.state().fleet().clusters.get(cluster)?.labels();
+        let labels = server.log.state().fleet().clusters().get(cluster)?.labels();
         Some(server.admissions.read().as_ref()?.filter(&labels, reported))
     });
     Profile { facts: sent.facts.clone(), variables }

@@ -66,7 +66,7 @@ async fn record(server: &Arc<SpokeServer>, cluster: &str, strays: &Strays) -> Re
 }
 
 fn has_defect(server: &SpokeServer, fleet: &Fleet, bundle: &str) -> bool {
-    let Some(source) = fleet.sources.get(bundle.split('/').next().unwrap_or_default()) else { return false };
+    let Some(source) = fleet.sources().get(bundle.split('/').next().unwrap_or_default()) else { return false };
     let found = source.head.as_ref().and_then(|head| server.bodies.defects(&head.defects));
     found.is_none_or(|found| found.defects.iter().any(|defect| defect.bundle.as_deref() == Some(bundle)))
 }

@@ -78,7 +78,7 @@ pub(super) async fn serve(
             server.metrics.streams.dec();
             connection.stream.queries.close();
             server.registry.detach(&cluster, &connection.stream);
-            if !server.log.state().fleet().clusters.contains_key(&cluster) {
+            if !server.log.state().fleet().clusters().contains_key(&cluster) {
                 server.registry.forget(&cluster);
             }
             end
@@ -421,9 +421,10 @@ impl<'a> SpokeStream<'a> {
         }
         let state = self.server.log.state();
         let fleet = state.fleet();
-        let known = fleet.clusters.get(self.cluster).filter(|known| known.leaving.is_some());
-        let has_left =
-            known.is_some_and(|known| self.session.holds(&fleet.fence(known)) && fleet.bundles_in(known).is_empty());
+        let known = fleet.clusters().get(self.cluster).filter(|known| known.leaving.is_some());
+        let has_left = known.is_some_and(|known| {
+            self.session.holds(&fleet.fence(known)) && fleet.delivery().bundles_in(known).is_empty()
+        });
         if !has_left {
             return;
         }
@@ -505,7 +506,7 @@ impl<'a> SpokeStream<'a> {
             Some(SessionEvent::Report(report)) => {
                 self.server.metrics.reports.inc();
                 // Reports for unknown bundles must not take up the leader's queue.
-                let is_known = self.server.log.state().fleet().bundles.contains_key(&report.bundle);
+                let is_known = self.server.log.state().fleet().bundles().contains_key(&report.bundle);
                 if self.server.status.record_report(self.cluster, &report) && is_known {
                     self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }

@@ -80,9 +80,9 @@ impl Indexer {
     pub(crate) fn sources(&self, fleet: &Fleet) -> Vec<SourceSummary> {
         let failed = self.status.source_names().into_iter();
         let failed =
-            failed.filter(|name| !fleet.sources.contains_key(name) && self.status.source_error(name).is_some());
+            failed.filter(|name| !fleet.sources().contains_key(name) && self.status.source_error(name).is_some());
         let summary = |name: String| {
-            let source = fleet.sources.get(&name);
+            let source = fleet.sources().get(&name);
             let head = source.and_then(|source| source.head.as_ref());
             let found = head.and_then(|head| self.status.bodies.defects(&head.defects)).unwrap_or_default();
             SourceSummary {
@@ -93,7 +93,7 @@ impl Indexer {
                 name,
             }
         };
-        fleet.sources.keys().cloned().chain(failed).map(summary).collect()
+        fleet.sources().keys().cloned().chain(failed).map(summary).collect()
     }
 
     fn update(&self, recheck: bool) -> RwLockReadGuard<'_, State> {

@@ -70,7 +70,7 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
     let push = if fleet.supports(Feature::CommitRanges) { push } else { &plain };
     let prefix = format!("{source}/");
     let mut used = Vec::new();
-    for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| name.starts_with(&prefix)) {
+    for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| name.starts_with(&prefix)) {
         let mut commits = Vec::new();
         commits.extend(bundle.releases.iter().map(|release| &release.commit));
         commits.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
@@ -200,12 +200,12 @@ mod tests {
     fn notes_wait_for_the_level_and_unused_ones_are_dropped() {
         let mut fleet = Fleet::new("hub");
         assert_eq!(retained(&fleet, "main", &push("1", None), Vec::new()), []);
-        fleet.level = Feature::CommitNotes.level();
+        fleet.edit_for_test().level = Feature::CommitNotes.level();
         let earlier = vec![note("2"), note("1")];
         assert_eq!(retained(&fleet, "main", &push("2", None), earlier.clone()), earlier);
         let pushed = push("4:web 3", Some("2"));
         assert_eq!(retained(&fleet, "main", &pushed, earlier.clone()), [note("4"), note("2")]);
-        fleet.level = Feature::CommitRanges.level();
+        fleet.edit_for_test().level = Feature::CommitRanges.level();
         assert_eq!(pushed_with(&retained(&fleet, "main", &pushed, earlier), "4"), pushed.notes);
     }
 

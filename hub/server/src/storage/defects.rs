@@ -125,7 +125,7 @@ mod tests {
         ];
         let mut fleet = Fleet::new("hub");
         for (level, second) in [(8, None), (9, Some(DefectReason::NotPinned))] {
-            fleet.level = level;
+            fleet.edit_for_test().level = level;
             let body =
                 serde_json::to_string(&Defects::of(all.clone(), None, 1).readable_by(&fleet)).unwrap_or_default();
             assert_eq!(body.contains("reason"), level == 9, "{body}");

@@ -121,7 +121,7 @@ pub(crate) fn is_complete(store: &Store, variant: &Digest) -> Result<bool, Store
 /// Referenced variants that are incomplete, and variable tables that are missing.
 pub(crate) fn lost(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
     let mut lost: BTreeSet<Digest> = store
-        .missing(fleet.pairs.iter().map(|pair| pair.variables).chain(fleet.revision_variables()))?
+        .missing(fleet.pairs().iter().map(|pair| pair.variables).chain(fleet.delivery().revision_variables()))?
         .into_iter()
         .collect();
     for variant in fleet.variants() {

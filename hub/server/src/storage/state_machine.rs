@@ -87,7 +87,7 @@ impl Machine for FleetMachine {
         let outcome = Outcome::of(self.fleet.apply(&entry));
         if matches!(outcome, Outcome::Done(_)) {
             self.journal.record(&entry, &self.fleet);
-            if self.fleet.revision.is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
+            if self.fleet.revision().is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
                 *self.checkpoint.lock() = Some(self.fleet.clone());
             }
         }

@@ -79,7 +79,7 @@ impl CommitTrace {
         now: SystemTime,
         spans: &mut Vec<Span>,
     ) -> bool {
-        let head = fleet.sources.get(&self.source).and_then(|source| source.head.as_ref());
+        let head = fleet.sources().get(&self.source).and_then(|source| source.head.as_ref());
         let is_head = head.is_some_and(|head| head.commit == self.commit);
         if let Some(before) = self.before.take_if(|_| is_head) {
             spans.push(self.builder.child("publish", self.phase_start..now, Outcome::Ok));
@@ -118,8 +118,8 @@ impl CommitTrace {
 
     fn changed_bundles(&self, before: &Fleet, after: &Fleet) -> Vec<Delivery> {
         let prefix = format!("{}/", self.source);
-        let own = after.bundles.iter().filter(|(name, _)| name.starts_with(&prefix));
-        own.filter_map(|(name, bundle)| Delivery::between(name, before.bundles.get(name).map(|one| &**one), bundle))
+        let own = after.bundles().iter().filter(|(name, _)| name.starts_with(&prefix));
+        own.filter_map(|(name, bundle)| Delivery::between(name, before.bundles().get(name).map(|one| &**one), bundle))
             .collect()
     }
 

@@ -49,8 +49,8 @@ impl Delivery {
     pub(super) fn observe(&mut self, fleet: &Fleet, commit: &str, spokes: &impl Spokes) -> Option<Outcome> {
         // A bundle leaves Fleet once every cluster has removed it.
         let removed = Bundle::default();
-        let bundle = fleet.bundles.get(&self.bundle).map_or(&removed, |bundle| &**bundle);
-        let connection = |cluster: u32| spokes.connection_of(fleet.names.get(&cluster)?);
+        let bundle = fleet.bundles().get(&self.bundle).map_or(&removed, |bundle| &**bundle);
+        let connection = |cluster: u32| spokes.connection_of(fleet.names().get(&cluster)?);
         self.pending.retain(|(cluster, pair)| {
             if bundle.assigned.get(cluster) != pair.as_ref() {
                 return bundle.goal.get(cluster) == pair.as_ref()

@@ -50,7 +50,7 @@ impl Tracer {
         mut stop: StopSignal,
     ) -> anyhow::Result<Self> {
         let log = replicas.log();
-        let exporter = Exporter::new(endpoint, &log.state().fleet().hub_id, replicas.own_id())?;
+        let exporter = Exporter::new(endpoint, log.state().fleet().hub_id(), replicas.own_id())?;
         let (commits, new_commits) = mpsc::channel(limits::TRACES_OPEN_MAX);
         let (batches, queued_batches) = mpsc::channel(limits::TRACE_BATCHES_QUEUED_MAX);
         tokio::spawn(async move {

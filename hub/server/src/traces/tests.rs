@@ -38,9 +38,10 @@ fn state(commit: &str, bundles: impl IntoIterator<Item = Bundle>) -> FleetState 
     let mut fleet = Fleet::new("hub");
     let (catalog, defects) = (Digest::default(), Digest::default());
     let head = Head { commit: commit.into(), catalog, defects, gap: None, at_unix_millis: 0 };
-    fleet.sources.insert("main".into(), Source { head: Some(head), ..Source::default() });
-    fleet.names = (0..2_u32).map(|cluster| (cluster, format!("c{cluster}"))).collect();
-    fleet.bundles = bundles.into_iter().enumerate().map(|(at, one)| (format!("main/b{at}"), Arc::new(one))).collect();
+    fleet.edit_for_test().sources.insert("main".into(), Source { head: Some(head), ..Source::default() });
+    fleet.edit_for_test().names = (0..2_u32).map(|cluster| (cluster, format!("c{cluster}"))).collect();
+    fleet.edit_for_test().bundles =
+        bundles.into_iter().enumerate().map(|(at, one)| (format!("main/b{at}"), Arc::new(one))).collect();
     FleetState::of(&Applied { index: 1, machine: Arc::new(FleetMachine::new(fleet)) })
 }
 

@@ -15,7 +15,7 @@ const PENDING: &str = "deployment in progress";
 /// One group of changes for each source and Notification.
 pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
-    let reported = &fleet.notifications.statuses;
+    let reported = &fleet.notifications().statuses;
     let ended = reported.iter().filter(|((source, name), last)| {
         let is_same =
             |one: &Subscription| one.is_commit_status && one.name == *name && one.spec.receiver == last.receiver;
@@ -32,7 +32,7 @@ pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterat
         statuses.changes
     });
     let sources =
-        fleet.sources.iter().filter(|(name, source)| fleet.is_published(source) && !subscriptions.is_unread(name));
+        fleet.sources().iter().filter(|(name, source)| fleet.is_published(source) && !subscriptions.is_unread(name));
     ended.chain(sources.flat_map(move |(name, source)| {
         let subscribed = subscriptions.of(name).filter(|one| one.is_commit_status);
         subscribed.filter_map(move |subscription| advance(scan, (name, source), subscription))
@@ -46,7 +46,7 @@ fn advance<S: StatusSource>(
 ) -> Option<Vec<Change>> {
     let (key, head) = ((name.clone(), subscription.name.clone()), &source.head.as_ref()?.commit);
     let receiver = &subscription.spec.receiver;
-    let last = scan.fleet.notifications.statuses.get(&key).filter(|last| last.receiver == *receiver);
+    let last = scan.fleet.notifications().statuses.get(&key).filter(|last| last.receiver == *receiver);
     let mut statuses = Statuses { key: &key, receiver, changes: Vec::new() };
     let outcome = |commit: &str| outcome(scan, (name, source), subscription, commit);
     let mut superseded = last.map(|last| last.superseded.clone()).unwrap_or_default();
@@ -96,7 +96,8 @@ fn outcome<S: StatusSource>(
     commit: &str,
 ) -> Option<(StatusState, String)> {
     // Other sources can follow the same branch. Their bundles are not this subscription's to see.
-    let fleet = Fleet { sources: imbl::OrdMap::unit(name.clone(), source.clone()), ..scan.fleet.clone() };
+    let sources = imbl::OrdMap::unit(name.clone(), source.clone());
+    let fleet = scan.fleet.restricted_to(sources, scan.fleet.bundles().clone());
     let (bundles, max_offline) = (spec.bundles.iter().cloned().collect(), spec.max_offline.unwrap_or(0).into());
     let query = CommitQuery { commit: commit.into(), bundles, max_offline, ..CommitQuery::default() };
     match commit_status(&fleet, scan.replica, scan.read_defects, &query) {
@@ -111,7 +112,7 @@ fn outcome<S: StatusSource>(
 
 fn selected<'a>(fleet: &'a Fleet, source: &str, subscription: &Subscription) -> impl Iterator<Item = &'a Bundle> {
     let prefix = format!("{source}/");
-    let own = fleet.bundles.range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
+    let own = fleet.bundles().range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
     own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(_, bundle)| &**bundle)
 }
 

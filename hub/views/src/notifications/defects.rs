@@ -12,11 +12,11 @@ use super::{Scan, queue};
 /// One group of changes for each source.
 pub(super) fn changes<'a, S>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
-    let reported = &fleet.notifications.sources;
-    let gone = reported.keys().filter(|name| !fleet.sources.contains_key(*name));
-    fleet.sources.keys().chain(gone).filter(|name| !subscriptions.is_unread(name)).filter_map(move |name| {
+    let reported = &fleet.notifications().sources;
+    let gone = reported.keys().filter(|name| !fleet.sources().contains_key(*name));
+    fleet.sources().keys().chain(gone).filter(|name| !subscriptions.is_unread(name)).filter_map(move |name| {
         let last = reported.get(name);
-        match fleet.sources.get(name).filter(|_| subscriptions.has_events(name)) {
+        match fleet.sources().get(name).filter(|_| subscriptions.has_events(name)) {
             Some(source) => of_head(scan, name, source.head.as_ref().filter(|_| fleet.is_published(source))?, last),
             None => last.map(|_| vec![Change::Source(name.clone(), None)]),
         }

@@ -24,7 +24,7 @@ pub struct Request {
 /// The same for each attempt, on any replica.
 #[must_use]
 pub fn delivery_id(fleet: &Fleet, queued: &QueuedMessage) -> String {
-    let digest = Digest::of(format!("{} {} {}", fleet.hub_id, fleet.epoch, queued.number).as_bytes());
+    let digest = Digest::of(format!("{} {} {}", fleet.hub_id(), fleet.epoch(), queued.number).as_bytes());
     format!("msg_{:.32}", digest.to_string())
 }
 
@@ -43,7 +43,7 @@ pub fn request(
     let link = link.as_deref();
     let (path, body) = match (&message.subject, receiver.protocol) {
         (Subject::Status { state, context }, protocol) if protocol.is_commit_status() => {
-            let source = fleet.sources.get(&message.source);
+            let source = fleet.sources().get(&message.source);
             let url = source.map(|source| source.url.as_str()).unwrap_or_default();
             let repository = receiver.repository.clone().or_else(|| repository(url, receiver)).ok_or_else(|| {
                 format!("the URL of source {} names no repository; set repository in the Receiver", message.source)
@@ -89,7 +89,7 @@ fn webhook(fleet: &Fleet, QueuedMessage { at_unix_millis, message, .. }: &Queued
         _ => (EventType::Defects, None, None),
     };
     let data = json!({
-        "hub": fleet.hub_id,
+        "hub": fleet.hub_id(),
         "source": message.source,
         "commit": message.commit,
         "bundle": bundle,

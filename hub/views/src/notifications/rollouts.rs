@@ -21,20 +21,20 @@ const RECENT_MILLIS: u64 = 60_000;
 /// One group of changes for each bundle.
 pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
-    let reported = &fleet.notifications.bundles;
-    let gone = reported.keys().filter(|name| !fleet.bundles.contains_key(*name));
-    fleet.bundles.keys().chain(gone).filter_map(move |name| {
+    let reported = &fleet.notifications().bundles;
+    let gone = reported.keys().filter(|name| !fleet.bundles().contains_key(*name));
+    fleet.bundles().keys().chain(gone).filter_map(move |name| {
         let (source, _) = name.split_once('/')?;
         let last = reported.get(name);
         // After a recovery, a bundle's state is stale until its source is published again.
-        if subscriptions.is_unread(source) || fleet.sources.get(source).is_some_and(|one| !fleet.is_published(one)) {
+        if subscriptions.is_unread(source) || fleet.sources().get(source).is_some_and(|one| !fleet.is_published(one)) {
             return None;
         }
         if !subscriptions.has_events(source) {
             return last.map(|_| vec![Change::Bundle(name.clone(), None)]);
         }
         let mut events = BundleEvents { scan, source, name, changes: Vec::new() };
-        let next = match fleet.bundles.get(name) {
+        let next = match fleet.bundles().get(name) {
             Some(bundle) if bundle.rollout.is_none() => Some(events.advance_at_once(bundle, last)?),
             Some(bundle) => Some(events.advance(bundle, last)?),
             None => {
@@ -106,7 +106,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
                 return Some(last.clone());
             }
             Some(last) => last.clone(),
-            None if self.scan.fleet.notifications.sources.contains_key(self.source) => ReportedRollout::default(),
+            None if self.scan.fleet.notifications().sources.contains_key(self.source) => ReportedRollout::default(),
             None if self.is_from_last_publish(bundle) => {
                 ReportedRollout { number: now.number.saturating_sub(1), ..ReportedRollout::default() }
             }
@@ -142,7 +142,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
     /// Whether a time is no earlier than the source's last publish. That can be long ago, if another source declared the
     /// Notification, so the time must also be close to now.
     fn is_recent(&self, unix_millis: u64) -> bool {
-        let head = self.scan.fleet.sources.get(self.source).and_then(|source| source.head.as_ref());
+        let head = self.scan.fleet.sources().get(self.source).and_then(|source| source.head.as_ref());
         let earliest = self.scan.now_unix_millis.saturating_sub(RECENT_MILLIS);
         head.is_some_and(|head| unix_millis >= head.at_unix_millis.max(earliest))
     }
@@ -207,7 +207,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
 
     /// Whether a new rollout deploys a change. Each cluster that joins starts a rollout too, which is no event.
     fn is_deployment(&self, last: &ReportedRollout, commit: &str, bundle: Option<&Bundle>) -> bool {
-        let source = self.scan.fleet.notifications.sources.get(self.source);
+        let source = self.scan.fleet.notifications().sources.get(self.source);
         let is_new_commit = commit != last.commit && source.is_none_or(|source| source.commit != commit);
         let is_reported = last.is_open && commit == last.commit;
         !is_reported && (last.number == 0 || is_new_commit || bundle.is_some_and(changes_content))

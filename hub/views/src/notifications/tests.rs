@@ -110,7 +110,7 @@ fn a_tenant_gets_only_its_own_events_and_allowed_receivers() {
 
 fn build(receiver: Json, url: &str, subject: Subject, text: &str) -> Result<(String, Json), String> {
     let mut fleet = Fleet::new("h");
-    fleet.sources.insert("main".into(), Source { url: url.into(), ..Source::default() });
+    fleet.edit_for_test().sources.insert("main".into(), Source { url: url.into(), ..Source::default() });
     let message = Message { source: "main".into(), commit: "c0ffee".into(), subject, text: text.into() };
     let receiver: ReceiverSpec = serde_json::from_value(receiver).unwrap();
     let Request { path, body, .. } =
@@ -159,7 +159,10 @@ fn gitlab_status_names_the_branch_or_tag() {
         ("github", "main", None),
     ] {
         let mut fleet = Fleet::new("h");
-        fleet.sources.insert("main".into(), Source { reference: reference.into(), ..Source::default() });
+        fleet
+            .edit_for_test()
+            .sources
+            .insert("main".into(), Source { reference: reference.into(), ..Source::default() });
         let receiver = serde_json::from_value(json!({"type": protocol, "credentials": "c", "repository": "a/b"}));
         let body: Json =
             serde_json::from_str(&request(&fleet, &receiver.unwrap(), &queued, None).unwrap().body).unwrap();

@@ -83,7 +83,7 @@ pub struct FieldChange {
 #[must_use]
 pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     let earlier = bundle.releases.iter().rev().nth(1);
-    let completed = bundle.rollout.is_none().then(|| fleet.last_completed_pairs(bundle)).flatten();
+    let completed = bundle.rollout.is_none().then(|| fleet.delivery().last_completed_pairs(bundle)).flatten();
     let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
     let clusters: BTreeSet<u32> = bundle.goal.keys().chain(bundle.assigned.keys()).chain(moved).copied().collect();
     let transition = |cluster: u32| {
@@ -92,7 +92,7 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
             // `previous_pairs` reaches back over unfinished rollouts, whose content this cluster may have.
             _ if assigned != after => assigned,
             (Some(rollout), _) => match rollout.previous_pairs.get(&cluster) {
-                Some(previous) => previous.and_then(|pair| fleet.pairs.pair(pair)),
+                Some(previous) => previous.and_then(|pair| fleet.pairs().pair(pair)),
                 None => assigned,
             },
             (None, Some(_)) if completed.is_some() => completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied(),

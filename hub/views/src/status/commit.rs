@@ -116,7 +116,7 @@ pub(super) fn commit_status_of_parts(
             Some(defects) => findings.add_head(fleet, (name, &position), &defects, &is_selected),
             None => findings.waits.push(format!("this replica has not received the commit of source {name} yet")),
         }
-        for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| is_selected(name)) {
+        for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| is_selected(name)) {
             findings.names.insert(name.clone());
             findings.bundles.push(match partial.get(name) {
                 Some(covered) => scope.partial_outcome(&position, (name, bundle), covered),
@@ -147,11 +147,11 @@ fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<Found<'a>>, Co
         )));
     }
     let prefix = text.to_ascii_lowercase();
-    let all = fleet.sources.iter().flat_map(|(name, source)| {
+    let all = fleet.sources().iter().flat_map(|(name, source)| {
         let commits = source.heads.iter().chain(source.rewind.iter().map(|rewind| &rewind.commit));
         commits.map(move |commit| Found { origin: name, asked: commit, commit })
     });
-    let skipped = fleet.sources.iter().flat_map(|(name, source)| {
+    let skipped = fleet.sources().iter().flat_map(|(name, source)| {
         let accepted = source.skipped.iter().filter(|(_, head)| source.heads.contains(head));
         accepted.map(move |(asked, commit)| Found { origin: name, asked, commit })
     });
@@ -172,7 +172,7 @@ fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source
     let index = |source: &Source| source.heads.iter().rposition(|head| head == commit);
     let has_commit = |source: &&Source| index(source).is_some() || holds_rewind_to(source, commit);
     let with_position = |(name, source): (&'a String, &'a Source)| {
-        let mut origins = fleet.sources.values().filter(has_commit);
+        let mut origins = fleet.sources().values().filter(has_commit);
         let origin = origins.find(|other| other.url == source.url && other.reference == source.reference)?;
         // Sources poll independently, so this one may have skipped to a later commit.
         let is_later =
@@ -180,12 +180,12 @@ fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source
         let at = index(source).or_else(|| source.heads.iter().position(is_later));
         Some((name.as_str(), source, at.map(|at| Position { source, commit, at })))
     };
-    fleet.sources.iter().filter_map(with_position).collect()
+    fleet.sources().iter().filter_map(with_position).collect()
 }
 
 fn describe_unknown(fleet: &Fleet, replica: &impl StatusSource) -> String {
     let error = |name: &String| Some(format!("; source {name} reports: {}", replica.source_error(name)?));
-    let error = fleet.sources.keys().find_map(error).unwrap_or_default();
+    let error = fleet.sources().keys().find_map(error).unwrap_or_default();
     format!("the hub has not seen this commit as the head of a source{error}")
 }
 
@@ -201,15 +201,15 @@ fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> String {
 /// Uses the replica's own view of connections: the leader's sample is older, and is missing after a restart.
 fn availability(fleet: &Fleet, replica: &impl StatusSource) -> Availability {
     let is_connected = |name: &str| replica.connection(name).is_some_and(|connection| connection.connected);
-    let disconnected = fleet.names.iter().filter(|(_, name)| !is_connected(name));
+    let disconnected = fleet.names().iter().filter(|(_, name)| !is_connected(name));
     Availability::new(fleet, disconnected.map(|(number, _)| *number).collect())
 }
 
 fn select_clusters(fleet: &Fleet, selector: &Selector) -> RoaringBitmap {
     if *selector == Selector::default() {
-        return fleet.names.keys().copied().collect();
+        return fleet.names().keys().copied().collect();
     }
-    fleet.clusters.values().filter(|cluster| cluster.matches_filter(selector)).map(|one| one.number).collect()
+    fleet.clusters().values().filter(|cluster| cluster.matches_filter(selector)).map(|one| one.number).collect()
 }
 
 #[derive(Default)]
@@ -233,7 +233,7 @@ impl<'a> Findings<'a> {
         is_selected: &dyn Fn(&str) -> bool,
     ) {
         let Some(head) = &position.source.head else { return };
-        if fleet.recovery.is_some() || !fleet.is_published(position.source) {
+        if fleet.recovery().is_some() || !fleet.is_published(position.source) {
             self.waits.push("the hub was recovered and does not deploy yet; see `drover hub status`".into());
         }
         let accepted_by = position.accepted_by(fleet, name);
@@ -283,7 +283,7 @@ impl<'a> Findings<'a> {
         let deployments = self.bundles.iter().map(|bundle| bundle.deployments).sum();
         let deployments_ready = self.bundles.iter().map(|bundle| bundle.ready).sum();
         let offline = self.bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.offline);
-        let named = offline.iter().take(OFFLINE_NAMED_MAX).filter_map(|number| fleet.names.get(&number).cloned());
+        let named = offline.iter().take(OFFLINE_NAMED_MAX).filter_map(|number| fleet.names().get(&number).cloned());
         let failure = self.failures.first().or_else(|| self.bundles.iter().find_map(|bundle| bundle.failure.as_ref()));
         let (state, message) = if let Some(failure) = failure {
             (CommitState::Failed, failure.clone())

@@ -35,7 +35,7 @@ impl Position<'_> {
 
     /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
     pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
-        let own = fleet.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        let own = fleet.bundles().iter().filter(|(name, _)| name.split('/').next() == Some(source));
         let releases = own.flat_map(|(_, bundle)| &bundle.releases);
         releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
     }
@@ -88,8 +88,10 @@ impl Position<'_> {
         if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
             let proven = compare(bundle, bundle.proven.iter()).1;
             // A rollback leaves the clusters alone that its target had not reached.
-            let target =
-                done.revision.filter(|_| done.is_rollback).map(|id| fleet.retained_pairs(bundle, GoalId::Revision(id)));
+            let target = done
+                .revision
+                .filter(|_| done.is_rollback)
+                .map(|id| fleet.delivery().retained_pairs(bundle, GoalId::Revision(id)));
             let has_target = |cluster: &u32| {
                 target
                     .as_ref()
@@ -132,7 +134,7 @@ pub(super) struct Scope<'a, S> {
 
 impl<'a, S: StatusSource> Scope<'a, S> {
     pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
-        let now_millis = replica.planner_inputs().now_millis.max(fleet.clock_millis);
+        let now_millis = replica.planner_inputs().now_millis.max(fleet.clock_millis());
         Self { fleet, replica, availability, selected, now_millis }
     }
 
@@ -188,7 +190,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
         ready -= &reverted;
         let never_deployed = || {
-            let cluster = self.fleet.names.get(&reverted.min()?)?;
+            let cluster = self.fleet.names().get(&reverted.min()?)?;
             Some(with_more(
                 format!("a later commit reverted the change before it reached {cluster}"),
                 reverted.len() - 1,
@@ -274,7 +276,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let mut same = same.filter(|record| record.number == last.number || record.state == State::Done);
         same.find_map(|record| {
             let is_selected = |failed: &&FailedCluster| {
-                self.fleet.clusters.get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
+                self.fleet.clusters().get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
             };
             let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".to_owned());
             record.failed.iter().find(is_selected).map(describe_failure).or_else(unnamed)

@@ -18,25 +18,26 @@ pub fn commit_status_within(
     query: &CommitQuery,
     visible: &Visible,
 ) -> Result<CommitStatus, CommitQueryError> {
-    let (mut own, mut partial) = (fleet.clone(), BTreeMap::new());
-    for name in fleet.bundles.keys() {
+    let mut bundles = fleet.bundles().clone();
+    let mut partial = BTreeMap::new();
+    for name in fleet.bundles().keys() {
         match visible.coverage(fleet, name) {
-            Coverage::None => drop(own.bundles.remove(name)),
+            Coverage::None => drop(bundles.remove(name)),
             Coverage::Part(covered) => drop(partial.insert(name.clone(), covered)),
             Coverage::Full => {}
         }
     }
-    let sources = fleet.sources.clone().into_iter().filter(|(name, _)| visible.has_source(name));
+    let sources = fleet.sources().clone().into_iter().filter(|(name, _)| visible.has_source(name));
     let sources = sources.map(|(name, mut source)| {
         if let Some(head) = &mut source.head {
             head.gap.take_if(|gap| gap.only.as_ref().is_some_and(|bundle| !visible.has_bundle(fleet, bundle)));
         }
         (name, source)
     });
-    own.sources = sources.collect();
+    let own = fleet.restricted_to(sources.collect(), bundles);
     let read_own = |body: &Digest| {
         let mut heads =
-            own.sources.iter().filter(|(_, one)| one.head.as_ref().is_some_and(|head| head.defects == *body));
+            own.sources().iter().filter(|(_, one)| one.head.as_ref().is_some_and(|head| head.defects == *body));
         let is_whole = heads.all(|(name, _)| visible.has_whole_source(name));
         let found = read_defects(body)?;
         let defects = found.defects.into_iter().map(|one| if is_whole { one } else { restrict(fleet, visible, one) });

@@ -158,7 +158,7 @@ impl Hub {
     /// Before commit 1.
     fn empty(level: u32) -> Self {
         let mut hub = Self {
-            fleet: Fleet { level, ..Fleet::new("h") },
+            fleet: Fleet::at_level("h", level),
             queue: ProposalQueue::new(),
             replica: Replica::default(),
             policy: r#"{"waves": [{}]}"#.into(),
@@ -173,7 +173,7 @@ impl Hub {
         let labels = |name: &str| (name.to_owned(), BTreeMap::from([("name".to_owned(), name.to_owned())]));
         hub.apply(publish::declare(&hub.fleet, "main", &CLUSTERS.map(labels).into()).unwrap());
         for name in CLUSTERS {
-            hub.fleet.clusters.get_mut(name).unwrap().key = Some(Digest::default());
+            hub.fleet.edit_for_test().clusters.get_mut(name).unwrap().key = Some(Digest::default());
         }
         hub.offline(&[]);
         hub
@@ -242,7 +242,7 @@ impl Hub {
     /// Whether the clusters are assigned these contents of `web`; an empty one stands for no assignment.
     fn assigns(&self, contents: [&str; 3]) -> bool {
         let expected = contents.map(|content| (!content.is_empty()).then(|| pair(content)));
-        [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles[WEB], cluster)) == expected
+        [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles()[WEB], cluster)) == expected
     }
 
     /// Replaces the state with a backup, and lets these clusters report what they were assigned.
@@ -251,9 +251,9 @@ impl Hub {
         self.queue = ProposalQueue::new();
         self.offline(&[]);
         for name in reporting {
-            let known = &lost.clusters[*name];
-            let run = lost.assigned(&lost.bundles[WEB], known.number);
-            let differs = run != self.fleet.assigned(&self.fleet.bundles[WEB], known.number);
+            let known = &lost.clusters()[*name];
+            let run = lost.assigned(&lost.bundles()[WEB], known.number);
+            let differs = run != self.fleet.assigned(&self.fleet.bundles()[WEB], known.number);
             let held = Vec::from_iter(differs.then(|| ResyncedBundle {
                 bundle: WEB.into(),
                 run,
@@ -308,8 +308,8 @@ impl Hub {
         (sync, health): (Sync, Health),
         edit: impl Fn(&mut Report),
     ) -> &mut Self {
-        let known = &self.fleet.clusters[cluster];
-        let pair = self.fleet.assigned(&self.fleet.bundles[bundle], known.number);
+        let known = &self.fleet.clusters()[cluster];
+        let pair = self.fleet.assigned(&self.fleet.bundles()[bundle], known.number);
         let problem = ObjectProblem::new(None, false, "bad image".into());
         let mut report = Report {
             bundle: bundle.into(),
@@ -345,8 +345,8 @@ impl Hub {
     /// Reports every assignment of the connected clusters as healthy, until the planner has nothing more to assign.
     fn settle(&mut self) -> &mut Self {
         for cluster in CLUSTERS.repeat(3) {
-            for name in self.fleet.bundles.keys().cloned().collect::<Vec<_>>() {
-                if self.fleet.bundles.contains_key(&name) && !self.replica.offline.contains(&cluster) {
+            for name in self.fleet.bundles().keys().cloned().collect::<Vec<_>>() {
+                if self.fleet.bundles().contains_key(&name) && !self.replica.offline.contains(&cluster) {
                     self.report(cluster, &name, Sync::Applied, Health::Healthy);
                 }
             }
@@ -356,14 +356,14 @@ impl Hub {
 
     fn offline(&mut self, clusters: &[&'static str]) -> &mut Self {
         self.replica.offline = clusters.to_vec();
-        let offline: roaring::RoaringBitmap = clusters.iter().map(|name| self.fleet.clusters[*name].number).collect();
+        let offline: roaring::RoaringBitmap = clusters.iter().map(|name| self.fleet.clusters()[*name].number).collect();
         let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
         self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(self.unix_millis / 60_000));
         self.advance(0)
     }
 
     fn operate(&mut self, action: OperatorAction) -> &mut Self {
-        let request = format!("request-{}", self.fleet.revision);
+        let request = format!("request-{}", self.fleet.revision());
         assert!(self.queue.push_request(OperatorRequest {
             request,
             actor: "ann".into(),
@@ -374,12 +374,14 @@ impl Hub {
     }
 
     fn act(&mut self, action: RolloutAction) -> &mut Self {
-        let goal = self.fleet.action_digest(&self.fleet.bundles[WEB], &action);
+        let goal = self.fleet.action_digest(&self.fleet.bundles()[WEB], &action);
         self.operate(OperatorAction::Rollout { bundle: WEB.into(), goal, action })
     }
 
     fn roll_back(&mut self) -> &mut Self {
-        self.act(RolloutAction::RollBack { to: self.fleet.find_rollback_target(&self.fleet.bundles[WEB], "").unwrap() })
+        self.act(RolloutAction::RollBack {
+            to: self.fleet.find_rollback_target(&self.fleet.bundles()[WEB], "").unwrap(),
+        })
     }
 
     fn rewind(&mut self, commit: u8) -> &mut Self {
@@ -462,7 +464,7 @@ fn preview_starts_from_what_an_unfinished_rollout_left() {
     let mut hub = Hub::new();
     hub.waves(SOAK, "", "").commit(2, "two/x").settle();
     hub.waves(r#", "approval": "required""#, "", "").commit(3, "two/y");
-    let all = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles[WEB]);
+    let all = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles()[WEB]);
     let before: Vec<_> = all.iter().map(|one| one.before.unwrap()).collect();
     assert_eq!(before, ["two/x", "one", "one"].map(pair));
 }
@@ -471,7 +473,7 @@ fn preview_starts_from_what_an_unfinished_rollout_left() {
 fn abort_keeps_its_actor_when_git_repeats_the_release() {
     let mut hub = Hub::new();
     hub.waves(SOAK, "", "").commit(2, "two").act(RolloutAction::Abort).overrides.insert("c", "two/x");
-    let bundle = &hub.publish(3).fleet.bundles[WEB];
+    let bundle = &hub.publish(3).fleet.bundles()[WEB];
     let rollout = bundle.rollout.as_ref().unwrap();
     assert!(rollout.state.is_refused());
     assert_eq!(rollout_holds::with_readable_state(bundle, rollout).state, bundle.history.back().unwrap().state);
@@ -567,7 +569,7 @@ fn later_commits_neither_hide_a_failure_nor_delay_a_success() {
             );
             assert_eq!(hub.status(3).state, Succeeded, "{case}: {:?}", hub.status(3));
             assert_eq!(rollout_summaries(&hub.fleet, &hub.replica)[0].state, RolloutState::Succeeded, "{case}");
-            assert_ne!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles[WEB]), Some("failed"), "{case}");
+            assert_ne!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]), Some("failed"), "{case}");
         }
     }
 }
@@ -588,7 +590,7 @@ fn commit_waits_for_its_deletions() {
     let held = hub.status(2);
     assert!(held.state == InProgress && held.message.contains("the deletion guard holds"), "{held:?}");
     assert_eq!(rollout_summaries(&hub.fleet, &hub.replica)[0].state, RolloutState::Blocked);
-    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles[WEB]));
+    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
     let removing = hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown }).status(2);
     assert_eq!((removing.state, removing.deployments, removing.deployments_ready), (InProgress, 3, 0));
     assert!(hub.settle().status(2).message.starts_with("no deployment matches"));
@@ -669,6 +671,6 @@ fn summary_tells_trouble_from_success() {
         scenario(&mut hub);
         let summary = rollout_summaries(&hub.fleet, &hub.replica).remove(0);
         assert!(summary.state.as_str() == state && summary.message.contains(message), "case {at}: {summary:?}");
-        assert_eq!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles[WEB]), metric, "case {at}");
+        assert_eq!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]), metric, "case {at}");
     }
 }

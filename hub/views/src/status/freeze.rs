@@ -23,9 +23,9 @@ pub struct FreezeView {
 #[must_use]
 pub fn freezes(fleet: &Fleet, visible: Option<&Visible>) -> Vec<FreezeView> {
     let mut views = Vec::new();
-    for mut freeze in fleet.freezes.values().map(|freeze| (**freeze).clone()) {
+    for mut freeze in fleet.freezes().values().map(|freeze| (**freeze).clone()) {
         if !freeze.is_active() {
-            freeze.clusters = Bits(fleet.clusters_to_freeze(&freeze.spec.selector));
+            freeze.clusters = Bits(fleet.membership().clusters_to_freeze(&freeze.spec.selector));
         }
         if let Some(visible) = visible {
             freeze.clusters.0 &= visible.clusters();
@@ -42,7 +42,7 @@ pub fn freezes(fleet: &Fleet, visible: Option<&Visible>) -> Vec<FreezeView> {
 
 /// The hold of a cluster whose current or queued goal waits for a freeze.
 pub(super) fn hold_in(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32) -> Option<Hold> {
-    let freeze = fleet.freeze_of(name, cluster)?;
+    let freeze = fleet.holds().freeze_of(name, cluster)?;
     let is_behind = !bundle.is_rolling_back() && bundle.wanted().0.get(&cluster) != bundle.assigned.get(&cluster);
     let waits = bundle.awaits_thaw(cluster) || is_behind && bundle.is_frozen(cluster);
     let FreezePhase::Active { since_unix_millis, until_unix_millis } = freeze.phase else { return None };
@@ -58,7 +58,7 @@ pub(super) fn describe(fleet: &Fleet, (name, bundle): (&str, &Bundle), clusters:
     let frozen = clusters & &bundle.frozen.clusters.0;
     let mut waiting = frozen.iter().filter(|cluster| bundle.awaits_thaw(*cluster));
     let first = waiting.next()?;
-    let message = format!("{} is {}", fleet.names.get(&first)?, hold_in(fleet, (name, bundle), first)?.message);
+    let message = format!("{} is {}", fleet.names().get(&first)?, hold_in(fleet, (name, bundle), first)?.message);
     Some(with_more(message, waiting.count() as u64))
 }
 

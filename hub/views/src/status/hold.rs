@@ -405,7 +405,7 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
     let number = target.record.number;
     let lacks_value =
         |reason: &str| hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs"));
-    let found = match fleet.goal_in(target.bundle.latest_goal(), number) {
+    let found = match fleet.delivery().goal_in(target.bundle.latest_goal(), number) {
         Goal::Pending { .. } => {
             let message =
                 "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
@@ -419,7 +419,7 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
             let table = replica.variable_table(&reason);
             lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
         }
-        Goal::Run(_) | Goal::Remove if fleet.is_withheld(target.bundle.goal.get(&number)) => {
+        Goal::Run(_) | Goal::Remove if fleet.delivery().is_withheld(target.bundle.goal.get(&number)) => {
             lacks_value("the current rollout began without this cluster's values, and its update is queued")
         }
         Goal::Run(_) | Goal::Remove => return None,
@@ -445,7 +445,7 @@ fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBund
 }
 
 fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
-    if let Some(recovery) = &fleet.recovery {
+    if let Some(recovery) = fleet.recovery() {
         let state = time::utc(recovery.state_unix_millis);
         let message = format!(
             "the hub was recovered from its state of {state} and changes no assignments until you run \
@@ -549,10 +549,11 @@ fn of_outgoing_transfer(
 
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
     if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
-        let awaited = match fleet.bundles.get(other).map(|other| fleet.goal_in(other.latest_goal(), number)) {
-            Some(Goal::Unchecked { .. }) => "check of the late values",
-            _ => "generated values",
-        };
+        let awaited =
+            match fleet.bundles().get(other).map(|other| fleet.delivery().goal_in(other.latest_goal(), number)) {
+                Some(Goal::Unchecked { .. }) => "check of the late values",
+                _ => "generated values",
+            };
         let message = format!(
             "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
         );
@@ -588,7 +589,7 @@ fn of_incoming_transfer(
             && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)
                 .is_some_and(|removals| removals.pending_owners.contains(target.name))
     };
-    let (old_owner, old) = fleet.bundles.iter().find(gives)?;
+    let (old_owner, old) = fleet.bundles().iter().find(gives)?;
     if hub_core::planner::is_step_back(fleet, old, target.name, target.bundle, number) {
         return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
     }
@@ -605,7 +606,7 @@ fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'
     let total = removals.objects.len() as u64;
     let all = if removals.objects.iter().any(|object| object.kind.group == proto_model::ansible::GROUP) {
         ", which runs the bundle's removal playbook"
-    } else if fleet.is_stray(bundle, number) {
+    } else if fleet.delivery().is_stray(bundle, number) {
         ", which the spoke found although the bundle is not meant for this cluster, as after a restore"
     } else if removals.empties {
         ", which is everything the bundle has in this cluster"

@@ -123,17 +123,17 @@ impl StatusIndex {
         let before = mem::replace(&mut self.fleet, fleet.clone());
         let inputs_before = mem::replace(&mut self.inputs, replica.planner_inputs());
         let mut found = FleetChanges::between((&before, &inputs_before), (fleet, &self.inputs), changes);
-        if changes.recheck || !before.sources.ptr_eq(&fleet.sources) {
+        if changes.recheck || !before.sources().ptr_eq(fleet.sources()) {
             let defects_before = mem::replace(&mut self.defects, defects(fleet, replica));
             found.compare_defects(&defects_before, &self.defects);
         }
-        for name in fleet.bundles.keys().chain(self.defects.keys()) {
+        for name in fleet.bundles().keys().chain(self.defects.keys()) {
             if !self.bundles.contains_key(name.as_str()) {
                 self.bundles.insert(name.as_str().into(), IndexedBundle::default());
             }
         }
         // The objects of a lost pair can change at any time, so they must not be cached.
-        let queued = self.queued_transfers.take().filter(|_| fleet.lost.is_empty() && before.lost.is_empty());
+        let queued = self.queued_transfers.take().filter(|_| fleet.lost().is_empty() && before.lost().is_empty());
         let holds = RolloutHolds::steady(fleet, self.inputs.clone(), queued);
         for (name, bundle) in &mut self.bundles {
             bundle.tracker.compare(name, &bundle.table, (&before, fleet), &self.inputs, &mut found);
@@ -147,7 +147,7 @@ impl StatusIndex {
             let stale = tracker.take_stale(table, &found);
             derived += stale.len();
             let changed = deriver.update_deployments(name, self.defects.get(&**name), &stale, table, tracker);
-            if !fleet.bundles.contains_key(&**name) && rollout.take().is_some() {
+            if !fleet.bundles().contains_key(&**name) && rollout.take().is_some() {
                 batch.keys.insert(Table::Rollout(Arc::clone(name)), 0);
             }
             stale_clusters |= &changed;
@@ -158,7 +158,7 @@ impl StatusIndex {
             self.clusters.set(number, row, &mut batch);
         }
         self.queued_transfers = holds.into_queued_transfers();
-        self.bundles.retain(|name, _| fleet.bundles.contains_key(&**name) || self.defects.contains_key(&**name));
+        self.bundles.retain(|name, _| fleet.bundles().contains_key(&**name) || self.defects.contains_key(&**name));
         self.shared.sweep();
         self.journal.push(batch);
         derived
@@ -166,7 +166,7 @@ impl StatusIndex {
 
     #[must_use]
     pub fn has_stale_rollouts(&self) -> bool {
-        self.fleet.bundles.keys().any(|name| self.is_rollout_stale(name))
+        self.fleet.bundles().keys().any(|name| self.is_rollout_stale(name))
     }
 
     fn is_rollout_stale(&self, name: &str) -> bool {

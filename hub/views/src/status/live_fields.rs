@@ -65,7 +65,7 @@ pub(super) fn of(
     replica: &impl StatusSource,
     target: &ClusterBundle<'_>,
 ) -> Option<Arc<Vec<LiveField>>> {
-    let definitions = fleet.live_fields.get(target.name)?;
+    let definitions = fleet.live_fields().get(target.name)?;
     let is_connected = target.connection.is_some_and(|connection| connection.connected);
     let (received, missing) = if !target.bundle.assigned.contains_key(&target.record.number) {
         (None, &UNASSIGNED)

@@ -62,7 +62,8 @@ pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subje
     let (bases, is_rollback, unreached) = match subject {
         Subject::Rollback(target) => {
             let installed = transitions.iter().filter(|one| one.before.is_some());
-            let commits = installed.map(|one| fleet.assigned_commit(bundle, one.cluster).unwrap_or_default());
+            let commits =
+                installed.map(|one| fleet.delivery().assigned_commit(bundle, one.cluster).unwrap_or_default());
             let commits: BTreeSet<&str> = commits.collect();
             let bases = if commits.is_empty() { vec![commit] } else { Vec::from_iter(commits) };
             (bases, true, check.preview(target))
@@ -104,7 +105,7 @@ pub struct Waiting {
 
 #[must_use]
 pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
-    let (bundle, number) = (fleet.bundles.get(name)?, fleet.clusters.get(cluster)?.number);
+    let (bundle, number) = (fleet.bundles().get(name)?, fleet.clusters().get(cluster)?.number);
     let (assigned, goal) = (fleet.assigned(bundle, number), fleet.goal(bundle, number));
     if goal.is_some_and(|pair| pair.is_withheld()) {
         return None;
@@ -119,7 +120,7 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
         None => bundle.last_commit().unwrap_or_default(),
     };
     let is_rollback = !is_queued && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback);
-    let is_stopped = !is_rollback && fleet.is_rejected(bundle, bundle.wanted().0);
+    let is_stopped = !is_rollback && fleet.delivery().is_rejected(bundle, bundle.wanted().0);
     let subject = if is_rollback { "A rollback" } else { "A newer release" };
     let state = if is_stopped { "was aborted or rolled back" } else { "is waiting for this cluster" };
     let id = if commit.is_empty() { String::new() } else { format!(" (commit {commit:.8})") };

@@ -14,8 +14,8 @@ const NAMED_MAX: usize = 10;
 #[must_use]
 pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
-    let revert = fleet.reverting_candidate(bundle)?;
-    let way_out = match fleet.next_candidate(bundle).filter(|next| next.number >= revert.number) {
+    let revert = fleet.delivery().reverting_candidate(bundle)?;
+    let way_out = match fleet.delivery().next_candidate(bundle).filter(|next| next.number >= revert.number) {
         Some(next) => {
             format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
         }
@@ -35,16 +35,16 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
         return None;
     }
     let after = fleet.after_action(name, action)?;
-    approval_warning(&after, name, after.bundles.get(name)?)
+    approval_warning(&after, name, after.bundles().get(name)?)
 }
 
 fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
-    let bundle = fleet.bundles.get(name)?;
+    let bundle = fleet.bundles().get(name)?;
     let unreached = fleet.rollback_target(bundle, to)?.unreached;
     let unreached = list_clusters(fleet, &unreached).map(|listed| {
         format!("warning: not changed, because that release neither ran there nor passed their wave: {listed}")
     });
-    let renamed = fleet.renamed_from(bundle).filter_map(|(old_name, old)| {
+    let renamed = fleet.delivery().renamed_from(bundle).filter_map(|(old_name, old)| {
         let listed = list_clusters(fleet, &old.assigned.keys().copied().collect())?;
         Some(format!("warning: still deployed as {old_name} in {listed}"))
     });
@@ -52,7 +52,7 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
 }
 
 fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
-    let names = clusters.iter().filter_map(|cluster| fleet.names.get(&cluster).map(String::as_str));
+    let names = clusters.iter().filter_map(|cluster| fleet.names().get(&cluster).map(String::as_str));
     let names: Vec<&str> = names.take(NAMED_MAX).collect();
     (!names.is_empty()).then(|| with_more(names.join(", "), clusters.len() - names.len() as u64))
 }
@@ -83,7 +83,7 @@ pub(super) fn is_tested_upstream(fleet: &Fleet, name: &str, bundle: &Bundle, can
         fleet.commit_order(name, commit, &completed.commit).is_gt()
             && fleet.commit_order(name, commit, candidate.commit()).is_le()
     };
-    let mut earlier = fleet.earlier_stages(bundle).filter_map(|earlier| fleet.bundles.get(earlier));
+    let mut earlier = fleet.delivery().earlier_stages(bundle).filter_map(|earlier| fleet.bundles().get(earlier));
     earlier.any(|earlier| earlier.revisions.completed().any(|revision| is_between(&revision.commit)))
 }
 

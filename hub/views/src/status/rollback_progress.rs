@@ -250,7 +250,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
             .fleet
             .after_action(self.name, &RolloutAction::RollBack { to: target.id })
             .unwrap_or_else(|| self.fleet.clone());
-        let Some(bundle) = fleet.bundles.get(self.name) else { return Unrestored::default() };
+        let Some(bundle) = fleet.bundles().get(self.name) else { return Unrestored::default() };
         let after = RollbackCheck { fleet, bundle, ..*self };
         let changed: RoaringBitmap = bundle
             .goal
@@ -274,12 +274,13 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         if rollout.is_none() {
             // Decide as if the goal were in force, in a rollout of its own.
             bundle.rollout = bundle.rollout.map(|_| Arc::default());
-            for &Transition { cluster, after, .. } in
-                transitions.iter().filter(|change| self.fleet.goal(self.bundle, change.cluster) != change.after)
-            {
+            let changes =
+                transitions.iter().filter(|change| self.fleet.goal(self.bundle, change.cluster) != change.after);
+            fleet = fleet.with_pairs(changes.clone().filter_map(|change| change.after));
+            for &Transition { cluster, after, .. } in changes {
                 bundle.held.remove(&cluster);
                 bundle.goal.remove(&cluster);
-                bundle.goal.extend(after.map(|pair| (cluster, fleet.pairs.intern(pair))));
+                bundle.goal.extend(after.and_then(|pair| Some((cluster, fleet.pairs().number(&pair)?))));
             }
         }
         let check = RollbackCheck { fleet: &fleet, bundle: &bundle, ..*self };
@@ -297,8 +298,9 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
         let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
         // A cluster that lacks a value has no transition.
-        let lacks_value =
-            |cluster: &u32| rollout.is_some() && matches!(fleet.goal_in(&bundle.goal, *cluster), Goal::Withheld { .. });
+        let lacks_value = |cluster: &u32| {
+            rollout.is_some() && matches!(fleet.delivery().goal_in(&bundle.goal, *cluster), Goal::Withheld { .. })
+        };
         let withheld = bundle.goal.keys().copied().filter(lacks_value).map(|cluster| (Obstacle::Held, cluster));
         check.list(transitions.iter().filter_map(obstacle).chain(stranded).chain(withheld))
     }

@@ -80,7 +80,7 @@ pub struct ClusterProblem {
 #[must_use]
 pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> Vec<RolloutView> {
     let holds = RolloutHolds::new(fleet, replica.planner_inputs());
-    let wanted = fleet.bundles.iter().filter(|(name, _)| only.is_empty() || only.contains(name));
+    let wanted = fleet.bundles().iter().filter(|(name, _)| only.is_empty() || only.contains(name));
     wanted
         .filter_map(|(name, bundle)| {
             let rollout = bundle.rollout.as_ref()?;
@@ -97,7 +97,7 @@ pub fn rollout_within(
     name: &str,
     covered: &RoaringBitmap,
 ) -> Option<RolloutView> {
-    let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles.get(name)?);
+    let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles().get(name)?);
     let (rollout, covered) = (bundle.rollout.as_ref()?, Some(covered));
     let mut view = ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered }.view();
     view.waves.retain(|wave| wave.clusters > 0);

@@ -21,7 +21,7 @@ pub(crate) fn rollback_outcome(
     (name, current): (&str, Option<&Bundle>),
     records: &[RolloutRecord],
 ) -> Option<String> {
-    let (bundle, rollback, at) = (fleet.bundles.get(name)?, records.last()?, records.len() - 1);
+    let (bundle, rollback, at) = (fleet.bundles().get(name)?, records.last()?, records.len() - 1);
     let unrestored = unrestored_count(bundle, records, at);
     let updated = current.and_then(|bundle| bundle.rollout.as_ref()).map(|rollout| &rollout.moved.0);
     let is_restored = updated.map_or(rollback.moved > rollback.failed.len() as u64 + rollback.failed_more, |updated| {

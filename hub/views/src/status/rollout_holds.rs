@@ -46,7 +46,7 @@ pub(super) struct RolloutHolds<'a> {
 impl<'a> RolloutHolds<'a> {
     pub(super) fn new(fleet: &'a Fleet, mut inputs: PlannerInputs) -> Self {
         // A replica that has just started has not received the leader's time yet.
-        inputs.now_millis = inputs.now_millis.max(fleet.clock_millis);
+        inputs.now_millis = inputs.now_millis.max(fleet.clock_millis());
         Self {
             fleet,
             inputs,
@@ -135,7 +135,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// The best available wall-clock time.
     fn unix_millis(&self) -> u64 {
-        self.fleet.at_unix_millis.max(self.inputs.minute().unwrap_or_default() * 60_000)
+        self.fleet.at_unix_millis().max(self.inputs.minute().unwrap_or_default() * 60_000)
     }
 
     /// Words a reason that the bundle's rollout gives.
@@ -276,7 +276,7 @@ impl<'a> RolloutHolds<'a> {
     /// The hold for a transfer with another bundle whose new goal is queued or not promoted.
     pub(super) fn queued_transfer_hold(&self, decision: &Decision, cluster: u32) -> Option<Hold> {
         let (other, _) = decision.queued_transfers.iter().find(|(_, clusters)| clusters.contains(cluster))?;
-        let bundle = self.fleet.bundles.get(other)?;
+        let bundle = self.fleet.bundles().get(other)?;
         let until = match (&bundle.pinned, &bundle.queued) {
             (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
             (None, Some(_)) if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) => {
@@ -305,12 +305,14 @@ impl<'a> RolloutHolds<'a> {
             })
         };
         let number = target.record.number;
-        let (other, _) = self.fleet.bundles.iter().filter(|(name, _)| *name != target.name).find(|(name, other)| {
-            let gives =
-                planner::awaits_first_install(other, target.bundle, number) && links().contains(&(name, target.name));
-            gives
-                || planner::awaits_first_install(target.bundle, other, number) && links().contains(&(target.name, name))
-        })?;
+        let (other, _) =
+            self.fleet.bundles().iter().filter(|(name, _)| *name != target.name).find(|(name, other)| {
+                let gives = planner::awaits_first_install(other, target.bundle, number)
+                    && links().contains(&(name, target.name));
+                gives
+                    || planner::awaits_first_install(target.bundle, other, number)
+                        && links().contains(&(target.name, name))
+            })?;
         let next_step = self.next_step(replica, target, other);
         let message = format!(
             "objects move between this bundle and {other}, which has not been updated in this cluster yet; {next_step}"
@@ -331,7 +333,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// The cluster's wave in a bundle's rollout, if that wave has not started and needs approval.
     fn unapproved_wave(&self, name: &str, cluster: u32) -> Option<u32> {
-        let bundle = self.fleet.bundles.get(name)?;
+        let bundle = self.fleet.bundles().get(name)?;
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
         let groups = self.groups(name, bundle, rollout);
         let (group, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
@@ -356,14 +358,14 @@ impl<'a> RolloutHolds<'a> {
     /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
     /// dependencies that are not updated yet.
     fn awaited(&self, replica: &impl StatusSource, name: &str) -> BTreeSet<&'a str> {
-        let bundle = self.fleet.bundles.get(name);
+        let bundle = self.fleet.bundles().get(name);
         let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
             return BTreeSet::new();
         };
         let needed = |at: u32| {
             let all =
                 self.fleet.goal(bundle, at).and_then(|pair| replica.depends_on(&pair.variant)).unwrap_or_default();
-            let others = all.into_iter().filter_map(|one| self.fleet.bundles.get_key_value(&one.bundle));
+            let others = all.into_iter().filter_map(|one| self.fleet.bundles().get_key_value(&one.bundle));
             others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
         };
         let find = || {
@@ -382,7 +384,7 @@ impl<'a> RolloutHolds<'a> {
     /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
     /// approval.
     fn missing_approvals(&self, replica: &impl StatusSource, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
-        let others = self.fleet.bundles.keys().filter(|other| *other != name);
+        let others = self.fleet.bundles().keys().filter(|other| *other != name);
         let mut missing: Vec<_> =
             others.filter_map(|other| Some((other.as_str(), self.unapproved_wave(other, cluster)?))).collect();
         if !missing.is_empty() {

@@ -29,7 +29,7 @@ impl Availability {
     pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
         let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
         let mut unjudged = RoaringBitmap::new();
-        for cluster in fleet.clusters.values() {
+        for cluster in fleet.clusters().values() {
             if cluster.key.is_none() || cluster.observing {
                 disconnected.insert(cluster.number);
             } else if !fleet.is_resynced(cluster) {
@@ -124,7 +124,7 @@ pub(super) fn describe_clusters(
 
 /// Names a cluster and what keeps a bundle's update from it; `None` if nothing does.
 pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, number: u32) -> Option<String> {
-    let cluster = fleet.names.get(&number)?;
+    let cluster = fleet.names().get(&number)?;
     let view = super::clusters(fleet, replica, std::slice::from_ref(cluster), &[name.to_owned()]).pop()?;
     let view = view.bundles.into_iter().next()?;
     let unassigned = (!view.is_at_goal && view.goal_variant.is_some()).then(|| "waiting for its update".into());

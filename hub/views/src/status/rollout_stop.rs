@@ -102,7 +102,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
             let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, "this release was stopped earlier"));
-            let retry = match fleet.withdrawn_by(bundle) {
+            let retry = match fleet.delivery().withdrawn_by(bundle) {
                 Some(earlier) => format!("retry it in {earlier} first"),
                 None => format!("run `drover rollout retry {name}`"),
             };
@@ -144,7 +144,7 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
             (None, Some(failure)) => format!(": {failure}"),
             (None, None) => String::new(),
         };
-        let extent = Extent::of_record(fleet.bundles.get(name)?, records, at + rollbacks);
+        let extent = Extent::of_record(fleet.bundles().get(name)?, records, at + rollbacks);
         return Some(Stop::rollback(extent, cause, is_failure));
     }
     match &record.state {
@@ -163,14 +163,14 @@ pub fn rolled_back_by(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: 
     let rollback = records.get(at).filter(|record| record.is_rollback)?;
     let after = at.checked_sub(1).and_then(|before| records.get(before)).map_or(0, |one| one.ended_unix_millis);
     let before = rollback.waves.first().map_or(u64::MAX, |wave| wave.began_unix_millis);
-    let mut lines = fleet.audit.iter().filter(|line| (after..=before).contains(&line.at_unix_millis));
+    let mut lines = fleet.audit().iter().filter(|line| (after..=before).contains(&line.at_unix_millis));
     let line = lines.find(|line| line.is_rollback_of(name))?;
     Some(Attribution { actor: line.actor.clone(), reason: line.reason.clone() })
 }
 
 /// `drover rollout supersede` also leaves a rollout in the aborted state, but does not reject its release.
 fn was_superseded(fleet: &Fleet, name: &str, record: &RolloutRecord) -> bool {
-    fleet.audit.iter().any(|line| line.is_supersession_of(name, record.number))
+    fleet.audit().iter().any(|line| line.is_supersession_of(name, record.number))
 }
 
 fn describe_failures(record: &RolloutRecord) -> Option<String> {

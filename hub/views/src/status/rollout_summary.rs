@@ -96,7 +96,7 @@ pub fn rollout_summaries_where(
 ) -> Vec<RolloutSummary> {
     let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
     let availability = Availability::new(fleet, inputs.connectivity.disconnected.clone());
-    let wanted = fleet.bundles.iter().filter(|(name, bundle)| is_wanted(name, bundle));
+    let wanted = fleet.bundles().iter().filter(|(name, bundle)| is_wanted(name, bundle));
     wanted
         .map(|(name, bundle)| {
             let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
@@ -120,8 +120,8 @@ struct Summarizer<'a, S> {
 impl<S: StatusSource> Summarizer<'_, S> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
         let (rollout, release) = (self.rollout, self.bundle.releases.back());
-        let unrendered = self.fleet.pending_clusters(self.bundle).intersection_len(&self.progress.all);
-        let unchecked = self.fleet.unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
+        let unrendered = self.fleet.delivery().pending_clusters(self.bundle).intersection_len(&self.progress.all);
+        let unchecked = self.fleet.delivery().unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
         let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
             (state, message) if unrendered > 0 => {
                 (state, format!("{}; {message}", describe_rendering(unrendered, self.progress.all.len())))
@@ -147,7 +147,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         };
         let offline = &self.inputs.connectivity.offline;
         let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
-        let awaited = awaited.iter().filter_map(|number| self.fleet.names.get(&number).cloned());
+        let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
@@ -177,10 +177,14 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
             let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
-            let next = fleet.next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
+            let next = fleet.delivery().next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
             let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != bundle.goal));
             let next = next.map(|next| {
-                format!("; commit {:.8} is {}", next.commit(), fleet.describe_eligibility(name, bundle, next))
+                format!(
+                    "; commit {:.8} is {}",
+                    next.commit(),
+                    fleet.delivery().describe_eligibility(name, bundle, next)
+                )
             });
             let next = next.or_else(|| missing_advice(fleet, name, bundle));
             return Some((stop.state, stop.message + &next.unwrap_or_default()));
@@ -252,7 +256,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
 
 /// A stage that cannot start its wave may be waiting for a bundle that needs the stage's next commit.
 fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    let next = fleet.next_candidate(bundle)?;
+    let next = fleet.delivery().next_candidate(bundle)?;
     let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
     let open = &rollout.members.0 - &rollout.deferred.0 - &rollout.skipped.0;
     let is_waiting = rollout.in_flight() == 0 && open.iter().any(|cluster| !bundle.has_goal(cluster));
@@ -266,9 +270,9 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> 
     let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
     let retry = || format!("; push a fix or run `drover rollout retry {name}`");
     match rollout.state {
-        _ if bundle.is_withdrawn() && fleet.withdrawal(bundle).is_none() => Some(retry()),
+        _ if bundle.is_withdrawn() && fleet.delivery().withdrawal(bundle).is_none() => Some(retry()),
         _ if bundle.is_withdrawn() => {
-            let earlier = fleet.bundles.get(fleet.withdrawn_by(bundle)?)?;
+            let earlier = fleet.bundles().get(fleet.delivery().withdrawn_by(bundle)?)?;
             active_rollout(earlier).is_none().then(|| "; push a fix".into())
         }
         _ if !bundle.is_at_goal() => None,
@@ -290,7 +294,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
         let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
         return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
     }
-    if bundle.may_be_rolled_back() && fleet.recovery.is_none() {
+    if bundle.may_be_rolled_back() && fleet.recovery().is_none() {
         return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
     }
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
@@ -324,7 +328,7 @@ fn wave_activity(
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
     }
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
-    let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis));
+    let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis()));
     let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
     let activity =
         describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());

@@ -117,7 +117,8 @@ pub fn rollout_summary(
         }
         Coverage::Part(covered) => covered,
     };
-    let (bundle, availability) = (fleet.bundles.get(&summary.bundle)?, Availability::new(fleet, disconnected.clone()));
+    let (bundle, availability) =
+        (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, disconnected.clone()));
     let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
     let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
         Some(_) => progress.settled.iter().filter(|cluster| bundle.has_goal(*cluster)).collect(),
@@ -157,7 +158,7 @@ pub fn rollout_summary(
         clusters: all.len(),
         healthy_clusters: healthy.len(),
         failed_clusters: failed.len(),
-        unrendered_clusters: fleet.pending_clusters(bundle).intersection_len(&all),
+        unrendered_clusters: fleet.delivery().pending_clusters(bundle).intersection_len(&all),
         ..summary
     })
 }

@@ -41,7 +41,7 @@ pub struct CandidateView {
 /// Sorted by pipeline, depth and name.
 #[must_use]
 pub fn stages(fleet: &Fleet) -> Vec<StageView> {
-    let mut views: Vec<StageView> = fleet.bundles.keys().filter_map(|name| stage(fleet, name)).collect();
+    let mut views: Vec<StageView> = fleet.bundles().keys().filter_map(|name| stage(fleet, name)).collect();
     views.sort_by_cached_key(|view| (view.pipeline.clone(), view.depth));
     views
 }
@@ -49,12 +49,12 @@ pub fn stages(fleet: &Fleet) -> Vec<StageView> {
 /// `None` if the bundle is in no pipeline.
 #[must_use]
 pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
-    let bundle = fleet.bundles.get(name)?;
+    let bundle = fleet.bundles().get(name)?;
     let (stage, current) = (bundle.stage.as_ref()?, bundle.current_candidate());
     let view = |candidate: &Candidate| {
-        let state = fleet.eligibility(bundle, candidate).0;
+        let state = fleet.delivery().eligibility(bundle, candidate).0;
         let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
-        let mut message = fleet.describe_eligibility(name, bundle, candidate);
+        let mut message = fleet.delivery().describe_eligibility(name, bundle, candidate);
         if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
         {
             message += "; untested: it changes no earlier stage";
@@ -71,12 +71,12 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
     Some(StageView {
         bundle: name.to_owned(),
         promoted_from: stage.from.clone(),
-        pipeline: fleet.earlier_stages(bundle).last().unwrap_or(name).to_owned(),
-        depth: fleet.earlier_stages(bundle).map(|_| 1_u32).sum(),
+        pipeline: fleet.delivery().earlier_stages(bundle).last().unwrap_or(name).to_owned(),
+        depth: fleet.delivery().earlier_stages(bundle).map(|_| 1_u32).sum(),
         commit: commit.filter(|commit| !commit.is_empty()).map(str::to_owned),
         is_proven: current.is_some_and(|current| current.outcome == Outcome::Proven),
         hotfix: current.and_then(|current| current.hotfix.clone()),
-        next: fleet.next_candidate(bundle).map(|next| next.commit().to_owned()),
+        next: fleet.delivery().next_candidate(bundle).map(|next| next.commit().to_owned()),
         candidates: stage.waiting().rev().map(view).collect(),
     })
 }
@@ -134,7 +134,9 @@ pub(super) fn unpromoted(
     let own = stage.candidates.iter().rfind(|candidate| candidate.has_commit(commit));
     let is_promoted = match (own, stage.get(stage.promoted)) {
         // A later fix does not make a withdrawn commit succeed.
-        (Some(own), _) if own.revisions.is_empty() && fleet.eligibility(bundle, own).0 == Eligibility::RolledBack => {
+        (Some(own), _)
+            if own.revisions.is_empty() && fleet.delivery().eligibility(bundle, own).0 == Eligibility::RolledBack =>
+        {
             false
         }
         (Some(own), _) => own.number <= stage.promoted,
@@ -146,17 +148,17 @@ pub(super) fn unpromoted(
     }
     let clusters = own.and_then(|own| changed_clusters(bundle, own));
     let clusters = clusters.unwrap_or_else(|| bundle.latest_goal().keys().copied().collect());
-    let (cause, has_failed) = match own.map(|own| (own, fleet.eligibility(bundle, own).0)) {
+    let (cause, has_failed) = match own.map(|own| (own, fleet.delivery().eligibility(bundle, own).0)) {
         _ if bundle.pinned.is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
         Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
-            (fleet.describe_eligibility(name, bundle, own), true)
+            (fleet.delivery().describe_eligibility(name, bundle, own), true)
         }
         Some((_, Eligibility::Eligible)) => {
             let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
             (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)
         }
         Some((own, state)) => (
-            fleet.describe_eligibility(name, bundle, own),
+            fleet.delivery().describe_eligibility(name, bundle, own),
             matches!(state, Eligibility::Failed | Eligibility::RolledBack),
         ),
         None => (format!("waiting for a newer commit from {from}"), false),

@@ -38,7 +38,7 @@ pub fn bundles(fleet: &Fleet, replica: &impl StatusSource) -> Vec<BundleSummary>
     let connections = Connections::of(fleet, replica);
     let defects = defects(fleet, replica);
     let summary = |(name, bundle)| summary(fleet, replica, &connections, (name, bundle), defects.get(name));
-    fleet.bundles.iter().map(|(name, bundle)| summary((name, &**bundle))).collect()
+    fleet.bundles().iter().map(|(name, bundle)| summary((name, &**bundle))).collect()
 }
 
 /// The connections of all clusters, by number.
@@ -50,7 +50,7 @@ struct Connections {
 impl Connections {
     fn of(fleet: &Fleet, replica: &impl StatusSource) -> Self {
         let mut all: Vec<(u32, Option<Connection>)> =
-            fleet.clusters.iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
+            fleet.clusters().iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
         all.sort_by_key(|(number, _)| *number);
         let is_connected = |one: &Option<Connection>| one.as_ref().is_some_and(|one| one.connected);
         let connected = all.iter().filter(|(_, one)| is_connected(one)).map(|(number, _)| *number).collect();
@@ -70,7 +70,7 @@ fn summary(
     (name, bundle): (&String, &Bundle),
     defect: Option<&Defect>,
 ) -> BundleSummary {
-    let source = fleet.sources.get(name.split('/').next().unwrap_or_default());
+    let source = fleet.sources().get(name.split('/').next().unwrap_or_default());
     let head = source.and_then(|source| source.head.as_ref());
     let goal = bundle.latest_goal();
     let current: RoaringBitmap =

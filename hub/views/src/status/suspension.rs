@@ -52,7 +52,7 @@ pub(super) fn of_bundle(
 
 /// The hold for a suspension of the whole cluster.
 pub(super) fn of_cluster(fleet: &Fleet, cluster: &str, connection: Option<&Connection>) -> Option<Hold> {
-    let one = fleet.suspensions.get(cluster)?.get(CLUSTER)?;
+    let one = fleet.suspensions().get(cluster)?.get(CLUSTER)?;
     Some(hold_of(&at_hub(cluster, CLUSTER, one, connection, true)))
 }
 

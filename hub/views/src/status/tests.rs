@@ -79,7 +79,7 @@ impl Fixture {
         });
         let declared = BTreeMap::from([("a".to_owned(), BTreeMap::new())]);
         fixture.apply(publish::declare(&fixture.fleet, "main", &declared).unwrap());
-        fixture.fleet.clusters.get_mut("a").unwrap().key = Some(Digest::default());
+        fixture.fleet.edit_for_test().clusters.get_mut("a").unwrap().key = Some(Digest::default());
         fixture.publish("c1", Some("v1"));
         fixture.move_all();
         fixture.connect(true);
@@ -87,7 +87,7 @@ impl Fixture {
     }
 
     fn apply(&mut self, command: Command) {
-        let entry = Entry { parent: self.fleet.revision, at_unix_millis: 5_000, commands: vec![command] };
+        let entry = Entry { parent: self.fleet.revision(), at_unix_millis: 5_000, commands: vec![command] };
         self.fleet.apply(&entry).unwrap();
     }
 
@@ -123,7 +123,7 @@ impl Fixture {
     }
 
     fn see(&mut self, variant: &str, sync: Sync, health: Health, problem: Option<&str>) {
-        let generation = self.fleet.clusters["a"].generation;
+        let generation = self.fleet.clusters()["a"].generation;
         // A spoke reports both the flag and the details of a local suspension.
         let suspended = problem.is_some_and(|text| text.starts_with("is suspended"));
         let flags = u16::from(suspended) << 1;
@@ -270,7 +270,7 @@ fn undeclared_quarantined_and_revoked_clusters_are_held() {
     assert_eq!(kind(&fixture), Some(HoldKind::DeclarationRemoved));
     fixture.apply(Command::Quarantine { cluster: "a".into(), reason: Quarantine::DuplicateIdentity, incarnation: 0 });
     assert_eq!(kind(&fixture), Some(HoldKind::DuplicateIdentity));
-    fixture.fleet.clusters.get_mut("a").unwrap().revoked = true;
+    fixture.fleet.edit_for_test().clusters.get_mut("a").unwrap().revoked = true;
     assert_eq!(kind(&fixture), Some(HoldKind::Revoked));
 }
 
@@ -313,7 +313,7 @@ fn replaced_cluster_does_not_show_old_reports() {
     let operator_request =
         OperatorRequest { request, actor, reason, action: OperatorAction::ReplaceCluster("a".into()) };
     let commands = vec![Command::Operator(operator_request)];
-    fixture.fleet.apply(&Entry { parent: fixture.fleet.revision, at_unix_millis: 6_000, commands }).unwrap();
+    fixture.fleet.apply(&Entry { parent: fixture.fleet.revision(), at_unix_millis: 6_000, commands }).unwrap();
     let shown = fixture.bundle();
     assert_eq!((shown.sync, shown.since_unix_millis, shown.report), (Sync::Pending, None, None));
     assert!(fixture.hold().starts_with("offline 6000 the cluster has not joined yet"), "{}", fixture.hold());
@@ -368,7 +368,7 @@ fn summary_counts_every_kind_of_hold() {
 
 impl Fixture {
     fn act(&mut self, action: OperatorAction) {
-        let request = format!("r{}", self.fleet.requests.len());
+        let request = format!("r{}", self.fleet.requests().len());
         self.apply(Command::Operator(OperatorRequest {
             request,
             actor: "ada".into(),

@@ -21,7 +21,7 @@ pub(super) fn describe_without_evidence(
     name: &str,
     clusters: &RoaringBitmap,
 ) -> Option<String> {
-    let cluster = fleet.names.get(&clusters.min()?)?;
+    let cluster = fleet.names().get(&clusters.min()?)?;
     Some(format!(
         "{}: {}",
         with_more(cluster.clone(), clusters.len() - 1),
@@ -82,7 +82,7 @@ pub(super) fn notes(
     let noted =
         verdicts.no_evidence.0.iter().chain(&verdicts.with_notes.0 - &verdicts.no_evidence.0).filter(is_current);
     let mut found: Vec<(String, &str, bool)> = Vec::new();
-    for cluster in noted.take(NOTED_CLUSTERS_MAX).filter_map(|number| fleet.names.get(&number)) {
+    for cluster in noted.take(NOTED_CLUSTERS_MAX).filter_map(|number| fleet.names().get(&number)) {
         for note in
             replica.report(cluster, name).iter().flat_map(|report| &report.release.notes).map(ToString::to_string)
         {
@@ -100,7 +100,7 @@ pub(super) fn notes(
         notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
     }
     let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
-    if let Some(cluster) = old.min().and_then(|number| fleet.names.get(&number)) {
+    if let Some(cluster) = old.min().and_then(|number| fleet.names().get(&number)) {
         notes.push(format!("{}: {OLD_SPOKE}", with_more(cluster.clone(), old.len() - 1)));
     }
     notes

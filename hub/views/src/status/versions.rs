@@ -106,15 +106,15 @@ impl VersionIndex {
     /// Brings the selected bundles to the state of `axes`, which may be older than that of the last call.
     pub fn matrix<'a>(&'a mut self, axes: &'a Axes, bodies: &dyn Bodies) -> Matrix<'a> {
         let fleet = &axes.fleet;
-        self.tables.retain(|name, _| fleet.bundles.contains_key(&**name));
+        self.tables.retain(|name, _| fleet.bundles().contains_key(&**name));
         for (name, _) in &axes.bundles {
-            if let Some(bundle) = fleet.bundles.get(&**name) {
+            if let Some(bundle) = fleet.bundles().get(&**name) {
                 self.tables.entry(Arc::clone(name)).or_default().update(fleet, bundle, bodies);
             }
         }
         let mut unsynced = RoaringBitmap::new();
         if fleet.was_recovered() {
-            let clusters = fleet.clusters.values().filter(|cluster| !fleet.is_resynced(cluster));
+            let clusters = fleet.clusters().values().filter(|cluster| !fleet.is_resynced(cluster));
             unsynced.extend(clusters.map(|cluster| cluster.number));
         }
         Matrix { axes, index: self, unsynced }
@@ -186,11 +186,11 @@ impl Matrix<'_> {
         }
         listed.sort_by_key(|(is_partial, version, same)| (*is_partial, Reverse(same.len()), same.min(), *version));
         let versions = listed.into_iter().take(limits::CELL_VERSIONS_MAX).map(|(is_partial, version, same)| {
-            let names = same.iter().filter_map(|cluster| self.axes.fleet.names.get(&cluster));
+            let names = same.iter().filter_map(|cluster| self.axes.fleet.names().get(&cluster));
             let idle = self
                 .axes
                 .fleet
-                .bundles
+                .bundles()
                 .get(bundle)
                 .map(|bundle| {
                     // A report is about the assignment, which is the partial version until it is applied.
@@ -203,7 +203,7 @@ impl Matrix<'_> {
                 not_running: idle.len(),
                 not_running_example: idle
                     .min()
-                    .and_then(|cluster| self.axes.fleet.names.get(&cluster))
+                    .and_then(|cluster| self.axes.fleet.names().get(&cluster))
                     .map(String::as_str),
                 version,
                 is_partial,

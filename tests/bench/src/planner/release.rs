@@ -79,7 +79,7 @@ pub(crate) fn run() -> Result<()> {
     let mut costs = Costs::default();
     bench.publish("after", bench.after, Some(Arc::new(serde_json::from_str(POLICY).context("the policy")?)));
     costs.add_round(&mut bench, &mut index)?;
-    for (name, known) in &bench.fleet.bundles {
+    for (name, known) in bench.fleet.bundles() {
         let action = RolloutAction::Approve { wave: 0 };
         let action =
             OperatorAction::Rollout { bundle: name.clone(), goal: bench.fleet.action_digest(known, &action), action };
@@ -98,7 +98,7 @@ pub(crate) fn run() -> Result<()> {
         }
         costs.add_round(&mut bench, &mut index)?;
     }
-    ensure!(bench.fleet.bundles.values().all(|known| known.is_at_goal()), "the release did not reach every cluster");
+    ensure!(bench.fleet.bundles().values().all(|known| known.is_at_goal()), "the release did not reach every cluster");
     let millis = |cost: Duration| format!("{} ms", cost.as_millis());
     show(&[
         ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),

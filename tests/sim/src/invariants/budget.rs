@@ -13,9 +13,9 @@ pub struct Budget;
 
 fn check_moves(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), String> {
     let name = &moves.bundle;
-    let Some(bundle) = before.bundles.get(name).filter(|_| !moves.clusters.is_empty()) else { return Ok(()) };
+    let Some(bundle) = before.bundles().get(name).filter(|_| !moves.clusters.is_empty()) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pacing::apply_steps(&mut rollout, moves, after.clock_millis);
+    pacing::apply_steps(&mut rollout, moves, after.clock_millis());
     let failed = (&rollout.failed.0 - &rollout.accepted_failures.0) - &rollout.skipped.0;
     let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pacing::skips_gates(&rollout);
     if !is_strict || rollout.state != State::Running || failed.is_empty() {

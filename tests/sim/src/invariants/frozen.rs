@@ -41,15 +41,15 @@ fn key(cluster: &str, fence: &Fence) -> (String, [u64; 3]) {
 
 impl Model {
     fn is_frozen(&self, fleet: &Fleet, (cluster, bundle): &Deployment) -> bool {
-        let mut binding = fleet.freezes.iter().filter(|(_, freeze)| !freeze.spec.except_bundles.contains(bundle));
+        let mut binding = fleet.freezes().iter().filter(|(_, freeze)| !freeze.spec.except_bundles.contains(bundle));
         binding.any(|(id, _)| self.members.contains(&(id.clone(), *cluster)))
     }
 
     fn update_members(&mut self, fleet: &Fleet) {
         let before = std::mem::take(&mut self.members);
-        for (id, freeze) in fleet.freezes.iter().filter(|(_, freeze)| freeze.is_active()) {
+        for (id, freeze) in fleet.freezes().iter().filter(|(_, freeze)| freeze.is_active()) {
             // Removing a cluster is an admin's order.
-            for cluster in fleet.clusters.values().filter(|cluster| cluster.leaving.is_none()) {
+            for cluster in fleet.clusters().values().filter(|cluster| cluster.leaving.is_none()) {
                 let member = (id.clone(), cluster.number);
                 if before.contains(&member) {
                     self.members.insert(member);
@@ -62,7 +62,7 @@ impl Model {
     }
 
     fn start(&mut self, fleet: &Fleet, cluster: &Cluster, excepted: &BTreeSet<String>) {
-        for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| !excepted.contains(*name)) {
+        for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| !excepted.contains(*name)) {
             let deployment = (cluster.number, name.clone());
             self.ordered.remove(&deployment);
             let generation =
@@ -76,19 +76,19 @@ impl Model {
             if let Command::Operator(request) = command
                 && let OperatorAction::Freeze(FreezeAction::Expedite { bundle: name, .. }) = &request.action
                 && let Some(bundle) =
-                    before.bundles.get(name).filter(|_| !before.requests.contains_key(&request.request))
+                    before.bundles().get(name).filter(|_| !before.requests().contains_key(&request.request))
             {
-                self.ordered.extend(before.names.keys().map(|at| ((*at, name.clone()), before.goal(bundle, *at))));
+                self.ordered.extend(before.names().keys().map(|at| ((*at, name.clone()), before.goal(bundle, *at))));
             }
         }
     }
 
     fn check_assignments(&mut self, before: &Fleet, after: &Fleet) -> Result<(), String> {
-        for (name, bundle) in &after.bundles {
-            let old = before.bundles.get(name);
+        for (name, bundle) in after.bundles() {
+            let old = before.bundles().get(name);
             let is_rollback = old.and_then(|old| old.rollout.as_ref()).is_some_and(|rollout| rollout.is_rollback);
             // A resync only records what the cluster has.
-            for (cluster, known) in before.clusters.iter().filter(|(_, known)| before.is_resynced(known)) {
+            for (cluster, known) in before.clusters().iter().filter(|(_, known)| before.is_resynced(known)) {
                 let was = old.and_then(|old| before.assigned(old, known.number));
                 let is = after.assigned(bundle, known.number);
                 if was == is {
@@ -110,7 +110,7 @@ impl Model {
     fn drop_released(&mut self, fleet: &Fleet) {
         let mut unreported = std::mem::take(&mut self.unreported);
         unreported.retain(|deployment, generation| {
-            let Some(bundle) = fleet.bundles.get(&deployment.1) else { return false };
+            let Some(bundle) = fleet.bundles().get(&deployment.1) else { return false };
             bundle.unconfirmed.get(&deployment.0) == Some(&*generation)
                 && self.is_frozen(fleet, deployment)
                 && self.ordered.get(deployment) != Some(&fleet.assigned(bundle, deployment.0))

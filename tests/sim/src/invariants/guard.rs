@@ -62,7 +62,7 @@ struct Change<'a> {
 
 impl GuardState {
     fn applied(&mut self, entry: &Entry, before: &Fleet, after: &Fleet, bodies: &Bodies) -> Result<(), String> {
-        let hour = after.at_unix_millis / 3_600_000;
+        let hour = after.at_unix_millis() / 3_600_000;
         let mut has_new_deletions = false;
         for change in changes(before, after, &recounted(entry), bodies) {
             check_not_transferable(&change, before, bodies)?;
@@ -83,12 +83,12 @@ impl GuardState {
                 self.in_force.entry(bundle.bundle.clone()).or_insert_with(|| guard.clone());
             }
         }
-        self.in_force.retain(|name, _| after.bundles.contains_key(name));
-        self.published_guards.retain(|name, _| after.bundles.contains_key(name));
+        self.in_force.retain(|name, _| after.bundles().contains_key(name));
+        self.published_guards.retain(|name, _| after.bundles().contains_key(name));
         // Removing a bundle or a cluster required approval, so its earlier deletions no longer count.
         self.deletions
-            .retain(|(name, cluster), _| after.bundles.contains_key(name) && after.by_number(*cluster).is_some());
-        for (name, bundle) in &after.bundles {
+            .retain(|(name, cluster), _| after.bundles().contains_key(name) && after.by_number(*cluster).is_some());
+        for (name, bundle) in after.bundles() {
             let Some(written) = self.published_guards.get(name).filter(|_| bundle.is_at_goal()) else { continue };
             if !written.contains(&bundle.goal_guard) {
                 return Err(format!("{name} reached a goal whose guard was never published: {:?}", bundle.goal_guard));
@@ -106,10 +106,10 @@ impl GuardState {
             return Ok(());
         }
         let known = fleet
-            .bundles
+            .bundles()
             .iter()
             .map(|(owner, bundle)| (owner, fleet.pair_of(bundle.wanted().0.get(&cluster).copied())));
-        let heads = fleet.sources.values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
+        let heads = fleet.sources().values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
         let there =
             |intended: &publish::DesiredBundle| Some(intended.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
         let wanted: Vec<_> = known.chain(heads.map(|(owner, intended)| (owner, there(intended)))).collect();
@@ -181,7 +181,7 @@ impl GuardState {
         let deleted: u64 = self.deletions.values().map(|list| recent_deletions(list, hour)).sum();
         let mut total = 0;
         let mut clusters = BTreeSet::new();
-        for bundle in before.bundles.values() {
+        for bundle in before.bundles().values() {
             for number in bundle.assigned.keys() {
                 clusters.insert(*number);
                 let pair = before.assigned(bundle, *number);
@@ -191,7 +191,7 @@ impl GuardState {
         }
         let floor = limits::GUARD_FLOOR_OBJECTS * clusters.len() as u64;
         let allowed = Guard::default().deletions_allowed(total).max(floor);
-        if deleted > allowed.max(limits::GUARD_FLOOR_OBJECTS * before.clusters.len() as u64) {
+        if deleted > allowed.max(limits::GUARD_FLOOR_OBJECTS * before.clusters().len() as u64) {
             return Err(format!(
                 "{deleted} objects were deleted across the fleet within a day, but the guard allows {allowed}"
             ));
@@ -205,7 +205,7 @@ impl GuardState {
 fn check_not_transferable(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
     let Change { bundle: name, cluster, .. } = *change;
     let is_rollback = is_rolling_back(fleet, name);
-    for (other, bundle) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
+    for (other, bundle) in fleet.bundles().iter().filter(|(other, _)| *other != name) {
         let goal = if is_rollback { &bundle.goal } else { bundle.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
         let mut lost = change.before.difference(&change.after);
@@ -219,7 +219,7 @@ fn check_not_transferable(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -
 }
 
 fn is_rolling_back(fleet: &Fleet, bundle: &str) -> bool {
-    fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_rollback)
+    fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_rollback)
 }
 
 fn recent_deletions(list: &[(u64, u64)], hour: u64) -> u64 {
@@ -252,7 +252,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
         all.map(|all| all.keys().cloned().collect()).unwrap_or_default()
     };
     let mut out = Vec::new();
-    for (name, bundle) in &before.bundles {
+    for (name, bundle) in before.bundles() {
         for cluster in bundle.assigned.keys() {
             // A cluster that leaves the fleet keeps its objects, unless the operator asked to delete them.
             let leaves = |known: &Cluster| known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
@@ -260,12 +260,12 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                 continue;
             }
             let was = before.assigned(bundle, *cluster);
-            let is = after.bundles.get(name).and_then(|bundle| after.assigned(bundle, *cluster));
+            let is = after.bundles().get(name).and_then(|bundle| after.assigned(bundle, *cluster));
             if was != is {
                 let (before, mut now) = (identities(was), identities(is));
                 let (kept, confirmed) = kept_and_confirmed(bodies, was, is.is_none());
                 let mut handed = Vec::new();
-                for (new_owner, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
+                for (new_owner, other) in after.bundles().iter().filter(|(other, _)| *other != name) {
                     let there = identities(after.assigned(other, *cluster));
                     let over = before.intersection(&there).filter(|identity| !now.contains(identity));
                     handed.extend(over.map(|identity| (new_owner.clone(), identity.clone())));
@@ -274,7 +274,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                 now.extend(kept);
                 now.extend(
                     after
-                        .bundles
+                        .bundles()
                         .get(name)
                         .into_iter()
                         .flat_map(|bundle| bundle.permit(*cluster).keep)
@@ -337,7 +337,7 @@ impl Invariant for GuardHolds {
                 Ok(())
             }
             Occurrence::Applied { entry, before, after } => {
-                for (name, bundle) in approved(entry).filter_map(|name| Some((name, before.bundles.get(name)?))) {
+                for (name, bundle) in approved(entry).filter_map(|name| Some((name, before.bundles().get(name)?))) {
                     let held =
                         bundle.held.keys().map(|cluster| (name.to_owned(), *cluster, before.goal(bundle, *cluster)));
                     self.now.approved.extend(held.filter(|approval| self.given.contains(approval)));

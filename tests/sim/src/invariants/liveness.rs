@@ -55,7 +55,7 @@ pub fn unsettled(world: &World) -> Vec<String> {
     if !hub.is_empty() {
         return hub;
     }
-    world.fleet().iter().flat_map(|fleet| fleet.clusters.keys()).flat_map(|name| differences(world, name)).collect()
+    world.fleet().iter().flat_map(|fleet| fleet.clusters().keys()).flat_map(|name| differences(world, name)).collect()
 }
 
 /// The reasons that are visible in the hub's state.
@@ -63,10 +63,10 @@ fn unsettled_hub(world: &World) -> Vec<String> {
     let mut out = Vec::new();
     let Some(fleet) = world.fleet() else { return vec!["the hub has no leader".into()] };
     out.extend(world.lagging_replicas().into_iter().map(|replica| format!("replica {replica} is behind")));
-    for (cluster, all) in &fleet.suspensions {
+    for (cluster, all) in fleet.suspensions() {
         out.push(format!("{cluster} is suspended: {all:?}"));
     }
-    for (name, bundle) in &fleet.bundles {
+    for (name, bundle) in fleet.bundles() {
         if !bundle.is_at_goal() {
             let off: Vec<u32> = bundle.goal.keys().copied().filter(|cluster| !bundle.has_goal(*cluster)).collect();
             let (holds, rollout) = (world.holds(name), bundle.rollout.as_deref());
@@ -95,7 +95,7 @@ fn unsettled_hub(world: &World) -> Vec<String> {
             }
         }
     }
-    for (name, known) in &fleet.clusters {
+    for (name, known) in fleet.clusters() {
         if known.leaving.is_some() {
             out.push(format!("{name} is still leaving"));
         }

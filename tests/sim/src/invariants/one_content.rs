@@ -37,11 +37,11 @@ struct Parked {
 
 impl Parked {
     fn of(fleet: &Fleet, cluster: u32) -> Option<Self> {
-        let waiting = fleet.bundles.iter().filter(|(_, bundle)| {
+        let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
             let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
             is_giving || bundle.frozen.parked.contains(cluster)
         });
-        let has_parked = fleet.bundles.values().any(|bundle| bundle.frozen.parked.contains(cluster));
+        let has_parked = fleet.bundles().values().any(|bundle| bundle.frozen.parked.contains(cluster));
         has_parked
             .then(|| Self { bundles: waiting.map(|(name, _)| name.clone()).collect(), sent_roots: BTreeSet::new() })
     }
@@ -50,9 +50,9 @@ impl Parked {
 impl OneContent {
     fn check_fleet(&mut self, fleet: &Fleet) -> Result<(), String> {
         // After a restore, the hub sends nothing to a cluster until it has reported its assignments.
-        for (name, cluster) in fleet.clusters.iter().filter(|(_, cluster)| fleet.is_resynced(cluster)) {
+        for (name, cluster) in fleet.clusters().iter().filter(|(_, cluster)| fleet.is_resynced(cluster)) {
             let mut content = Content::new();
-            for (bundle, known) in &fleet.bundles {
+            for (bundle, known) in fleet.bundles() {
                 let pair = fleet.assigned(known, cluster.number);
                 let is_removed = known.removing.contains(cluster.number);
                 if pair.is_some() || is_removed {

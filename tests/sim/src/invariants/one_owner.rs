@@ -245,7 +245,7 @@ impl Invariant for OneOwner {
                 return Inventory::bundle_of(key)
                     .map_or(Ok(()), |bundle| self.check_inventory(cluster, bundle, context));
             }
-            Occurrence::Applied { after, .. } => self.members = after.clusters.keys().cloned().collect(),
+            Occurrence::Applied { after, .. } => self.members = after.clusters().keys().cloned().collect(),
             Occurrence::QuietEnded => {
                 return self.members.iter().try_for_each(|cluster| self.check_settled(cluster, context));
             }

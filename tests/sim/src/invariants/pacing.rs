@@ -40,14 +40,14 @@ pub(super) fn skips_gates(rollout: &Rollout) -> bool {
 /// Whether a cluster started to leave, rejoined and is now suspended. It has lost its assignment, and the rollout does
 /// not wait for it.
 fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
-    let has_nothing = fleet.bundles.get(bundle).is_some_and(|bundle| !bundle.assigned.contains_key(&cluster));
-    has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions.contains_key(name))
+    let has_nothing = fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.assigned.contains_key(&cluster));
+    has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions().contains_key(name))
 }
 
 /// Clusters that are not updating: the spoke was suspended before it began, or cannot try the release.
 fn standing_still(fleet: &Fleet, name: &str) -> RoaringBitmap {
     fleet
-        .bundles
+        .bundles()
         .get(name)
         .map(|bundle| bundle.applied.not_started(&bundle.suspended.0) | &bundle.verdicts.no_evidence.0)
         .unwrap_or_default()
@@ -67,7 +67,7 @@ pub(super) fn assigned_clusters(moves: &BundleMoves, fleet: &Fleet) -> RoaringBi
 impl Pacing {
     fn record_settled(&mut self, fleet: &Fleet, now_millis: u64) {
         let mut soaks = BTreeMap::new();
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             for cluster in bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0) {
                 let (key, pair) = ((name.clone(), cluster), bundle.assigned.get(&cluster).copied());
                 let mut soak = self
@@ -95,7 +95,7 @@ impl Pacing {
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
         let mut excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
         let outages = fleet
-            .bundles
+            .bundles()
             .get(name)
             .map(|bundle| bundle.interrupted(&(&rollout.blocked.0 & &rollout.members.0)))
             .unwrap_or_default();
@@ -128,7 +128,7 @@ impl Pacing {
         after: &Fleet,
         now_millis: u64,
     ) -> Result<(), String> {
-        let (Some(previous), Some(current)) = (before.bundles.get(&moves.bundle), after.bundles.get(&moves.bundle))
+        let (Some(previous), Some(current)) = (before.bundles().get(&moves.bundle), after.bundles().get(&moves.bundle))
         else {
             return Ok(());
         };
@@ -138,13 +138,13 @@ impl Pacing {
             if matches!(step, Step::Enter(..) | Step::End) {
                 self.check_soak(&moves.bundle, &rollout, before, now_millis)?;
             }
-            rollout.apply_step(step, after.clock_millis);
+            rollout.apply_step(step, after.clock_millis());
         }
         let given = assigned_clusters(moves, before);
         if given.is_empty() {
             return Ok(());
         }
-        rollout.record_assigned(&given, after.clock_millis);
+        rollout.record_assigned(&given, after.clock_millis());
         check_concurrency(&moves.bundle, before, previous, &rollout, &given, together)?;
         check_pinned(&moves.bundle, previous, current)
     }

@@ -18,7 +18,7 @@ impl Invariant for Planner {
             Occurrence::Idle { everything, .. } if !everything.groups.is_empty() => {
                 Err(format!("the incremental planner is idle, but a full plan proposes {:?}", everything.groups))
             }
-            Occurrence::Applied { before, after, .. } if before.clusters.len() > after.clusters.len() => {
+            Occurrence::Applied { before, after, .. } if before.clusters().len() > after.clusters().len() => {
                 check_goal_clusters_exist(after)
             }
             _ => Ok(()),
@@ -27,7 +27,7 @@ impl Invariant for Planner {
 }
 
 fn check_goal_clusters_exist(fleet: &Fleet) -> Result<(), String> {
-    for (name, bundle) in &fleet.bundles {
+    for (name, bundle) in fleet.bundles() {
         let wanted = bundle.goal.keys().chain(bundle.queued.iter().flat_map(|next| next.goal.keys()));
         if let Some(gone) = wanted.into_iter().find(|cluster| fleet.by_number(**cluster).is_none()) {
             return Err(format!("{name} has a goal for cluster {gone}, which has left the fleet"));

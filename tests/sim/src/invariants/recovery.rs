@@ -18,8 +18,8 @@ pub struct Recovery {
 
 impl Recovery {
     fn update(&mut self, fleet: &Fleet) {
-        self.is_held = fleet.recovery.is_some();
-        let leaving = fleet.clusters.iter().filter(|(_, known)| known.leaving.is_some());
+        self.is_held = fleet.recovery().is_some();
+        let leaving = fleet.clusters().iter().filter(|(_, known)| known.leaving.is_some());
         self.leaving = leaving.map(|(name, _)| name.clone()).collect();
     }
 }

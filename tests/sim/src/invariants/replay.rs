@@ -15,7 +15,8 @@ impl Invariant for Replay {
         match seen {
             Occurrence::Replayed { before, after } if before != after => Err(format!(
                 "replaying the log produced a different Fleet, at revision {}; the committed revision is {}",
-                after.revision, before.revision
+                after.revision(),
+                before.revision()
             )),
             _ => Ok(()),
         }

@@ -29,7 +29,7 @@ impl StaleHealth {
     fn check_fleet(&mut self, fleet: &Fleet, recounts: &BTreeSet<(&str, &str)>) -> Result<(), String> {
         let is_restored = std::mem::take(&mut self.is_restored);
         let mut settled = BTreeSet::new();
-        for (bundle, known) in &fleet.bundles {
+        for (bundle, known) in fleet.bundles() {
             for number in known.assigned.keys() {
                 let Some((cluster, state)) = fleet.by_number(*number) else { continue };
                 let Some(pair) = fleet.assigned(known, *number) else { continue };
@@ -59,8 +59,8 @@ impl StaleHealth {
             }
         }
         let gone = |pairing: &ClusterBundle| {
-            let number = fleet.clusters.get(&pairing.0).map(|cluster| cluster.number);
-            let bundle = fleet.bundles.get(&pairing.1);
+            let number = fleet.clusters().get(&pairing.0).map(|cluster| cluster.number);
+            let bundle = fleet.bundles().get(&pairing.1);
             !number.is_some_and(|n| bundle.is_some_and(|b| b.assigned.contains_key(&n)))
         };
         self.assigned.retain(|pairing, _| !gone(pairing));

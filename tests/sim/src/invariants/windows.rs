@@ -23,7 +23,9 @@ fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBi
     let mut found = RoaringBitmap::new();
     for command in &entry.commands {
         let Command::Move(other) = command else { continue };
-        let Some(bundle) = before.bundles.get(&other.bundle).filter(|_| other.bundle != moves.bundle) else { continue };
+        let Some(bundle) = before.bundles().get(&other.bundle).filter(|_| other.bundle != moves.bundle) else {
+            continue;
+        };
         let Some(rollout) = &bundle.rollout else { continue };
         for (place, members) in wave_groups(before, bundle, &rollout.policy) {
             match rollout.policy.waves.get(place.wave as usize).and_then(|wave| wave.windows.as_ref()) {
@@ -43,9 +45,9 @@ fn check_moves(
     after: &Fleet,
     now_millis: u64,
 ) -> Result<(), String> {
-    let Some(bundle) = before.bundles.get(&moves.bundle) else { return Ok(()) };
+    let Some(bundle) = before.bundles().get(&moves.bundle) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pacing::apply_steps(&mut rollout, moves, after.clock_millis);
+    pacing::apply_steps(&mut rollout, moves, after.clock_millis());
     // Leaving clusters and removals that follow a transfer are exempt.
     let mut given = pacing::assigned_clusters(moves, before) - pacing::removed_by_transfer(entry, moves, bundle);
     // A cluster that moves jointly with another bundle may use that bundle's window.

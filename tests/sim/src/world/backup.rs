@@ -35,7 +35,7 @@ impl Bodies for StoredBodies<'_> {
 impl World {
     pub(super) fn take_backup(&mut self) {
         // Do not back up a hub that is still in recovery.
-        if self.hub.committed.recovery.is_none() && !self.hub.committed.sources.is_empty() {
+        if self.hub.committed.recovery().is_none() && !self.hub.committed.sources().is_empty() {
             self.hub.backup = Some(self.hub.committed.clone());
             self.check_invariants(&Occurrence::BackedUp);
         }
@@ -46,18 +46,19 @@ impl World {
     pub(super) fn restore_hub(&mut self) {
         let agreed = &self.hub.committed;
         let Some(backup) = self.hub.backup.take_if(|backup| is_same_fleet(backup, agreed)) else { return };
-        let behind = agreed.revision.saturating_sub(backup.revision);
+        let behind = agreed.revision().saturating_sub(backup.revision());
         self.counts.fault(Fault::HubRestored);
         self.kill_hub();
         self.log(|| format!("hub: restored from a backup that is {behind} revisions old"));
-        let before = backup.epoch;
+        let before = backup.epoch();
         let mut fleet = backup.recovered(self.hub_unix_millis(0));
         if self.bug == Some(Bug::EpochKept) {
-            fleet.epoch = before;
+            fleet.edit_for_test().epoch = before;
         }
         if self.bug == Some(Bug::RecountSkipped) {
-            let counted = |known: &Cluster| Cluster { resynced_in: fleet.epoch, ..known.clone() };
-            fleet.clusters = fleet.clusters.iter().map(|(name, known)| (name.clone(), counted(known))).collect();
+            let counted = |known: &Cluster| Cluster { resynced_in: fleet.epoch(), ..known.clone() };
+            fleet.edit_for_test().clusters =
+                fleet.clusters().iter().map(|(name, known)| (name.clone(), counted(known))).collect();
         }
         self.hub.restore(fleet);
         self.forget_answers();
@@ -102,7 +103,7 @@ fn is_same_fleet(backup: &Fleet, now: &Fleet) -> bool {
             |cluster: &Cluster| (cluster.number, cluster.incarnation, cluster.key, cluster.revoked, cluster.quarantine);
         of(a) == of(b) && a.leaving.is_none() && b.leaving.is_none()
     };
-    let mut clusters = now.clusters.iter();
-    backup.clusters.len() == now.clusters.len()
-        && clusters.all(|(name, now)| backup.clusters.get(name).is_some_and(|backed_up| is_same(backed_up, now)))
+    let mut clusters = now.clusters().iter();
+    backup.clusters().len() == now.clusters().len()
+        && clusters.all(|(name, now)| backup.clusters().get(name).is_some_and(|backed_up| is_same(backed_up, now)))
 }

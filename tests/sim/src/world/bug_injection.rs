@@ -33,7 +33,9 @@ pub(super) struct InjectionState {
 pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
+        let Some(bundle) = fleet.bundles().get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else {
+            continue;
+        };
         moves.clusters.0.extend(bundle.goal.keys().filter(|cluster| !bundle.has_goal(**cluster)));
     }
 }
@@ -42,8 +44,10 @@ pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
 pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
-        let suspended = fleet.clusters.iter().filter(|(name, _)| fleet.suspension(name, &moves.bundle).is_some());
+        let Some(bundle) = fleet.bundles().get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else {
+            continue;
+        };
+        let suspended = fleet.clusters().iter().filter(|(name, _)| fleet.suspension(name, &moves.bundle).is_some());
         let numbers = suspended.map(|(_, known)| known.number);
         moves
             .clusters
@@ -56,7 +60,7 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
 pub(super) fn ignore_budget(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles.get(&moves.bundle) else { continue };
+        let Some(bundle) = fleet.bundles().get(&moves.bundle) else { continue };
         let next = bundle.goal.keys().copied().find(|cluster| !bundle.has_goal(*cluster));
         let is_stop = |step: &Step| matches!(step, Step::Stop(_));
         if let Some(next) = next.filter(|_| moves.steps.iter().any(is_stop)) {

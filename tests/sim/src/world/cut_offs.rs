@@ -72,7 +72,7 @@ impl World {
             return;
         };
         let commands = self.sites.iter().filter_map(|(name, site)| {
-            let command = admission::spoke_rules(fleet, name, fleet.clusters.get(name)?.session_id(), APPLY_RULES)?;
+            let command = admission::spoke_rules(fleet, name, fleet.clusters().get(name)?.session_id(), APPLY_RULES)?;
             Some((site.spoke.as_ref()?.stream?, command))
         });
         for (stream, command) in commands.collect::<Vec<_>>() {

@@ -17,8 +17,8 @@ impl World {
         if !self.has_freezes {
             return;
         }
-        let names: Vec<String> = fleet.freezes.keys().cloned().collect();
-        let bundles: Vec<_> = fleet.bundles.iter().collect();
+        let names: Vec<String> = fleet.freezes().keys().cloned().collect();
+        let bundles: Vec<_> = fleet.bundles().iter().collect();
         let bundle = self.rng.pick(&bundles).copied();
         let action = match (if self.is_injecting_faults { self.rng.below(100) } else { 0 }, bundle) {
             (0..=4, _) if !names.is_empty() => FreezeAction::End { names },
@@ -30,7 +30,7 @@ impl World {
                 FreezeAction::Start { spec, duration_millis: self.rng.between(3_000, 25_000) }
             }
             (25..=49, Some((name, bundle))) if !names.is_empty() => {
-                FreezeAction::Expedite { bundle: name.clone(), goal: fleet.goal_digest(bundle) }
+                FreezeAction::Expedite { bundle: name.clone(), goal: fleet.delivery().goal_digest(bundle) }
             }
             _ => return,
         };
@@ -41,8 +41,8 @@ impl World {
 /// For planted bugs: the fleet without the effect of its freezes.
 pub(super) fn thawed(fleet: &Fleet) -> Fleet {
     let thaw = |bundle: &Bundle| Arc::new(Bundle { frozen: Arc::default(), ..bundle.clone() });
-    Fleet {
-        bundles: fleet.bundles.iter().map(|(name, bundle)| (name.clone(), thaw(bundle))).collect(),
-        ..fleet.clone()
-    }
+    let mut thawed = fleet.clone();
+    thawed.edit_for_test().bundles =
+        fleet.bundles().iter().map(|(name, bundle)| (name.clone(), thaw(bundle))).collect();
+    thawed
 }

@@ -94,7 +94,7 @@ impl Node {
 /// An empty fleet at the current level, to which a real hub raises itself when it starts.
 fn new_fleet(hub_id: &str) -> Fleet {
     let mut fleet = Fleet::new(hub_id);
-    fleet.level = hub_core::state::LEVEL;
+    fleet.edit_for_test().level = hub_core::state::LEVEL;
     fleet
 }
 
@@ -163,7 +163,7 @@ impl Hub {
         let (held, mut fleet) = match (self.snapshot.as_ref().filter(|_| from_snapshot), &self.restored_state) {
             (Some((held, bytes)), _) => (*held, decode(bytes)?),
             (None, Some(bytes)) => (0, decode(bytes)?),
-            (None, None) => (0, new_fleet(&self.committed.hub_id)),
+            (None, None) => (0, new_fleet(self.committed.hub_id())),
         };
         for bytes in self.log.iter().take(entries).skip(held) {
             let entry = Entry::decode(bytes).map_err(|error| error.to_string())?;
@@ -211,7 +211,7 @@ impl World {
         };
         let agreed = self.hub.committed.clone();
         self.check_invariants(&Occurrence::Replayed { before: &agreed, after: &fleet });
-        self.log(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision));
+        self.log(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision()));
         if let Some(machine) = self.hub.replicas.get_mut(&replica) {
             machine.boot += 1;
             machine.node = Some(Node::new(fleet, entries));
@@ -353,9 +353,9 @@ impl World {
         let applied = self.hub.committed.apply(&entry);
         if applied.is_ok() {
             let after = self.hub.committed.clone();
-            self.log(|| format!("hub: revision {}: {}", after.revision, super::leader::describe_entry(&entry)));
+            self.log(|| format!("hub: revision {}: {}", after.revision(), super::leader::describe_entry(&entry)));
             self.check_invariants(&Occurrence::Applied { entry: &entry, before: &before, after: &after });
-            if after.bundles.values().any(|bundle| !bundle.held.is_empty()) {
+            if after.bundles().values().any(|bundle| !bundle.held.is_empty()) {
                 self.counts.event(Event::Held);
             }
             for command in &entry.commands {

@@ -77,7 +77,7 @@ impl World {
         };
         let Some(node) = self.hub.node_mut(replica) else { return };
         let lead = node.leader_state.insert(lead);
-        if node.fleet.sources.is_empty() {
+        if node.fleet.sources().is_empty() {
             lead.push(Command::Source {
                 source: SOURCE.into(),
                 url: "/repository".into(),
@@ -160,7 +160,7 @@ impl World {
             if self.invariants.is_empty() {
                 return;
             }
-            let all = node.fleet.bundles.keys();
+            let all = node.fleet.bundles().keys();
             let everything = planner::plan(
                 &mut planner::PlannerIndex::default(),
                 &node.fleet,
@@ -235,7 +235,7 @@ impl World {
     /// Commits an entry that was lost with its leader (planted bug only).
     pub(super) fn commit_lost_entry(&mut self, bytes: &[u8]) {
         if let Ok(entry) = Entry::decode(bytes) {
-            let now = Entry { parent: self.hub.committed.revision, ..entry };
+            let now = Entry { parent: self.hub.committed.revision(), ..entry };
             self.commit_entry(now.encode());
         }
     }
@@ -365,7 +365,7 @@ impl World {
             return;
         }
         for (cluster, mut session, report) in reports {
-            if let Some(known) = fleet.clusters.get(&cluster).filter(|_| is_ignored) {
+            if let Some(known) = fleet.clusters().get(&cluster).filter(|_| is_ignored) {
                 session = known.session_id();
             }
             lead.queue.report(cluster, session, report);
@@ -403,16 +403,16 @@ impl World {
         }
         self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });
         // Suspensions expire and rollouts advance with time.
-        if !self.hub.committed.suspensions.is_empty()
-            || self.hub.committed.bundles.values().any(|bundle| bundle.rollout_needs_monitoring())
+        if !self.hub.committed.suspensions().is_empty()
+            || self.hub.committed.bundles().values().any(|bundle| bundle.rollout_needs_monitoring())
         {
             self.wake_hub();
         }
         let (clusters, commit) = (self.repo.content.clusters.clone(), self.repo.commit_number());
         let Some(node) = self.hub.node_mut(replica) else { return };
         let (fleet, Some(lead)) = (&node.fleet, &mut node.leader_state) else { return };
-        let is_known = lead.published == Some((commit, fleet.revision));
-        if is_known || lead.publishing > 0 || !fleet.sources.contains_key(SOURCE) {
+        let is_known = lead.published == Some((commit, fleet.revision()));
+        if is_known || lead.publishing > 0 || !fleet.sources().contains_key(SOURCE) {
             return;
         }
         if let Some(declare) = publish::declare(fleet, SOURCE, &clusters) {
@@ -429,7 +429,7 @@ impl World {
         head.gap.take_if(|_| self.bug == Some(Bug::RenderGapHidden));
         let commands = publish::publish(fleet, &head);
         if commands.is_empty() {
-            lead.published = Some((commit, fleet.revision));
+            lead.published = Some((commit, fleet.revision()));
             return;
         }
         lead.publishing = commands.len();
@@ -460,7 +460,7 @@ fn no_guard() -> Guard {
 
 /// Clusters that can receive assignments.
 fn members(fleet: &Fleet) -> Vec<Member> {
-    let assignable = fleet.clusters.iter().filter(|(_, cluster)| cluster.is_assignable());
+    let assignable = fleet.clusters().iter().filter(|(_, cluster)| cluster.is_assignable());
     assignable
         .map(|(name, cluster)| Member { number: cluster.number, name: name.clone(), labels: cluster.labels() })
         .collect()

@@ -102,8 +102,8 @@ impl World {
         // ones.
         let agreed = &self.hub.committed;
         let held = self.histories.get(cluster).and_then(|history| history.last());
-        let is_before = held.is_some_and(|root| root.fence.epoch < agreed.epoch);
-        if is_before || agreed.clusters.get(cluster).is_some_and(|known| !agreed.is_resynced(known)) {
+        let is_before = held.is_some_and(|root| root.fence.epoch < agreed.epoch());
+        if is_before || agreed.clusters().get(cluster).is_some_and(|known| !agreed.is_resynced(known)) {
             return;
         }
         let Some(late) = self.stale_messages.get(cluster) else { return };

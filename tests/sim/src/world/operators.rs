@@ -85,7 +85,7 @@ impl World {
         // Everything else is read from any replica, which may be lagging.
         let replica_node = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica));
         let Some(fleet) = replica_node.map(|node| node.fleet.clone()) else { return };
-        if fleet.recovery.is_some() && (!self.is_injecting_faults || self.rng.chance(300)) {
+        if fleet.recovery().is_some() && (!self.is_injecting_faults || self.rng.chance(300)) {
             self.submit_operator_request(Event::HubResumed, OperatorAction::ResumeHub);
         }
         self.approve(&fleet);
@@ -102,7 +102,7 @@ impl World {
 
     /// Enrolls, replaces or removes a cluster, depending on its state.
     fn manage_cluster(&mut self, fleet: &Fleet, name: &str) {
-        let Some(known) = fleet.clusters.get(name) else {
+        let Some(known) = fleet.clusters().get(name) else {
             if self.repo.content.clusters.contains_key(name) {
                 self.join(name, false);
             }
@@ -223,7 +223,7 @@ impl World {
 
     /// Approves deletions that the guard holds: sometimes during fault injection, and always afterwards.
     fn approve(&mut self, fleet: &Fleet) {
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             let moves = guard::held(fleet, bundle);
             if moves.is_empty() || (self.is_injecting_faults && !self.rng.chance(300)) {
                 continue;
@@ -244,7 +244,7 @@ impl World {
 
     /// Sometimes replaces, revokes, suspends or resumes a random cluster.
     fn random_cluster_action(&mut self, fleet: &Fleet) {
-        let names: Vec<String> = fleet.clusters.keys().cloned().collect();
+        let names: Vec<String> = fleet.clusters().keys().cloned().collect();
         let Some(name) = self.rng.pick(&names).cloned() else { return };
         match self.rng.below(100) {
             0..=1 => {
@@ -265,12 +265,12 @@ impl World {
 
     /// Suspends or resumes a cluster or one of its bundles.
     fn suspend(&mut self, fleet: &Fleet, cluster: String) {
-        let suspended: Vec<String> = fleet.suspensions_of(&cluster).into_keys().collect();
+        let suspended: Vec<String> = fleet.holds().suspensions_of(&cluster).into_keys().collect();
         if let Some(scope) = self.rng.pick(&suspended).cloned().filter(|_| self.rng.chance(500)) {
             let bundle = (scope != CLUSTER).then_some(scope);
             return self.submit_operator_request(Event::Resumed, OperatorAction::Resume { cluster, bundle });
         }
-        let bundles: Vec<String> = fleet.bundles.keys().cloned().collect();
+        let bundles: Vec<String> = fleet.bundles().keys().cloned().collect();
         let bundle = self.rng.pick(&bundles).cloned().filter(|_| self.rng.chance(700));
         let span_millis = self.rng.between(500, 15_000);
         self.submit_operator_request(

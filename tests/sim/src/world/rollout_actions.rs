@@ -16,7 +16,7 @@ impl World {
     /// Acts on rollouts: randomly during fault injection, and afterwards so that they all complete.
     pub(super) fn act_on_rollouts(&mut self, fleet: &Fleet) {
         self.act_on_stages(fleet);
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             let Some(rollout) = bundle.rollout.as_deref() else { continue };
             let action = if self.is_injecting_faults {
                 self.random_rollout_action(fleet, bundle, rollout)
@@ -87,7 +87,7 @@ impl World {
             (State::Running, 43..=44) => Some(RolloutAction::Abort),
             (State::Running, 45..=46) => Some(RolloutAction::Expedite),
             (State::Running, 47..=48) => {
-                let names: Vec<String> = fleet.clusters.keys().cloned().collect();
+                let names: Vec<String> = fleet.clusters().keys().cloned().collect();
                 self.rng.pick(&names).map(|cluster| RolloutAction::Skip { cluster: cluster.clone() })
             }
             (State::Running, 49..=55) => bundle.queued.is_some().then_some(RolloutAction::Supersede),

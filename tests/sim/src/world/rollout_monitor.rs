@@ -20,7 +20,7 @@ use crate::repo;
 
 /// Odd-numbered clusters have a maintenance window every second minute.
 pub(crate) fn maintenance(fleet: &Fleet) -> Maintenance {
-    let clusters = fleet.clusters.values().map(|known| known.number).filter(|number| number % 2 == 1);
+    let clusters = fleet.clusters().values().map(|known| known.number).filter(|number| number % 2 == 1);
     vec![(vec![repo::window("*/2 * * * *")], clusters.collect())]
 }
 
@@ -42,7 +42,7 @@ impl World {
             self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(replica)).count();
         let Some(node) = self.hub.node_mut(replica) else { return };
         let (fleet, Some(lead)) = (&node.fleet, &mut node.leader_state) else { return };
-        let contacts = fleet.clusters.iter().map(|(name, known)| {
+        let contacts = fleet.clusters().iter().map(|(name, known)| {
             let contact = match known.key {
                 None => ConnectionState::NeverEnrolled,
                 Some(_) if connected.contains(name) => ConnectionState::Connected,
@@ -50,7 +50,7 @@ impl World {
             };
             (known.number, contact)
         });
-        let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
+        let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied()).collect();
         let reachable = lead.liveness.sample(contacts, explained, running < super::hub::REPLICAS, now);
         let windows = if self.script.is_active { Maintenance::new() } else { maintenance(fleet) };
@@ -115,11 +115,11 @@ impl World {
                 |view: &BundleView| view.variant == view.goal_variant && view.sync == proto_model::Sync::Failed;
             let waits = off.filter(|view| view.hold.is_none() && !has_failed(view));
             found.extend(waits.map(|bundle| {
-                let known = inputs.fleet.bundles.get(&bundle.bundle);
+                let known = inputs.fleet.bundles().get(&bundle.bundle);
                 let rollout = known.and_then(|stored| stored.rollout.as_ref());
                 let rollout =
                     rollout.map(|rollout| (&rollout.state, &rollout.current, &rollout.unhealthy, &rollout.deferred));
-                let number = inputs.fleet.clusters.get(&cluster.cluster).map_or(0, |record| record.number);
+                let number = inputs.fleet.clusters().get(&cluster.cluster).map_or(0, |record| record.number);
                 let loss = known
                     .and_then(|stored| guard::removals_for(inputs.fleet, (&bundle.bundle, stored), number, &inputs));
                 format!("{} in {}, rollout {rollout:?}, deletions {loss:?}", bundle.bundle, cluster.cluster)

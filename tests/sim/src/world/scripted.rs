@@ -85,13 +85,13 @@ impl World {
     /// Most of a history is idle, so the leader is woken only if time or a new state can make a difference.
     pub(super) fn tick(&mut self) {
         let fleet = &self.hub.committed;
-        let is_changed = std::mem::replace(&mut self.script.ticked_revision, fleet.revision) != fleet.revision;
-        let mut rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
+        let is_changed = std::mem::replace(&mut self.script.ticked_revision, fleet.revision()) != fleet.revision();
+        let mut rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let has_timer = rollouts.any(|rollout| {
             rollout.in_flight() > 0 || rollout.state == State::Running && !rollout.is_awaiting_approval()
         });
         let is_due =
-            has_timer || !self.script.offline.is_empty() || fleet.freezes.values().any(|freeze| freeze.is_active());
+            has_timer || !self.script.offline.is_empty() || fleet.freezes().values().any(|freeze| freeze.is_active());
         if is_changed {
             self.serve_backfills();
         }
@@ -117,7 +117,7 @@ impl World {
     }
 
     pub(crate) fn back_up(&mut self) -> Option<()> {
-        self.hub.committed.recovery.is_none().then(|| {
+        self.hub.committed.recovery().is_none().then(|| {
             self.take_backup();
             self.record(Event::BackedUp);
         })
@@ -133,7 +133,7 @@ impl World {
         self.run_for(START_MILLIS);
         self.publish_head();
         for cluster in self.script.workloads.keys().copied().collect::<Vec<_>>() {
-            if self.hub.committed.clusters.get(cluster).is_none_or(|known| known.key.is_none()) {
+            if self.hub.committed.clusters().get(cluster).is_none_or(|known| known.key.is_none()) {
                 self.enroll(cluster);
                 self.kill_spoke(cluster);
             }

@@ -42,7 +42,7 @@ impl World {
         if self.is_injecting_faults && self.rng.chance(200) {
             self.release();
         }
-        for (name, bundle) in &fleet.bundles {
+        for (name, bundle) in fleet.bundles() {
             let Some(stage) = bundle.stage.as_ref().filter(|stage| stage.from.is_some()) else { continue };
             let action = if self.is_injecting_faults {
                 let commit = self.rng.pick(&stage.candidates).map(|one| one.commit().to_owned()).unwrap_or_default();

@@ -119,7 +119,7 @@ impl World {
 
     fn handle_report(&mut self, replica: usize, cluster: &str, mut report: Report) {
         if self.bug == Some(Bug::OlderHealthCounted)
-            && let Some(known) = self.hub.committed.clusters.get(cluster)
+            && let Some(known) = self.hub.committed.clusters().get(cluster)
         {
             report.generation = known.generation;
         }
@@ -243,7 +243,7 @@ impl World {
             Ok(mut session) => {
                 node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
                 node.fleet
-                    .clusters
+                    .clusters()
                     .get(&cluster)
                     .into_iter()
                     .for_each(|known| session.follow_rollouts(&node.fleet, known));
@@ -313,7 +313,7 @@ impl World {
             return;
         }
         node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
-        node.fleet.clusters.get(&cluster).into_iter().for_each(|known| session.follow_rollouts(&node.fleet, known));
+        node.fleet.clusters().get(&cluster).into_iter().for_each(|known| session.follow_rollouts(&node.fleet, known));
         let target = session.next_target(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
         if let Some(target) = target.filter(|_| node.fleet.is_resynced(known)) {
             session.retarget(target);
@@ -364,9 +364,9 @@ impl World {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream).filter(|served| !served.has_proposed_left) else { return };
         let Stage::Open(session) = &served.state else { return };
-        let known = node.fleet.clusters.get(&served.cluster);
+        let known = node.fleet.clusters().get(&served.cluster);
         let Some(known) = known.filter(|known| known.leaving.is_some()) else { return };
-        if session.holds(&node.fleet.fence(known)) && node.fleet.bundles_in(known).is_empty() {
+        if session.holds(&node.fleet.fence(known)) && node.fleet.delivery().bundles_in(known).is_empty() {
             served.has_proposed_left = true;
             let cluster = served.cluster.clone();
             self.submit_command(stream, Command::Left { cluster }, true);
@@ -392,7 +392,7 @@ impl World {
     /// The status and problems in a bundle's latest report.
     #[must_use]
     pub fn problems(&self, number: u32, bundle: &str) -> Vec<String> {
-        let name = self.hub.committed.names.get(&number);
+        let name = self.hub.committed.names().get(&number);
         let report = name.and_then(|name| self.reports(name)?.get(bundle));
         let Some(report) = report else { return vec!["no report".into()] };
         let problems = report.problems.iter().map(|problem| format!("{:?} {}", problem.object, problem.message));

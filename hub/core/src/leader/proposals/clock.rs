@@ -39,7 +39,7 @@ impl Clock {
 }
 
 fn any_rollout_needs_clock(fleet: &Fleet) -> bool {
-    fleet.bundles.values().any(|bundle| bundle.rollout.as_ref().is_some_and(|rollout| rollout.needs_clock()))
+    fleet.bundles().values().any(|bundle| bundle.rollout.as_ref().is_some_and(|rollout| rollout.needs_clock()))
 }
 
 impl ProposalQueue {
@@ -52,7 +52,7 @@ impl ProposalQueue {
         maintenance: Arc<Maintenance>,
         minute: Option<u64>,
     ) {
-        connectivity.is_impaired &= fleet.clock_millis >= fleet.impairment_ignored_until;
+        connectivity.is_impaired &= fleet.clock_millis() >= fleet.impairment_ignored_until();
         let next = self.inputs.next(connectivity, maintenance, minute);
         let before = std::mem::replace(&mut self.inputs, next);
         let (old, now) = (&before.connectivity, &self.inputs.connectivity);
@@ -74,7 +74,7 @@ impl ProposalQueue {
                     is_unhealthy || bundle.goal.contains_key(&cluster) || bundle.assigned.contains_key(&cluster)
                 })
         };
-        let affected = fleet.bundles.iter().filter(|(_, bundle)| is_affected(bundle));
+        let affected = fleet.bundles().iter().filter(|(_, bundle)| is_affected(bundle));
         self.dirty.extend(affected.map(|(name, _)| name.clone()));
     }
 
@@ -90,7 +90,7 @@ impl ProposalQueue {
         if clock.proposed_until.is_none() || self.inputs.connectivity.is_impaired || !any_rollout_needs_clock(fleet) {
             clock.proposed_until = Some(clock.now);
         }
-        let now = fleet.clock_millis + clock.elapsed();
+        let now = fleet.clock_millis() + clock.elapsed();
         self.inputs.now_millis = now;
         self.dirty.extend(clock.again_at.extract_if(.., |_, at| *at <= now).map(|(name, _)| name));
         let until_due = any_rollout_needs_clock(fleet).then(|| clock.millis_until_due().max(1));

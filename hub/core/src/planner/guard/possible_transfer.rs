@@ -89,7 +89,7 @@ pub fn find_possible_transfer<'a>(
     {
         return Some(transfer);
     }
-    for (other, stage) in fleet.bundles.iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
+    for (other, stage) in fleet.bundles().iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
         let latest = stage.latest_goal().get(&cluster);
         if latest != stage.wanted().0.get(&cluster)
             && let Some(object) = removals.objects.iter().find(named_by(fleet.pair_of(latest.copied())))
@@ -103,7 +103,7 @@ pub fn find_possible_transfer<'a>(
     let variables = fleet.assigned(bundle, cluster)?.variables;
     let taken = |variant| wanted.iter().copied().find(named_by(Some(Pair { variant, variables })));
     bundle.took_over_with(cluster).find_map(taken).map(PossibleTransfer::TakenOver).or_else(|| {
-        let mut others = fleet.bundles.iter().filter(|(other, one)| one.queued.is_some() && *other != name);
+        let mut others = fleet.bundles().iter().filter(|(other, one)| one.queued.is_some() && *other != name);
         others.find_map(|(other, one)| {
             Some(PossibleTransfer::WantedBy(removals.objects.iter().find(named_by(queued_pair(one)))?, other))
         })
@@ -113,7 +113,7 @@ pub fn find_possible_transfer<'a>(
 /// Only the bundle's own source counts: a commit never spans two sources, and one team's defect must not hold another
 /// team's bundles.
 fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
-    fleet.sources.get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
+    fleet.sources().get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
 }
 
 /// A cluster that has not joined has supplied nothing yet, and has no objects to lose.
@@ -126,7 +126,7 @@ fn withheld_sibling<'a>(
 ) -> Option<PossibleTransfer<'a>> {
     fleet.by_number(cluster)?.1.key.as_ref()?;
     let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
-    fleet.bundles.iter().filter(|(other, _)| is_sibling(other)).find_map(|(other, bundle)| {
+    fleet.bundles().iter().filter(|(other, _)| is_sibling(other)).find_map(|(other, bundle)| {
         let goal = fleet.pair_of(bundle.latest_goal().get(&cluster).copied()).filter(Pair::is_withheld)?;
         if !goal.is_pending() {
             return Some(PossibleTransfer::Withheld(other.as_str()));

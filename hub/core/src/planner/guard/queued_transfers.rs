@@ -40,9 +40,9 @@ impl QueuedTransfers {
         let is_behind = |bundle: &Arc<Bundle>| {
             bundle.queued.is_some() || bundle.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some())
         };
-        self.queued.retain(|name, _| fleet.bundles.get(name).is_some_and(is_behind));
-        self.active.retain(|name, _| !self.queued.is_empty() && fleet.bundles.contains_key(name));
-        for (name, bundle) in &fleet.bundles {
+        self.queued.retain(|name, _| fleet.bundles().get(name).is_some_and(is_behind));
+        self.active.retain(|name, _| !self.queued.is_empty() && fleet.bundles().contains_key(name));
+        for (name, bundle) in fleet.bundles() {
             if is_behind(bundle) {
                 self.queued.entry(name.clone()).or_default().update(fleet, facts, &bundle.goal, bundle.latest_goal());
             }
@@ -86,7 +86,7 @@ impl QueuedTransfers {
         for (object, dropped_in) in next.removed.iter().filter(|(object, _)| !object.kind.is_shared()) {
             let Some(added_in) = own.added.get(object) else { continue };
             let outdated = ((added_in & dropped_in) - &next.arrived) & clusters;
-            for (owner, other) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
+            for (owner, other) in fleet.bundles().iter().filter(|(other, _)| *other != name) {
                 let mut by_pair = BTreeMap::new();
                 let mut declares = |pair: u32| {
                     *by_pair.entry(pair).or_insert_with(|| {
@@ -158,7 +158,7 @@ impl ObjectChanges {
         // Most clusters share their object lists. The map keeps the lists alive, so that their addresses remain unique.
         let mut transitions = BTreeMap::new();
         // A cluster keeps its objects while its goal is withheld.
-        for cluster in from.changed_keys(to).filter(|cluster| !fleet.is_withheld(to.get(cluster))) {
+        for cluster in from.changed_keys(to).filter(|cluster| !fleet.delivery().is_withheld(to.get(cluster))) {
             match named(from.get(&cluster)).zip(named(to.get(&cluster))) {
                 Some((before, after)) => {
                     let transition = transitions.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));

@@ -56,7 +56,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
 
     /// Whether moving to the goal removes any object from the bundle, transfers included; `None` while a body is
     /// missing.
-    pub fn removes_objects(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
+    pub(crate) fn removes_objects(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
         let transition = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
         self.without_transfers(transition).map(|removals| !removals.is_empty())
     }
@@ -74,7 +74,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     }
 
     /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
-    pub fn for_clusters(
+    pub(crate) fn for_clusters(
         &mut self,
         name: &str,
         bundle: &Bundle,
@@ -152,7 +152,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     }
 
     fn between(&mut self, (assigned, goal): Transition) -> MaybeRemovals {
-        let goal = if self.fleet.is_withheld(goal.as_ref()) { assigned } else { goal };
+        let goal = if self.fleet.delivery().is_withheld(goal.as_ref()) { assigned } else { goal };
         let (before, after) = (self.identities(assigned)?, self.identities(goal)?);
         // The cache keeps the lists alive, so that their addresses remain unique. An empty goal differs from no goal.
         let address = |set: &Arc<Identities>| Arc::as_ptr(set) as usize;
@@ -173,7 +173,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
 
     /// Other bundles whose goals declare any of the removed objects, in cluster `only` or in any cluster.
     fn new_owners(&mut self, name: &str, removed: &BTreeSet<&Identity>, only: Option<u32>) -> NewOwners<'a> {
-        let bundles = self.fleet.bundles.iter().map(|(name, one)| (name.as_str(), &**one));
+        let bundles = self.fleet.bundles().iter().map(|(name, one)| (name.as_str(), &**one));
         let in_one: Vec<_>;
         let goals = match only {
             Some(cluster) => {
@@ -255,7 +255,7 @@ pub(crate) fn have_new_owners(
     removals: &Removals,
     content: impl Fn(&Bundle) -> Option<Pair>,
 ) -> bool {
-    let targeting = fleet.bundles.values().filter(|bundle| bundle.goal.contains_key(&cluster));
+    let targeting = fleet.bundles().values().filter(|bundle| bundle.goal.contains_key(&cluster));
     let lists: Vec<_> = targeting.filter_map(|bundle| facts.identities(&content(bundle)?)).collect();
     !removals.transferred.is_empty()
         && removals
@@ -312,7 +312,10 @@ mod tests {
     fn comparing_object_sets_equals_comparing_objects() {
         let (mut fleet, variant) = (Fleet::new("hub"), |seed: u32| Digest::of(&seed.to_be_bytes()));
         for seed in 0..200 {
-            assert_eq!(fleet.pairs.intern(Pair { variant: variant(seed), variables: Digest::default() }), seed);
+            assert_eq!(
+                fleet.edit_for_test().pairs.intern(Pair { variant: variant(seed), variables: Digest::default() }),
+                seed
+            );
         }
         let mut cache = RemovalCache::new(&fleet, &Subsets);
         for seed in 1..200 {

@@ -26,7 +26,7 @@ fn large_fleet_stays_within_entry_limits() {
         hub.queue.push(command);
         assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     }
-    assert_eq!(hub.fleet.clusters.len(), 1_000);
+    assert_eq!(hub.fleet.clusters().len(), 1_000);
     let pair = hub.facts.variant("ConfigMap", &names(6));
     let long = "b".repeat(50);
     let bundles: Vec<String> = (0..150).map(|n| format!("{long}-{n}")).collect();
@@ -36,7 +36,7 @@ fn large_fleet_stays_within_entry_limits() {
         hub.queue.push(command);
     }
     assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
-    assert!(hub.fleet.bundles.values().all(|bundle| bundle.is_at_goal() && bundle.assigned.len() == 1_000));
+    assert!(hub.fleet.bundles().values().all(|bundle| bundle.is_at_goal() && bundle.assigned.len() == 1_000));
     // Report every bundle in a few clusters, then remove everything from Git.
     let report = hub.healthy_report(&pair);
     for bundle in &bundles {
@@ -57,7 +57,7 @@ fn large_fleet_stays_within_entry_limits() {
         });
         assert!(moves.sum::<u64>() <= limits::MOVES_PER_ENTRY_MAX as u64);
     }
-    assert!(hub.fleet.bundles.values().all(|bundle| bundle.held.len() == 1_000));
+    assert!(hub.fleet.bundles().values().all(|bundle| bundle.held.len() == 1_000));
     assert_eq!(Fleet::decode(&hub.fleet.encode()).unwrap(), hub.fleet);
 }
 
@@ -74,7 +74,7 @@ fn many_fallbacks_stay_within_entry_limits() {
         0..3 => two.variables,
         number => Digest::of(&number.to_be_bytes()),
     };
-    let clusters = hub.fleet.clusters.values().map(|known| (own(known), known.number));
+    let clusters = hub.fleet.clusters().values().map(|known| (own(known), known.number));
     let goal =
         clusters.map(|(variables, number)| (Pair { variables, ..two }, [number].into_iter().collect())).collect();
     let wanted = DesiredBundle {
@@ -113,7 +113,7 @@ fn publish_with_a_missing_part_changes_nothing() {
     let mut commands = hub.commands("c2", &[("web", other)], &["a", "b"]);
     assert!(matches!(commands.remove(0), Command::Goal(_)));
     let before = hub.fleet.clone();
-    let entry = Entry { parent: before.revision, at_unix_millis: 0, commands };
+    let entry = Entry { parent: before.revision(), at_unix_millis: 0, commands };
     assert!(hub.fleet.apply(&entry).is_err(), "a partial goal would look like a removal");
     assert_eq!(hub.fleet, before);
 }
@@ -173,12 +173,12 @@ fn rewind_approval_is_used_once() {
     apply(&mut hub.fleet, operator("r1", approve)).unwrap();
     // Publishing the accepted head again, after a cluster was removed, keeps the approval.
     hub.publish_to("c2", &[("web", pair)], &[]);
-    assert!(hub.fleet.sources["main"].rewind.as_ref().unwrap().approved);
+    assert!(hub.fleet.sources()["main"].rewind.as_ref().unwrap().approved);
     // The ref returned to the accepted head, so the next rewind needs a new approval.
     apply(&mut hub.fleet, rewind("c2")).unwrap();
-    assert_eq!(hub.fleet.sources["main"].rewind, None);
+    assert_eq!(hub.fleet.sources()["main"].rewind, None);
     apply(&mut hub.fleet, rewind("c1")).unwrap();
-    assert!(!hub.fleet.sources["main"].rewind.as_ref().unwrap().approved);
+    assert!(!hub.fleet.sources()["main"].rewind.as_ref().unwrap().approved);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn source_is_dropped_only_without_bundles() {
     };
     apply(&mut hub.fleet, url("/one")).unwrap();
     apply(&mut hub.fleet, forget("mainly")).unwrap();
-    assert_eq!(hub.fleet.sources.keys().collect::<Vec<_>>(), ["main"]);
+    assert_eq!(hub.fleet.sources().keys().collect::<Vec<_>>(), ["main"]);
 }
 
 #[test]
@@ -207,11 +207,11 @@ fn changed_source_url_discards_the_head_and_is_audited() {
         let (source, url) = ("main".into(), url.into());
         Command::Source { source, url, reference: "main".into(), path: String::new(), verified: false }
     };
-    let before = hub.fleet.sources["main"].url.clone();
+    let before = hub.fleet.sources()["main"].url.clone();
     apply(&mut hub.fleet, from(&before)).unwrap();
-    assert!(hub.fleet.sources["main"].head.is_some() && hub.fleet.audit.is_empty());
+    assert!(hub.fleet.sources()["main"].head.is_some() && hub.fleet.audit().is_empty());
     apply(&mut hub.fleet, from("/elsewhere")).unwrap();
-    assert_eq!(hub.fleet.sources["main"].head, None);
-    assert!(hub.fleet.audit.back().unwrap().action.contains("c1"), "{:?}", hub.fleet.audit);
+    assert_eq!(hub.fleet.sources()["main"].head, None);
+    assert!(hub.fleet.audit().back().unwrap().action.contains("c1"), "{:?}", hub.fleet.audit());
     assert_eq!(hub.bundle("web").goal.len(), 1, "goals stay until a new head is published");
 }

@@ -71,7 +71,7 @@ fn stateful_set_and_last_workload_need_approval() {
             let pair = hub.facts.of(workloads.chain([identity("v1", "Service", "web")]).collect());
             hub.publish(commit, &[("web", pair)]);
         }
-        !hub.fleet.bundles["main/web"].held.is_empty()
+        !hub.fleet.bundles()["main/web"].held.is_empty()
     };
     let (web, api, db) = (("Deployment", "web"), ("Deployment", "api"), ("StatefulSet", "db"));
     assert!(is_held(&[web], &[]) && is_held(&[web, db], &[web]));

@@ -40,7 +40,7 @@ fn hub() -> (Hub, Vec<Entry>) {
     };
     commands.push(Command::Move(moves));
     for command in commands {
-        let entry = Entry { parent: fleet.revision, at_unix_millis: 7, commands: vec![command] };
+        let entry = Entry { parent: fleet.revision(), at_unix_millis: 7, commands: vec![command] };
         fleet.apply(&entry).unwrap();
         entries.push(entry);
     }
@@ -87,11 +87,11 @@ proptest! {
             for entry in entries {
                 let _ = read.apply(&entry);
             }
-            let clusters: Vec<Cluster> = read.clusters.values().cloned().collect();
+            let clusters: Vec<Cluster> = read.clusters().values().cloned().collect();
             for cluster in clusters {
                 let _ = crate::sync::session::Target::of(&read, &cluster, |_| None);
             }
-            let _ = crate::planner::plan(&mut crate::planner::PlannerIndex::default(), &read, &hub.facts, &Guard::default(), &crate::planner::PlannerInputs::default(), read.bundles.keys());
+            let _ = crate::planner::plan(&mut crate::planner::PlannerIndex::default(), &read, &hub.facts, &Guard::default(), &crate::planner::PlannerInputs::default(), read.bundles().keys());
         }
     }
 }

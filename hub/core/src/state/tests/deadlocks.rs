@@ -13,7 +13,7 @@ fn config_maps(hub: &mut Hub, names: &[&str]) -> Pair {
 }
 
 fn report(hub: &mut Hub, cluster: &str, bundle: &str, sync: Sync) {
-    let pair = hub.fleet.assigned(&hub.bundle(bundle), hub.fleet.clusters[cluster].number).unwrap();
+    let pair = hub.fleet.assigned(&hub.bundle(bundle), hub.fleet.clusters()[cluster].number).unwrap();
     let (bundle, generation, installed) = (format!("main/{bundle}"), hub.generation(cluster), sync == Sync::Applied);
     let health = if installed { Health::Healthy } else { Health::Progressing };
     let report = Report { bundle, generation, sync, health, installed, ..hub.healthy_report(&pair) };
@@ -27,7 +27,7 @@ fn wait(fixture: &mut RolloutFixture, minutes: u64) {
 
 /// The reasons of the hub's own requests.
 fn interventions(hub: &Hub) -> Vec<&str> {
-    let lines = hub.fleet.audit.iter().filter(|line| line.actor == stored_text::DEADLOCK_DETECTION);
+    let lines = hub.fleet.audit().iter().filter(|line| line.actor == stored_text::DEADLOCK_DETECTION);
     lines.map(|line| line.reason.as_str()).collect()
 }
 

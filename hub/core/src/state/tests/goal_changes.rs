@@ -12,7 +12,7 @@ const ALL: [&str; 3] = ["a", "b", "c"];
 impl RolloutFixture {
     /// Publishes a different pair for each set of clusters.
     fn publish_each(&mut self, commit: &str, wanted: &[(Pair, &[&str])]) {
-        let number = |name: &&str| self.hub.fleet.clusters[*name].number;
+        let number = |name: &&str| self.hub.fleet.clusters()[*name].number;
         let goal = wanted.iter().map(|(pair, names)| (*pair, names.iter().map(number).collect())).collect();
         let wanted = DesiredBundle {
             path: "web".into(),
@@ -228,7 +228,7 @@ fn rollback_keeps_the_assignment_of_a_newer_cluster() {
     fixture.publish_each("c3", &[(newer, &ALL)]);
     fixture.report_all_healthy(newer);
     let bundle = fixture.hub.bundle("web");
-    let back = fixture.hub.fleet.rollback_pairs(&bundle, bundle.retained_release(&to).unwrap());
+    let back = fixture.hub.fleet.delivery().rollback_pairs(&bundle, bundle.retained_release(&to).unwrap());
     assert_eq!(back.iter().map(|(_, pair)| *pair).collect::<Vec<_>>(), [eu, us, newer]);
 }
 

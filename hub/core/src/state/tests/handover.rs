@@ -19,7 +19,7 @@ fn with_policies(names: &[(&str, Prune)], orphans: bool) -> Identities {
 impl Hub {
     /// Publishes a commit and returns the bundles that each resulting entry moves.
     fn entries(&mut self, commit: &str, bundles: &[(&str, Pair)]) -> Vec<Vec<String>> {
-        let all: Vec<String> = self.fleet.clusters.keys().cloned().collect();
+        let all: Vec<String> = self.fleet.clusters().keys().cloned().collect();
         for command in self.commands(commit, bundles, &all.iter().map(String::as_str).collect::<Vec<_>>()) {
             self.queue.push(command);
         }
@@ -172,7 +172,7 @@ fn validation_rejects_a_move_before_the_new_owner() {
     let pair = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c1", &[("old", pair)]);
     for command in hub.commands("c2", &[("new", pair)], &["a"]) {
-        let entry = Entry { parent: hub.fleet.revision, at_unix_millis: hub.now, commands: vec![command] };
+        let entry = Entry { parent: hub.fleet.revision(), at_unix_millis: hub.now, commands: vec![command] };
         hub.fleet.apply(&entry).unwrap();
     }
     let one =
@@ -249,7 +249,7 @@ fn prune_keep_objects_do_not_trigger_the_guard() {
 fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved() {
     let holds_rollback = |level: u32, is_deleted_first: bool| {
         let mut hub = Hub::new(&["a"]);
-        hub.fleet.level = level;
+        hub.fleet.edit_for_test().level = level;
         let [many, few, theirs, more] =
             [0..30, 0..1, 30..35, 29..35].map(|range| hub.facts.variant("ConfigMap", &object_names(range)));
         hub.publish("c1", &[("giver", many), ("taker", theirs)]);

@@ -69,7 +69,7 @@ impl Gated {
     fn act(&mut self, action: RolloutAction) {
         let (bundle, goal) = ("main/web".to_owned(), self.fixture.rollout().goal);
         let action = OperatorAction::Rollout { bundle, goal, action };
-        let request = format!("r{}", self.fixture.hub.fleet.revision);
+        let request = format!("r{}", self.fixture.hub.fleet.revision());
         assert!(self.fixture.hub.queue.push_request(OperatorRequest {
             request,
             actor: "ann".into(),
@@ -108,7 +108,7 @@ fn missing_data_holds_the_wave_and_its_soak() {
     gated.measure(1, &value(0.0));
     let rollout = gated.fixture.rollout();
     assert_eq!(
-        (rollout.gate_without_data(), rollout.soak_end() - gated.fixture.hub.fleet.clock_millis),
+        (rollout.gate_without_data(), rollout.soak_end() - gated.fixture.hub.fleet.clock_millis()),
         (None, 4 * MINUTE)
     );
     gated.measure(3, &value(0.0));

@@ -27,7 +27,7 @@ impl Pulling {
     fn new(policy: &str) -> Self {
         let (mut fixture, old) = RolloutFixture::new(&format!("{{{policy}}}"));
         for name in ["a", "b", "c"] {
-            fixture.hub.fleet.clusters.get_mut(name).unwrap().apply_rules = Some(APPLY_RULES);
+            fixture.hub.fleet.edit_for_test().clusters.get_mut(name).unwrap().apply_rules = Some(APPLY_RULES);
         }
         let new = fixture.publish("c2", 3);
         let sites = fixture.clusters_with(old).into_iter().map(|name| (name.to_owned(), progress(0, None))).collect();
@@ -131,7 +131,7 @@ fn wave_waits_while_most_sites_cannot_pull_and_a_fix_replaces_it() {
 #[test]
 fn older_spoke_is_updated_without_a_pull() {
     let mut pulling = Pulling::new(WAVES);
-    pulling.fixture.hub.fleet.clusters.get_mut(&pulling.sites[1].0).unwrap().apply_rules = None;
+    pulling.fixture.hub.fleet.edit_for_test().clusters.get_mut(&pulling.sites[1].0).unwrap().apply_rules = None;
     assert_eq!(pulling.poll(2), (2, 0));
     assert!(pulling.updated().contains(&pulling.sites[1].0));
 }

@@ -40,7 +40,7 @@ fn batches_attaches_and_isolates_refused_commands() {
         sizes.push((next.entry.commands.len(), hub.fleet.apply(&next.entry).is_ok()));
     }
     assert_eq!(sizes, [(5, true), (1, false), (1, false), (1, true)]);
-    assert_eq!((hub.fleet.clusters["a"].session, hub.fleet.clusters["b"].session), (1, 2));
+    assert_eq!((hub.fleet.clusters()["a"].session, hub.fleet.clusters()["b"].session), (1, 2));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn queued_moves_are_replanned_when_their_bundle_changes() {
     for command in hub.commands("c1", &[("x", pair), ("y", pair)], &all) {
         hub.queue.push(command);
     }
-    while hub.fleet.bundles.get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
+    while hub.fleet.bundles().get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
         let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
@@ -99,9 +99,9 @@ fn expired_tokens_free_capacity() {
     }
     let more = Token { id: "more".into(), ..token(1) };
     assert!(apply(&mut fleet, Command::Token(more.clone())).is_err(), "no token has expired yet");
-    let entry = Entry { parent: fleet.revision, at_unix_millis: 20, commands: vec![Command::Token(more)] };
+    let entry = Entry { parent: fleet.revision(), at_unix_millis: 20, commands: vec![Command::Token(more)] };
     fleet.apply(&entry).unwrap();
-    assert_eq!(fleet.tokens.len(), 1);
+    assert_eq!(fleet.tokens().len(), 1);
 }
 
 #[test]
@@ -139,8 +139,8 @@ fn refuses_attach_for_another_incarnation() {
         incarnation,
         backend: <_>::default(),
     };
-    let incarnation = hub.fleet.clusters["a"].incarnation;
-    let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![command] };
+    let incarnation = hub.fleet.clusters()["a"].incarnation;
+    let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands: vec![command] };
     let refused = hub.fleet.apply(&entry(&hub, late(incarnation + 1)));
     assert!(refused.is_err_and(|error| error.to_string().contains("replaced")));
     assert_eq!(hub.fleet.apply(&entry(&hub, late(incarnation))), Ok(vec![CommandOutput::Done]));

@@ -7,7 +7,7 @@ use super::*;
 use command::{ResyncedBundle, ResyncedCluster};
 
 fn resync(hub: &Hub, cluster: &str, held: Vec<ResyncedBundle>, gone: &[&str]) -> ResyncedCluster {
-    let session = hub.fleet.clusters[cluster].session;
+    let session = hub.fleet.clusters()[cluster].session;
     let gone = gone.iter().map(|name| format!("main/{name}")).collect();
     ResyncedCluster { cluster: cluster.into(), session, generation: 40, held, gone, is_last: true }
 }
@@ -36,8 +36,8 @@ fn resume(hub: &mut Hub) {
 }
 
 fn assigned(hub: &Hub, bundle: &str, cluster: &str) -> Option<Pair> {
-    let bundle = hub.fleet.bundles.get(&format!("main/{bundle}"))?;
-    hub.fleet.assigned(bundle, hub.fleet.clusters[cluster].number)
+    let bundle = hub.fleet.bundles().get(&format!("main/{bundle}"))?;
+    hub.fleet.assigned(bundle, hub.fleet.clusters()[cluster].number)
 }
 
 #[test]
@@ -46,15 +46,18 @@ fn adopts_spoke_assignments_and_moves_nothing_until_resumed() {
     let [first, second, old, new] =
         [["w1"], ["w2"], ["o"], ["n"]].map(|one| hub.facts.variant("Service", &one.map(str::to_owned)));
     recovered(&mut hub, first, old);
-    let epoch = hub.fleet.epoch;
-    assert!(epoch > 1 && hub.fleet.clone().recovered(hub.now + 9_000).epoch > epoch, "each recovery gets a new epoch");
+    let epoch = hub.fleet.epoch();
+    assert!(
+        epoch > 1 && hub.fleet.clone().recovered(hub.now + 9_000).epoch() > epoch,
+        "each recovery gets a new epoch"
+    );
     // Since the backup, `web` was changed, `old` was removed and `new` was added.
     hub.publish("c2", &[("web", second), ("new", new)]);
     assert_eq!(assigned(&hub, "web", "a"), Some(first), "nothing moves");
     let reported = resync(&hub, "a", vec![resynced_bundle("web", second), resynced_bundle("new", new)], &["old"]);
     hub.queue.push(Command::Recount(reported));
     hub.run();
-    let a = &hub.fleet.clusters["a"];
+    let a = &hub.fleet.clusters()["a"];
     assert!(a.generation > 40 && hub.fleet.is_resynced(a));
     assert_eq!((assigned(&hub, "web", "a"), assigned(&hub, "old", "a")), (Some(second), None));
     resume(&mut hub);
@@ -89,11 +92,16 @@ fn stale_goal_is_not_deployed() {
     hub.queue.push(Command::Recount(reported));
     hub.run();
     resume(&mut hub);
-    assert_eq!(assigned(&hub, "web", "a"), Some(second), "Git was not read since: {:?}", hub.fleet.bundles["main/web"]);
-    assert_eq!(hub.fleet.bundles.values().filter(|bundle| bundle.stale).count(), 2);
+    assert_eq!(
+        assigned(&hub, "web", "a"),
+        Some(second),
+        "Git was not read since: {:?}",
+        hub.fleet.bundles()["main/web"]
+    );
+    assert_eq!(hub.fleet.bundles().values().filter(|bundle| bundle.stale).count(), 2);
     hub.publish("c1", &[("web", first), ("old", old)]);
     assert_eq!(assigned(&hub, "web", "a"), Some(first), "the source was published again");
-    assert!(!hub.fleet.bundles.values().any(|bundle| bundle.stale));
+    assert!(!hub.fleet.bundles().values().any(|bundle| bundle.stale));
 }
 
 #[test]
@@ -110,11 +118,11 @@ fn unclaimed_bundle_is_removed_after_approval() {
     hub.run();
     assert!(hub.bundle("found").stale, "Git may declare it");
     hub.publish("c1", &[("web", web), ("old", old)]);
-    assert_eq!(hub.fleet.lost.get(&lost), Some(&Some(objects)));
+    assert_eq!(hub.fleet.lost().get(&lost), Some(&Some(objects)));
     assert!(!hub.fleet.variants().contains(&lost.variant) && hub.fleet.referenced().contains(&objects));
     hub.facts.0.insert(lost.variant, hub.facts.0[&found.variant].clone());
     resume(&mut hub);
-    let bundle = &hub.fleet.bundles["main/found"];
+    let bundle = &hub.fleet.bundles()["main/found"];
     assert_eq!((assigned(&hub, "found", "a"), bundle.held.len()), (Some(lost), 1), "held, and shown");
     let shown = held_digest(&held(&hub.fleet, bundle));
     let action = OperatorAction::ApproveDeletions { bundle: "main/found".into(), shown };
@@ -134,10 +142,10 @@ fn refuses_resync_from_an_old_session_and_a_second_resume() {
     let web = hub.facts.variant("Service", &["w".to_owned()]);
     recovered(&mut hub, web, web);
     let late = ResyncedCluster { session: 7, ..resync(&hub, "a", Vec::new(), &["web"]) };
-    let entry = Entry { parent: hub.fleet.revision, at_unix_millis: hub.now, commands: vec![Command::Recount(late)] };
+    let entry = Entry { parent: hub.fleet.revision(), at_unix_millis: hub.now, commands: vec![Command::Recount(late)] };
     assert!(hub.fleet.apply(&entry).is_err());
     let entry = Entry {
-        parent: hub.fleet.revision,
+        parent: hub.fleet.revision(),
         at_unix_millis: hub.now,
         commands: vec![Command::Operator(OperatorRequest {
             request: "go".into(),
@@ -153,7 +161,7 @@ fn refuses_resync_from_an_old_session_and_a_second_resume() {
         reason: String::new(),
         action: OperatorAction::ResumeHub,
     };
-    let again = Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![Command::Operator(again)] };
+    let again = Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands: vec![Command::Operator(again)] };
     assert!(hub.fleet.apply(&again).is_err_and(|refused| refused.to_string().contains("nothing to resume")));
 }
 
@@ -179,7 +187,7 @@ fn rollback_of_resynced_content_stays_held_across_many_commits() {
 /// assignments again. Returns the deletions that `old` is permitted once `web` drops the object.
 fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
     let mut hub = Hub::new(&["a"]);
-    hub.fleet.level = level;
+    hub.fleet.edit_for_test().level = level;
     let [both, one] = [2, 1].map(|count| hub.facts.variant("ConfigMap", &names(count)));
     let old = hub.facts.variant("Service", &names(1));
     hub.publish("c1", &[("web", both), ("old", old)]);

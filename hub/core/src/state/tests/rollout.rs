@@ -41,7 +41,7 @@ impl RolloutFixture {
 
     /// Marks exactly these clusters as offline.
     pub(super) fn set_offline(&mut self, clusters: &[&str]) {
-        let numbers = clusters.iter().filter_map(|name| self.hub.fleet.clusters.get(*name));
+        let numbers = clusters.iter().filter_map(|name| self.hub.fleet.clusters().get(*name));
         let offline: roaring::RoaringBitmap = numbers.map(|known| known.number).collect();
         let connectivity =
             crate::planner::Connectivity { disconnected: offline.clone(), offline, ..Default::default() };
@@ -53,7 +53,7 @@ impl RolloutFixture {
     pub(super) fn clusters_with(&self, pair: Pair) -> Vec<&str> {
         let bundle = self.hub.bundle("web");
         let has = |(_, known): &(&String, &Cluster)| self.hub.fleet.assigned(&bundle, known.number) == Some(pair);
-        self.hub.fleet.clusters.iter().filter(has).map(|(name, _)| name.as_str()).collect()
+        self.hub.fleet.clusters().iter().filter(has).map(|(name, _)| name.as_str()).collect()
     }
 
     pub(super) fn report_healthy(&mut self, cluster: &str, pair: Pair) {
@@ -119,9 +119,9 @@ fn commit_during_a_later_wave_is_queued() {
         (fixture.clusters_with(newest).len(), fixture.clusters_with(three).len(), fixture.clusters_with(two).len()),
         (1, 0, 2)
     );
-    let revision = fixture.hub.fleet.revision;
+    let revision = fixture.hub.fleet.revision();
     fixture.publish("c4", 5);
-    assert_eq!(fixture.hub.fleet.revision, revision, "the same goal is already known");
+    assert_eq!(fixture.hub.fleet.revision(), revision, "the same goal is already known");
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn new_leader_continues_the_soak() {
 impl RolloutFixture {
     pub(super) fn act(&mut self, order: RolloutAction) -> Result<String, Refused> {
         let goal = self.hub.fleet.action_digest(&self.hub.bundle("web"), &order);
-        let request = format!("request-{}", self.hub.fleet.revision);
+        let request = format!("request-{}", self.hub.fleet.revision());
         let action = OperatorAction::Rollout { bundle: "main/web".into(), goal, action: order };
         let operator_request = OperatorRequest { request, actor: "ann".into(), reason: "it hurts".into(), action };
         assert!(self.hub.queue.push_request(operator_request));
@@ -183,7 +183,7 @@ fn pause_stops_the_rollout_until_resumed() {
     fixture.act(RolloutAction::Resume).unwrap();
     fixture.advance(0);
     assert_eq!(fixture.clusters_with(two).len(), 3);
-    let last_line = fixture.hub.fleet.audit.iter().map(|line| (&*line.action, &*line.reason)).next_back();
+    let last_line = fixture.hub.fleet.audit().iter().map(|line| (&*line.action, &*line.reason)).next_back();
     assert_eq!(
         last_line,
         Some(("resumed the rollout of main/web: number 1, release 019bdd38a00b, wave 1", "it hurts"))
@@ -300,7 +300,7 @@ fn rollback_digest_covers_the_reviewed_variables() {
     let action = RolloutAction::RollBack { to: release };
     let seen = |hub: &Hub| {
         let bundle = hub.bundle("web");
-        let pairs = hub.fleet.rollback_pairs(&bundle, bundle.retained_release(&release).unwrap());
+        let pairs = hub.fleet.delivery().rollback_pairs(&bundle, bundle.retained_release(&release).unwrap());
         (pairs[0].1, hub.fleet.action_digest(&bundle, &action))
     };
     let (had, shown) = seen(&fixture.hub);
@@ -440,8 +440,8 @@ fn recovery_restarts_soaks_and_deadlines() {
     fixture.act(RolloutAction::Approve { wave: 1 }).unwrap();
     fixture.advance(8);
     fixture.hub.request(OperatorAction::ResumeHub).unwrap();
-    let (clock, rollout) = (fixture.hub.fleet.clock_millis, fixture.rollout());
-    let late = rollout.unhealthy.get(&fixture.hub.fleet.clusters[&late].number).copied();
+    let (clock, rollout) = (fixture.hub.fleet.clock_millis(), fixture.rollout());
+    let late = rollout.unhealthy.get(&fixture.hub.fleet.clusters()[&late].number).copied();
     assert!(clock > 0 && (rollout.soak_start, late) == (clock, Some(clock)), "{rollout:?}");
 }
 
@@ -456,7 +456,7 @@ fn deferred_cluster_without_a_goal_is_cleared_on_reconnect() {
     fixture.set_offline(&[]);
     let Hub { fleet, queue: waiting, facts, .. } = &fixture.hub;
     let (mut nothing, guard) = (crate::planner::PlannerIndex::default(), Guard::default());
-    let all = crate::planner::plan(&mut nothing, fleet, facts, &guard, waiting.inputs(), fleet.bundles.keys());
+    let all = crate::planner::plan(&mut nothing, fleet, facts, &guard, waiting.inputs(), fleet.bundles().keys());
     assert_eq!((all.groups, fixture.rollout().deferred.0.len()), (Vec::new(), 0));
 }
 
@@ -466,8 +466,10 @@ fn deferred_cluster_found_at_its_goal_is_cleared() {
     let two = fixture.publish("c2", 3);
     ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, two));
     assert_eq!(fixture.rollout().state, State::Done);
-    let bundle = Arc::make_mut(&mut fixture.hub.fleet.bundles["main/web"]);
+    let mut edit = fixture.hub.fleet.edit_for_test();
+    let bundle = Arc::make_mut(&mut edit.bundles["main/web"]);
     Arc::make_mut(bundle.rollout.as_mut().unwrap()).deferred.0.insert(0);
+    drop(edit);
     fixture.hub.queue.plan_all();
     fixture.advance(0);
     assert!(fixture.rollout().deferred.is_empty());
@@ -481,7 +483,7 @@ fn wave_ends_with_its_soak_while_the_next_awaits_approval() {
     fixture.report_healthy(&canary, two);
     fixture.hub.now += 10 * MINUTE;
     fixture.advance(10);
-    let soaked = fixture.hub.fleet.at_unix_millis;
+    let soaked = fixture.hub.fleet.at_unix_millis();
     fixture.hub.now += 60 * MINUTE;
     fixture.act(RolloutAction::Approve { wave: 1 }).unwrap();
     let past = fixture.hub.fleet.rollout_record(&fixture.hub.bundle("web"), &fixture.rollout(), 0);

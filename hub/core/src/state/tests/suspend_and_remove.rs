@@ -11,7 +11,7 @@ const HOUR: u64 = 3_600_000;
 
 impl Hub {
     pub(super) fn request(&mut self, action: OperatorAction) -> Result<String, Refused> {
-        let request = format!("request-{}", self.fleet.requests.len());
+        let request = format!("request-{}", self.fleet.requests().len());
         let operator_request = OperatorRequest { request, actor: "ada".into(), reason: "an audit".into(), action };
         assert!(self.queue.push_request(operator_request));
         let next = self.queue.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
@@ -88,9 +88,9 @@ fn suspended_bundle_does_not_move_until_expiry() {
     assert_eq!(hub.queue.poll_timers(&hub.fleet, now - HOUR, mono + HOUR), None);
     assert!(!hub.queue.is_empty());
     hub.run();
-    assert!(hub.fleet.suspensions.is_empty());
+    assert!(hub.fleet.suspensions().is_empty());
     assert!(hub.bundle("web").held.contains_key(&0), "the guard applies again");
-    assert!(hub.fleet.audit.iter().any(|line| line.action == "the suspension of main/web in a is over"));
+    assert!(hub.fleet.audit().iter().any(|line| line.action == "the suspension of main/web in a is over"));
     assert!(hub.queue.is_empty());
 }
 
@@ -137,9 +137,9 @@ fn removal_orphans_objects_and_completes_after_the_spoke_confirms() {
     assert!(apply(&mut hub.fleet, left.clone()).is_err(), "the cluster still has bundles");
     hub.report("a", "web", generation + 1, None);
     hub.report("a", "db", generation + 1, None);
-    assert!(hub.fleet.clusters.contains_key("a"), "the spoke has not confirmed the removal");
+    assert!(hub.fleet.clusters().contains_key("a"), "the spoke has not confirmed the removal");
     apply(&mut hub.fleet, left.clone()).unwrap();
-    assert!(!hub.fleet.clusters.contains_key("a") && hub.fleet.clusters.contains_key("b"));
+    assert!(!hub.fleet.clusters().contains_key("a") && hub.fleet.clusters().contains_key("b"));
     assert!(apply(&mut hub.fleet, left).is_err());
 }
 
@@ -179,7 +179,7 @@ fn restored_declaration_cancels_the_removal() {
     let all = ["a", "b"].map(|name| (name.to_owned(), BTreeMap::from([("a".to_owned(), "b".to_owned())])));
     hub.queue.push(publish::declare(&hub.fleet, "main", &all.into()).unwrap());
     hub.run();
-    assert_eq!(hub.fleet.clusters["a"].leaving, None);
+    assert_eq!(hub.fleet.clusters()["a"].leaving, None);
     hub.publish("c2", &[("web", one), ("db", one)]);
     assert_eq!(hub.assigned("web"), Some(one));
     assert!(hub.bundle("web").permit(0).orphan, "the earlier orphan permit still applies");
@@ -204,7 +204,7 @@ fn refuses_graceful_removal_of_a_suspended_or_revoked_cluster() {
     hub.request(OperatorAction::RemoveCluster("a".into())).unwrap();
     // A cluster that never joined is removed immediately.
     hub.request(OperatorAction::Leave { cluster: "b".into(), deletes_objects: false }).unwrap();
-    assert!(hub.fleet.clusters.is_empty());
+    assert!(hub.fleet.clusters().is_empty());
 }
 
 #[test]
@@ -255,14 +255,14 @@ fn bulk_suspension_changes_all_clusters_or_none() {
         let (selector, clusters) = ("site".into(), Bits([0, 1].into()));
         OperatorAction::BulkSuspension(BulkSuspension { selector, clusters, bundle: None, duration_millis })
     };
-    hub.fleet.level = 8;
+    hub.fleet.edit_for_test().level = 8;
     assert!(hub.request(bulk(Some(HOUR))).unwrap_err().to_string().contains("upgrade all replicas"));
-    hub.fleet.level = 9;
+    hub.fleet.edit_for_test().level = 9;
     hub.suspend(None, HOUR).unwrap();
     assert!(hub.request(bulk(None)).is_err(), "b is not suspended");
-    assert!(hub.fleet.has_suspension("a", None));
+    assert!(hub.fleet.holds().has_suspension("a", None));
     let result = hub.request(bulk(Some(2 * HOUR))).unwrap();
     assert!(result.starts_with("suspended 2 clusters until 2023-11-15T00:13:20Z"), "{result}");
     assert_eq!(hub.request(bulk(None)).unwrap(), "resumed 2 clusters");
-    assert!(hub.fleet.suspensions.is_empty());
+    assert!(hub.fleet.suspensions().is_empty());
 }

@@ -32,7 +32,7 @@ fn content_that_fails_during_a_rollback_is_not_proven() {
     assert!(fixture.rollout().is_rollback && fixture.rollout().is_in_progress());
     fixture.advance(15);
     assert!(!fixture.rollout().is_in_progress(), "{:?}", fixture.rollout());
-    let canary = fixture.hub.fleet.clusters[&canary].number;
+    let canary = fixture.hub.fleet.clusters()[&canary].number;
     let proven = fixture.hub.bundle("web").proven.clone();
     assert_eq!((proven.len(), proven.contains_key(&canary)), (2, false), "the canary was healthy on neither release");
 }
@@ -48,7 +48,7 @@ fn failure_after_the_last_wave_is_not_proven() {
     assert_eq!((fixture.clusters_with(two).len(), fixture.hub.bundle("web").proven.len()), (3, 3));
     fixture.advance(15);
     assert_eq!(fixture.rollout().state, State::Done);
-    let late = fixture.hub.fleet.clusters["c"].number;
+    let late = fixture.hub.fleet.clusters()["c"].number;
     assert!(!fixture.hub.bundle("web").proven.contains_key(&late), "{:?}", fixture.rollout());
 }
 
@@ -60,8 +60,10 @@ fn running_rollout_does_not_adopt_rejected_content() {
     ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, first));
     fixture.publish("c3", 4);
     // Pretend that the only updated cluster no longer has the bundle.
-    let bundle = Arc::make_mut(&mut fixture.hub.fleet.bundles["main/web"]);
+    let mut edit = fixture.hub.fleet.edit_for_test();
+    let bundle = Arc::make_mut(&mut edit.bundles["main/web"]);
     Arc::make_mut(bundle.rollout.as_mut().unwrap()).moved = Bits([99].into());
+    drop(edit);
     fixture.publish("c4", 3);
     assert_eq!((fixture.clusters_with(bad).len(), matches!(fixture.rollout().state, State::Aborted(_))), (0, true));
 }

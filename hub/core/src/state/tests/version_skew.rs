@@ -14,7 +14,7 @@ impl Hub {
 
     fn connect_spoke(&mut self, cluster: &str, rules: u32) {
         if let Some(command) =
-            admission::spoke_rules(&self.fleet, cluster, self.fleet.clusters[cluster].session_id(), rules)
+            admission::spoke_rules(&self.fleet, cluster, self.fleet.clusters()[cluster].session_id(), rules)
         {
             self.queue.push(command);
         }
@@ -22,7 +22,7 @@ impl Hub {
     }
 
     fn assignment(&self, cluster: &str, bundle: &str) -> Option<Pair> {
-        self.fleet.assigned(&self.fleet.bundles[bundle], self.fleet.clusters[cluster].number)
+        self.fleet.assigned(&self.fleet.bundles()[bundle], self.fleet.clusters()[cluster].number)
     }
 }
 
@@ -75,7 +75,7 @@ fn downgraded_spoke_gets_no_new_features() {
 fn nothing_is_stored_while_an_old_replica_may_run() {
     let mut hub = Hub::new(&["new"]);
     hub.connect_spoke("new", 2);
-    assert_eq!(hub.fleet.clusters["new"].apply_rules, None);
+    assert_eq!(hub.fleet.clusters()["new"].apply_rules, None);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
     let mut hub = Hub::new(&["new"]);
     let keys = AgeRecipients { own: Some("age1own".into()), shared: Vec::new() };
     let command = |hub: &Hub, reported: &AgeRecipients| {
-        hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters["new"].session_id(), reported)
+        hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters()["new"].session_id(), reported)
     };
     assert_eq!(command(&hub, &keys), None);
     hub.queue.push(Command::Level(Feature::AgeRecipients.level()));
@@ -94,6 +94,6 @@ fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
     let store = command(&hub, &keys).unwrap();
     hub.queue.push(store);
     hub.run();
-    assert_eq!(hub.fleet.clusters["new"].age_recipients.as_deref(), Some(&keys));
+    assert_eq!(hub.fleet.clusters()["new"].age_recipients.as_deref(), Some(&keys));
     assert_eq!((command(&hub, &keys), command(&hub, &AgeRecipients::default())), (None, None));
 }

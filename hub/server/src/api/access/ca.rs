@@ -34,20 +34,25 @@ impl CaRotations {
             fingerprint: authority.digest().to_string(),
             ..wire::CaRotation::default()
         };
-        let Some(ca) = &fleet.ca else { return Ok(rotation) };
+        let Some(ca) = fleet.ca() else { return Ok(rotation) };
         Ok(wire::CaRotation {
             overlapping: ca.is_overlapping(),
             start_time: timestamp(ca.started_unix_millis),
             end_time: timestamp(ca.ends_unix_millis),
             old_clusters: fleet.clusters_on_old_ca().into_iter().map(str::to_owned).collect(),
-            old_operators: fleet.operators_on_old_ca(unix_millis()).into_iter().map(str::to_owned).collect(),
+            old_operators: fleet
+                .access_control()
+                .operators_on_old_ca(unix_millis())
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
             old_replicas: self.old_replicas(fleet),
             ..rotation
         })
     }
 
     fn old_replicas(&self, fleet: &Fleet) -> Vec<String> {
-        let is_old = |id: &u64| fleet.ca.as_ref().is_some_and(|ca| !ca.moved_replicas.contains(id));
+        let is_old = |id: &u64| fleet.ca().is_some_and(|ca| !ca.moved_replicas.contains(id));
         let members = self.replicas.members().into_iter().map(|member| member.id);
         members.filter(is_old).map(|id| ReplicaId(id).to_string()).collect()
     }
@@ -94,7 +99,8 @@ impl CaRotations {
     async fn settled(&self) -> FleetState {
         let log = self.replicas.log();
         let mut applied = log.subscribe();
-        let is_settled = |fleet: &Fleet| fleet.ca_overlap().is_none() || self.old_replicas(fleet).is_empty();
+        let is_settled =
+            |fleet: &Fleet| fleet.access_control().ca_overlap().is_none() || self.old_replicas(fleet).is_empty();
         let all_moved = async { while !is_settled(log.state().fleet()) && applied.changed().await.is_ok() {} };
         let _ = tokio::time::timeout(Duration::from_secs(limits::CA_REPLICA_WAIT_SECS_MAX), all_moved).await;
         log.state()
@@ -103,7 +109,7 @@ impl CaRotations {
     /// The checks that need more than `Fleet`, which checks the clusters.
     async fn check_finish(&self, own_serial: Option<u32>, force: bool) -> Result<(), Status> {
         let state = self.settled().await;
-        let Some(ca) = state.fleet().ca_overlap() else { return Ok(()) };
+        let Some(ca) = state.fleet().access_control().ca_overlap() else { return Ok(()) };
         let replicas = self.old_replicas(state.fleet()).join(", ");
         let refusal = if !ca.has_quorum(&self.replicas.voters()) {
             format!(
@@ -161,7 +167,7 @@ impl CaRotations {
         let done =
             self.leader.operate(OperatorRequest { request, actor: caller.actor(), reason: String::new(), action });
         let state = self.replicas.log().state_at(done.await?.index).await?;
-        let record = state.fleet().access.credentials.get(&id).filter(|record| record.subject == principal.subject);
+        let record = state.fleet().access().credentials.get(&id).filter(|record| record.subject == principal.subject);
         let record = record.ok_or_else(|| Status::failed_precondition("this key belongs to another credential"))?;
         let name = Name::Operator { role: Role::granting(record.role), name: record.subject.name.clone() };
         let [start, end] = [record.created_unix_millis, record.expires_unix_millis]

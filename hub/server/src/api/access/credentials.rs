@@ -79,7 +79,7 @@ impl Credentials {
     ) -> Result<wire::RevokeCredentialsResponse, Status> {
         let wire::RevokeCredentialsRequest { request_id, reason, kind, name, id, force } = request;
         let (subject, id) = (subject(convert::parse_kind(kind)?, name)?, Some(id).filter(|id| !id.is_empty()));
-        let (own, recorded) = (&caller.claims.principal, &caller.state.fleet().access.credentials);
+        let (own, recorded) = (&caller.claims.principal, &caller.state.fleet().access().credentials);
         // The caller is an admin, so sparing it means that one remains. The hub does not know of all the others.
         if !force && own.subject == subject && (id.is_none() || id == own.credential) {
             return Err(Status::failed_precondition(format!(
@@ -105,7 +105,7 @@ impl Credentials {
     async fn issue(&self, caller: &Caller, audit: Audit, id: &str, action: AccessAction) -> Result<Credential, Status> {
         let done = self.propose(caller, audit, action).await?;
         // For a known request id, the log ignores the action.
-        self.log.state_at(done.index).await?.fleet().access.credentials.get(id).cloned().ok_or_else(|| {
+        self.log.state_at(done.index).await?.fleet().access().credentials.get(id).cloned().ok_or_else(|| {
             Status::already_exists("request_id was already used for a different request; generate a new one")
         })
     }

@@ -93,7 +93,7 @@ impl wire::access_service_server::AccessService for AccessService {
         request: Request<wire::ListCredentialsRequest>,
     ) -> Reply<wire::ListCredentialsResponse> {
         let caller = self.auth.require(&request, Action::ManageHub).await?;
-        read(caller, |caller| Ok(convert::list(&caller.state.fleet().access))).await
+        read(caller, |caller| Ok(convert::list(caller.state.fleet().access()))).await
     }
 
     async fn revoke_credentials(

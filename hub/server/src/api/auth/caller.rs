@@ -113,10 +113,10 @@ async fn access_ended(log: LogReader, claims: Claims, action: Action<'static>, s
             }
             Ok(_) => {}
         }
-        let checked = Arc::clone(&state.fleet().access);
+        let checked = Arc::clone(state.fleet().access());
         drop(state);
         let changed = async {
-            while Arc::ptr_eq(&checked, &log.state().fleet().access) {
+            while Arc::ptr_eq(&checked, log.state().fleet().access()) {
                 // The pause keeps a busy log from waking every open stream for every entry.
                 sleep(Duration::from_millis(limits::STREAM_ACCESS_CHECK_MILLIS)).await;
                 if applied.changed().await.is_err() {

@@ -46,7 +46,7 @@ impl Authenticator {
         };
         self.session(claims(principal.clone(), secs)).or_else(|_| {
             let state = self.replicas.log().state();
-            let bound = || state.fleet().access.bindings.values().flat_map(|binding| &binding.subjects);
+            let bound = || state.fleet().access().bindings.values().flat_map(|binding| &binding.subjects);
             principal
                 .groups
                 .retain(|name| bound().any(|one| one.kind == BindingSubjectKind::Group && one.name == *name));

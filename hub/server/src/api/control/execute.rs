@@ -79,7 +79,7 @@ impl Commands {
         };
         if let Err(denial) = caller.authorize(super::actions::of(&request)) {
             // A retry may arrive after the command has removed its own target, or changed what it takes.
-            let done = caller.state.fleet().requests.get(&id).ok_or_else(|| to_status(denial))?;
+            let done = caller.state.fleet().requests().get(&id).ok_or_else(|| to_status(denial))?;
             return Ok(response(caller.state.index, &done.answer, "", String::new()));
         }
         validate(&request.request_id, &request.reason)?;
@@ -93,7 +93,7 @@ impl Commands {
         let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
         // A retry may arrive after the cluster was removed; the log remembers the request's result.
         let known = |cluster: String| {
-            if fleet.clusters.contains_key(&cluster) || fleet.requests.contains_key(&request_id) {
+            if fleet.clusters().contains_key(&cluster) || fleet.requests().contains_key(&request_id) {
                 return Ok(cluster);
             }
             let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
@@ -160,7 +160,7 @@ impl Commands {
         bulk: BulkRequest,
     ) -> Result<ExecuteResponse, Status> {
         // The retry of a resume would select nothing.
-        if let Some(done) = caller.state.fleet().requests.get(&request) {
+        if let Some(done) = caller.state.fleet().requests().get(&request) {
             return Ok(response(caller.state.index, &done.answer, "", String::new()));
         }
         let (action, warnings) = bulk.action(caller, &self.status)?;
@@ -187,13 +187,13 @@ impl Commands {
                 super::freezes::others_hint(self.log.state().fleet(), names)
             }
             OperatorAction::Rollout { bundle, action: RolloutAction::Expedite, .. } => {
-                let known = self.log.state().fleet().bundles.get(bundle).cloned();
+                let known = self.log.state().fleet().bundles().get(bundle).cloned();
                 let is_frozen = known.is_some_and(|one| one.frozen.clusters.0.iter().any(|at| one.awaits_thaw(at)));
                 if is_frozen { ". Frozen clusters still wait, unless an admin adds --through-freeze" } else { "" }
                     .into()
             }
             OperatorAction::RemoveCluster(_) => "; its objects keep their owner labels".into(),
-            OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters.contains_key(cluster) => {
+            OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters().contains_key(cluster) => {
                 String::new()
             }
             OperatorAction::Leave { cluster, .. } if connected(cluster).is_none() => format!(
@@ -290,12 +290,12 @@ fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<OperatorA
 
 /// Approves the deletions that the guard holds now. If the request names the set that was shown, it must still match.
 fn approve_deletions(fleet: &Fleet, request_id: &str, args: &ApproveDeletions) -> Result<OperatorAction, Status> {
-    let known = fleet.bundles.get(&args.bundle);
+    let known = fleet.bundles().get(&args.bundle);
     let moves = known.map(|bundle| guard::held(fleet, bundle)).unwrap_or_default();
     let shown = guard::held_digest(&moves);
     let action = OperatorAction::ApproveDeletions { bundle: args.bundle.clone(), shown };
     // A retry may arrive when nothing is held any more; the log remembers the request's result.
-    if fleet.requests.contains_key(request_id) {
+    if fleet.requests().contains_key(request_id) {
         return Ok(action);
     }
     if moves.is_empty() {

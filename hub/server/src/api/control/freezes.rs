@@ -23,7 +23,7 @@ pub(super) fn action(
     fleet.require(Feature::Freezes).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     Ok(OperatorAction::Freeze(match command {
         // For a retry, the log returns the remembered result and ignores the action.
-        _ if fleet.requests.contains_key(request_id) => FreezeAction::End { names: Vec::new() },
+        _ if fleet.requests().contains_key(request_id) => FreezeAction::End { names: Vec::new() },
         Command::StartFreeze(request) => start(fleet, request, reason)?,
         Command::EndFreeze(request) => end(caller, &request)?,
         Command::ExpediteThroughFreeze(request) => expedite(fleet, request)?,
@@ -33,7 +33,7 @@ pub(super) fn action(
 
 /// Text to append to the result, because ending one freeze does not end the others.
 pub(super) fn others_hint(fleet: &Fleet, ended: &[String]) -> String {
-    let others = fleet.freezes.iter().filter(|(id, freeze)| freeze.is_active() && !ended.contains(id));
+    let others = fleet.freezes().iter().filter(|(id, freeze)| freeze.is_active() && !ended.contains(id));
     let names: Vec<&str> = others.map(|(_, freeze)| freeze.name.as_str()).collect();
     if names.is_empty() { String::new() } else { format!(". Still active: {}", names.join(", ")) }
 }
@@ -50,10 +50,10 @@ fn start(fleet: &Fleet, request: StartFreeze, reason: &str) -> Result<FreezeActi
         return Err(Status::invalid_argument(message));
     }
     let spec = Box::new(spec.normalized(ROOT_SOURCE));
-    if let Some(name) = spec.except_bundles.iter().find(|name| !fleet.bundles.contains_key(*name)) {
+    if let Some(name) = spec.except_bundles.iter().find(|name| !fleet.bundles().contains_key(*name)) {
         return Err(unknown_bundle(name));
     }
-    if fleet.clusters_to_freeze(&spec.selector).is_empty() {
+    if fleet.membership().clusters_to_freeze(&spec.selector).is_empty() {
         return Err(Status::not_found("no cluster matches the selector; list the labels with `drover get clusters`"));
     }
     Ok(FreezeAction::Start { spec, duration_millis: request.span_secs.saturating_mul(1_000) })
@@ -66,7 +66,7 @@ fn end(caller: &Caller, request: &EndFreeze) -> Result<FreezeAction, Status> {
             "give either the name of a freeze, or the selector that it was started with",
         ));
     }
-    let all = caller.state.fleet().freezes.values().map(|freeze| &**freeze);
+    let all = caller.state.fleet().freezes().values().map(|freeze| &**freeze);
     let named = all.filter(|one| one.name == request.name || request.name.is_empty() && one.spec.selector == selector);
     let (started, declared): (Vec<&Freeze>, Vec<&Freeze>) = named.partition(|freeze| freeze.actor.is_some());
     if started.is_empty() {
@@ -92,11 +92,11 @@ fn expedite(
     fleet: &Fleet,
     ExpediteThroughFreeze { bundle, commit }: ExpediteThroughFreeze,
 ) -> Result<FreezeAction, Status> {
-    let known = fleet.bundles.get(&bundle).ok_or_else(|| unknown_bundle(&bundle))?;
+    let known = fleet.bundles().get(&bundle).ok_or_else(|| unknown_bundle(&bundle))?;
     let current = known.rollout.as_ref().map(|rollout| rollout.commit.as_str());
     let current = current.or(known.last_commit()).unwrap_or_default();
     if !current.starts_with(&commit) {
-        let is_next = fleet.next_candidate(known).is_some_and(|next| next.has_commit(&commit))
+        let is_next = fleet.delivery().next_candidate(known).is_some_and(|next| next.has_commit(&commit))
             || known.queued.as_ref().is_some_and(|queued| queued.commit.starts_with(&commit));
         let next = match is_next && known.pinned.is_none() {
             true => format!("start the newer commit with `drover rollout supersede {bundle}` first"),
@@ -104,7 +104,7 @@ fn expedite(
         };
         return Err(Status::failed_precondition(format!("{bundle} now deploys commit {current}; {next}")));
     }
-    Ok(FreezeAction::Expedite { goal: fleet.goal_digest(known), bundle })
+    Ok(FreezeAction::Expedite { goal: fleet.delivery().goal_digest(known), bundle })
 }
 
 fn unknown_bundle(name: &str) -> Status {

@@ -14,8 +14,9 @@ pub(super) fn suspension_scope(
         return Ok(None);
     }
     // A retry may arrive after the bundle was removed; the log remembers the request's result.
-    let is_retry = fleet.requests.contains_key(request_id);
-    if is_retry || fleet.bundles.contains_key(&bundle) || fleet.suspensions_of(cluster).contains_key(&bundle) {
+    let is_retry = fleet.requests().contains_key(request_id);
+    if is_retry || fleet.bundles().contains_key(&bundle) || fleet.holds().suspensions_of(cluster).contains_key(&bundle)
+    {
         return Ok(Some(bundle));
     }
     Err(Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`")))

@@ -20,12 +20,12 @@ pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) ->
         (true, None) => RolloutAction::Hotfix { commit },
         (true, Some(_)) => return Err(Status::invalid_argument("a hotfix approves no wave; leave `wave` unset")),
     };
-    let known = fleet.bundles.get(&bundle).ok_or_else(|| {
+    let known = fleet.bundles().get(&bundle).ok_or_else(|| {
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;
     let goal = fleet.action_digest(known, &action);
     // A retry finds the rollout that it started itself; the log remembers its result.
-    if !shown.is_empty() && shown[..] != goal.0[..] && !fleet.requests.contains_key(request_id) {
+    if !shown.is_empty() && shown[..] != goal.0[..] && !fleet.requests().contains_key(request_id) {
         return Err(Status::failed_precondition(format!(
             "the rollout of {bundle} changed after it was shown; review it again with `drover get stages {bundle}`"
         )));

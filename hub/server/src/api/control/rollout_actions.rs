@@ -20,10 +20,10 @@ pub(super) fn action(
     let wanted = request.order();
     let SteerRollout { bundle, goal, wave, cluster, release, .. } = request;
     // For a retry, the log returns the remembered result and ignores the action, so skip validation.
-    if fleet.requests.contains_key(request_id) {
+    if fleet.requests().contains_key(request_id) {
         return Ok(OperatorAction::Rollout { bundle, goal: Digest::default(), action: RolloutAction::Pause });
     }
-    let known = fleet.bundles.get(&bundle);
+    let known = fleet.bundles().get(&bundle);
     let known = known.ok_or_else(|| {
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;

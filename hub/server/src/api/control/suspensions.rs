@@ -89,8 +89,9 @@ fn query(target: &SuspensionTarget, is_resume: bool) -> Result<SuspensionQuery<'
 fn select(caller: &Caller, query: &SuspensionQuery<'_>) -> Result<SuspensionTargets, Status> {
     let fleet = caller.state.fleet();
     fleet.require(Feature::BulkSuspensions).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
-    let is_known =
-        |name: &str| fleet.bundles.contains_key(name) && caller.visible().is_none_or(|one| one.has_bundle(fleet, name));
+    let is_known = |name: &str| {
+        fleet.bundles().contains_key(name) && caller.visible().is_none_or(|one| one.has_bundle(fleet, name))
+    };
     query.select(fleet, &caller.rights).map_err(|cause| match (cause, query.bundle) {
         (_, Some(bundle)) if !is_known(bundle) => {
             let name: String = bundle.chars().take(200).collect();
@@ -128,7 +129,7 @@ fn warnings(
             local += usize::from(!status.locally_suspended(name, query.bundle).is_empty());
         } else {
             too_old += usize::from(connection.is_some_and(|connection| connection.ignores_suspensions));
-            replaced += usize::from(caller.state.fleet().has_suspension(name, query.bundle));
+            replaced += usize::from(caller.state.fleet().holds().has_suspension(name, query.bundle));
         }
     }
     let all = [

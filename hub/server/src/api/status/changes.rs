@@ -85,7 +85,7 @@ struct CommitLog<'a> {
 
 impl<'a> CommitLog<'a> {
     fn of(fleet: &'a Fleet, bodies: &BodyCache, source: &'a str) -> Self {
-        let known = fleet.sources.get(source);
+        let known = fleet.sources().get(source);
         let notes = known.and_then(|known| bodies.defects(&known.head.as_ref()?.defects)).unwrap_or_default().commits;
         Self { source, url: known.map_or("", |known| known.url.as_str()), notes }
     }
@@ -129,7 +129,7 @@ fn rollout_changes(
     let (fleet, visible) = (caller.state.fleet(), caller.visible());
     let name = names::bundles(fleet, visible.as_ref(), std::slice::from_ref(&request.bundle))?;
     let name = name.into_iter().next().unwrap_or_default();
-    let bundle = fleet.bundles.get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
+    let bundle = fleet.bundles().get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
     let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
     let refused = |reason: String| Status::failed_precondition(format!("{name}: {reason}"));
     let to = request.rollback_to.as_ref().map(|text| fleet.find_rollback_target(bundle, text));
@@ -195,10 +195,10 @@ fn candidate(
     if text.is_empty() {
         return Ok(None);
     }
-    let goal = fleet.candidate_goal(bundle, text).ok_or_else(|| {
+    let goal = fleet.delivery().candidate_goal(bundle, text).ok_or_else(|| {
         format!("commit {text:.12} is not waiting for promotion; `drover get stages {name}` lists those that are")
     })?;
-    let mut heads = fleet.sources.get(source_of(name)).into_iter().flat_map(|source| &source.heads);
+    let mut heads = fleet.sources().get(source_of(name)).into_iter().flat_map(|source| &source.heads);
     Ok(Some((heads.find(|head| head.starts_with(text)).map_or(text, String::as_str).to_owned(), goal)))
 }
 

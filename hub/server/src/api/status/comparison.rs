@@ -20,7 +20,7 @@ pub(super) async fn page(
     request: wire::CompareClusterRequest,
 ) -> Reply<wire::CompareClusterResponse> {
     let wire::CompareClusterRequest { cluster, page_token: cursor } = request;
-    let clusters = &caller.state.fleet().clusters;
+    let clusters = caller.state.fleet().clusters();
     let Some(generation) = clusters.get(&cluster).map(|known| known.generation) else {
         return Err(Status::not_found(unknown_cluster(clusters.keys().map(String::as_str), &cluster).to_string()));
     };

@@ -86,7 +86,7 @@ impl FleetQueries {
                 errors: errors.into_iter().map(|error| masked(fleet_wire::error(error), scoped)).collect(),
                 errors_omitted: count(omitted as u64),
                 sources: indexer.sources(index.fleet()).into_iter().filter_map(|one| source(one, scoped)).collect(),
-                recovering: index.fleet().recovery.is_some(),
+                recovering: index.fleet().recovery().is_some(),
             })
         })
         .await
@@ -129,7 +129,7 @@ impl FleetQueries {
             names.retain(|name| Some(name) > page.after.as_ref());
             names.sort();
             let (clusters, next_page_token) = page.fill(names.into_iter().filter_map(|name| {
-                let keys = super::age_recipients::of(&name, index.fleet().clusters.get(&name)?);
+                let keys = super::age_recipients::of(&name, index.fleet().clusters().get(&name)?);
                 Some((name, keys))
             }));
             Ok(wire::ListAgeRecipientsResponse { clusters, next_page_token })

@@ -122,7 +122,7 @@ fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, reader: &Reader, name
         return Err(Status::invalid_argument("the cluster name is empty"));
     }
     let is_visible = visible.is_none_or(|visible| visible.has_cluster(fleet, name));
-    if is_visible && (fleet.clusters.contains_key(name) || reader.knows_cluster(name)?) {
+    if is_visible && (fleet.clusters().contains_key(name) || reader.knows_cluster(name)?) {
         return Ok(());
     }
     Err(Status::not_found(format!(
@@ -142,7 +142,7 @@ fn resolve_bundles(
         return Ok(BTreeSet::new());
     }
     let mut known = reader.bundles()?;
-    known.extend(fleet.bundles.keys().cloned());
+    known.extend(fleet.bundles().keys().cloned());
     known.retain(|name| visible.is_none_or(|visible| visible.has_bundle(fleet, name)));
     let resolve = |name: &String| {
         let is_named = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);

@@ -30,7 +30,7 @@ impl ImageQueries {
         request: wire::ListImagePoliciesRequest,
     ) -> Reply<wire::ListImagePoliciesResponse> {
         let visible = caller.visible();
-        let sources = caller.state.fleet().sources.keys();
+        let sources = caller.state.fleet().sources().keys();
         let sources = sources.filter(|name| visible.as_ref().is_none_or(|one| one.has_whole_source(name))).cloned();
         let request = peer::ImagesRequest { request: request.encode_to_vec().into(), sources: sources.collect() };
         let leader = *self.replicas.leader().borrow();

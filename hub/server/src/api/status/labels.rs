@@ -11,7 +11,7 @@ use crate::api::auth::Caller;
 pub(super) fn list(caller: &Caller, request: &wire::ListLabelsRequest) -> Result<wire::ListLabelsResponse, Status> {
     let page = Page::<(String, String)>::new(request.page_size, &request.page_token, &request.search)?;
     let covered = caller.visible().map(|visible| visible.clusters());
-    let clusters = caller.state.fleet().clusters.values();
+    let clusters = caller.state.fleet().clusters().values();
     let clusters = clusters.filter(|cluster| covered.as_ref().is_none_or(|covered| covered.contains(cluster.number)));
     let mut counts: BTreeMap<(String, String), u32> = BTreeMap::new();
     for label in clusters.flat_map(|cluster| cluster.labels()) {

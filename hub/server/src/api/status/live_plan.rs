@@ -44,11 +44,11 @@ impl<'a> Reach<'a> {
                 "source {source:.200} not found among those that you operate; check --as, and `drover whoami`"
             ))
         };
-        if !fleet.sources.contains_key(source) || operated.as_ref().is_some_and(|scope| !scope.has_source(source)) {
+        if !fleet.sources().contains_key(source) || operated.as_ref().is_some_and(|scope| !scope.has_source(source)) {
             return Err(not_found());
         }
         let catalog = |name: &str| {
-            let head = fleet.sources.get(name).and_then(|known| known.head.as_ref());
+            let head = fleet.sources().get(name).and_then(|known| known.head.as_ref());
             head.and_then(|head| bodies.catalog(&head.catalog)).ok_or_else(|| {
                 Status::failed_precondition(format!("the hub has not read source {name} yet; see `drover get sources`"))
             })
@@ -81,7 +81,7 @@ impl LivePlans {
         let bundles = reach.merged.catalog.bundles.values();
         let used: BTreeSet<&str> = bundles.flat_map(|item| item.spec.variables.keys()).map(String::as_str).collect();
         let is_shown = |key: &str| reach.operated.is_none() || used.contains(key.rsplit('/').next().unwrap_or(key));
-        let all = caller.state.fleet().clusters.iter();
+        let all = caller.state.fleet().clusters().iter();
         let covered = all.filter(|(name, cluster)| Some(*name) > page.after.as_ref() && reach.covers(name, cluster));
         let (clusters, next_page_token) = page.fill(covered.map(|(name, cluster)| {
             let mut variables = cluster.reported_variables().cloned().unwrap_or_default();
@@ -110,7 +110,7 @@ impl LivePlans {
         let admitted = read(caller.clone(), move |caller| {
             let wire::DryRunObjectRequest { cluster, bundle, manifest } = request;
             let reach = Reach::new(&bodies, caller, bundle.split('/').next().unwrap_or_default())?;
-            if !caller.state.fleet().clusters.get(&cluster).is_some_and(|known| reach.covers(&cluster, known)) {
+            if !caller.state.fleet().clusters().get(&cluster).is_some_and(|known| reach.covers(&cluster, known)) {
                 return Err(Status::not_found(format!(
                     "cluster {cluster:.200} not found among those that you operate and that the source may target; \
                      check `drover whoami` and may.clusters"

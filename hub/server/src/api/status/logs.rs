@@ -44,7 +44,7 @@ impl LogQueries {
         request.bundle = deployed_bundle(fleet, &request.cluster, &visible)?;
         caller.authorize(action(&request)).map_err(to_status)?;
         if !fleet.supports(Feature::Logs) {
-            return Err(Status::failed_precondition(Feature::Logs.unsupported_message(fleet.level)));
+            return Err(Status::failed_precondition(Feature::Logs.unsupported_message(fleet.level())));
         }
         let mut log = Box::pin(self.spokes.open_log(request.clone())).await?;
         let first = log.next().await.ok_or(QueryError::WrongAnswer)??;

@@ -27,16 +27,16 @@ pub(in crate::api) fn lenient_bundles(caller: &Caller, names: &[String]) -> (Vec
 
 /// The bundles in the scope; none if there is no name to resolve.
 fn known_bundles<'a>(fleet: &'a Fleet, visible: Option<&Visible>, names: &[String]) -> Vec<&'a str> {
-    let known = fleet.bundles.keys().map(String::as_str).filter(|_| !names.is_empty());
+    let known = fleet.bundles().keys().map(String::as_str).filter(|_| !names.is_empty());
     known.filter(|name| visible.is_none_or(|one| one.has_bundle(fleet, name))).collect()
 }
 
 pub(super) fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, name: &str) -> Result<(), Status> {
     let is_known = |name: &&str| visible.is_none_or(|visible| visible.has_cluster(fleet, name));
-    if fleet.clusters.contains_key(name) && is_known(&name) {
+    if fleet.clusters().contains_key(name) && is_known(&name) {
         return Ok(());
     }
-    Err(to_status(unknown_cluster(fleet.clusters.keys().map(String::as_str).filter(is_known), name)))
+    Err(to_status(unknown_cluster(fleet.clusters().keys().map(String::as_str).filter(is_known), name)))
 }
 
 pub(super) fn selector(text: &str) -> Result<Selector, Status> {

@@ -94,7 +94,7 @@ pub(super) fn select(
     let (fleet, visible) = (caller.state.fleet(), caller.visible());
     let named = names::bundles(fleet, visible.as_ref(), bundles)?;
     let matching: Option<Vec<u32>> = (*selector != Selector::default()).then(|| {
-        fleet.clusters.values().filter(|cluster| cluster.matches_filter(selector)).map(|one| one.number).collect()
+        fleet.clusters().values().filter(|cluster| cluster.matches_filter(selector)).map(|one| one.number).collect()
     });
     let summaries = status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
         let covered = visible.as_ref().map(|visible| visible.clusters_of(name));

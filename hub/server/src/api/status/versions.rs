@@ -88,9 +88,9 @@ impl VersionQueries {
             let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
             let applied = |cluster: &str| {
                 names::check_cluster(fleet, visible.as_ref(), cluster)?;
-                let number = fleet.clusters.get(cluster).map(|known| known.number);
+                let number = fleet.clusters().get(cluster).map(|known| known.number);
                 let number = number.filter(|number| covered.as_ref().is_none_or(|covered| covered.contains(*number)));
-                let content = number.and_then(|number| fleet.applied_content(fleet.bundles.get(&name)?, number));
+                let content = number.and_then(|number| fleet.applied_content(fleet.bundles().get(&name)?, number));
                 number.zip(content.map(|(pair, _)| pair)).ok_or_else(|| {
                     Status::failed_precondition(format!(
                         "cluster {cluster} has not reported {name} as Applied; see `drover explain {cluster}`"

@@ -66,7 +66,7 @@ async fn update(write: &Write, service: &SourceService, fetcher: &Fetcher) -> Re
         };
         policies.push(PolicyUpdate { name, chart, image, write, selection: Some(selection) });
     }
-    let head = state.fleet().sources.get(&config.name).and_then(|source| source.head.as_ref());
+    let head = state.fleet().sources().get(&config.name).and_then(|source| source.head.as_ref());
     let source = config.git_source(head.map(|head| head.commit.clone())).map_err(|error| error.to_string())?;
     let mut reports =
         fetcher.update_images(&ImageUpdate { source, path: config.path.clone(), policies }).await.policies;
@@ -79,7 +79,7 @@ async fn update(write: &Write, service: &SourceService, fetcher: &Fetcher) -> Re
 fn options(query: &Query, config: &SourceConfig, fleet: &Fleet) -> Result<WriteOptions, String> {
     let git = query.spec.git.clone();
     let follows = |reference: &str| git.branch.as_deref() == Some(reference.trim_start_matches("refs/heads/"));
-    let mut others = fleet.sources.iter().filter(|(name, other)| **name != config.name && other.url == config.url);
+    let mut others = fleet.sources().iter().filter(|(name, other)| **name != config.name && other.url == config.url);
     if !follows(&config.reference) && others.any(|(_, other)| follows(&other.reference)) {
         return Err("another source follows git.branch, and a policy edits only its own source; choose another".into());
     }

@@ -25,7 +25,7 @@ impl Preparer {
         rendered: Arc<[(String, Arc<VariantMeta>)]>,
     ) -> Push {
         let state = self.service.log.state();
-        let accepted = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        let accepted = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
         let base = accepted.map(|accepted| accepted.commit.clone());
         let pushed = hub_git::pushed(&self.mirror, base.as_deref(), head, limits::PUSH_COMMITS_MAX).await;
         let pushed = pushed.unwrap_or_default();

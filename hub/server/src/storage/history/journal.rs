@@ -73,7 +73,7 @@ impl Journal {
     pub(crate) fn flush(&self) -> bool {
         let deadline = Instant::now() + Duration::from_secs(limits::HISTORY_FLUSH_SECS_MAX);
         let mut state = self.0.state.lock();
-        let revision = state.pending.to.revision;
+        let revision = state.pending.to.revision();
         state.awaited = revision;
         while state.written.is_none_or(|(written, _)| written < revision) {
             self.0.urged.notify_one();
@@ -95,17 +95,17 @@ impl Journal {
         let is_due = state.written.is_none_or(|(revision, at)| {
             let is_old = at.elapsed() >= Duration::from_secs(limits::HISTORY_IDLE_WRITE_SECS);
             let is_wanted = is_old || state.awaited > revision || !state.pending.records.is_empty();
-            is_wanted && state.pending.to.revision > revision
+            is_wanted && state.pending.to.revision() > revision
         });
         is_due.then(|| state.pending.clone())
     }
 
     pub(super) fn written(&self, batch: Batch) {
         let mut state = self.0.state.lock();
-        let revision = batch.to.revision;
+        let revision = batch.to.revision();
         state.pending.records.retain(|record| record.revision > revision);
         state.cluster_changes = state.pending.records.iter().map(|record| record.cluster_changes.len()).sum();
-        if state.pending.from.revision < revision {
+        if state.pending.from.revision() < revision {
             state.pending.from = batch.to;
         }
         state.written = Some((revision, Instant::now()));

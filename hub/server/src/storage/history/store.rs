@@ -178,21 +178,21 @@ impl Store {
 
     /// Adds records from this replica's log. Returns whether they start a new span.
     pub(super) fn append(&self, Batch { from, to, records }: &Batch) -> Result<bool> {
-        if to.revision == 0 {
+        if to.revision() == 0 {
             return Ok(false);
         }
         self.write(|tables| {
-            let newest = tables.spans.all().iter().rfind(|span| span.epoch == to.epoch);
+            let newest = tables.spans.all().iter().rfind(|span| span.epoch == to.epoch());
             // After a restart, the log is replayed from a snapshot that may be older than the stored or pruned records.
-            let continued = newest.map(|span| span.last).filter(|last| *last >= from.revision);
-            let first = continued.unwrap_or(from.revision);
+            let continued = newest.map(|span| span.last).filter(|last| *last >= from.revision());
+            let first = continued.unwrap_or(from.revision());
             // The empty state of a new hub has no time.
-            let start_unix_millis = match from.revision {
-                0 => records.first().map_or(to.at_unix_millis, |record| record.at_unix_millis),
-                _ => from.at_unix_millis,
+            let start_unix_millis = match from.revision() {
+                0 => records.first().map_or(to.at_unix_millis(), |record| record.at_unix_millis),
+                _ => from.at_unix_millis(),
             };
-            let (last, end_unix_millis) = (to.revision.max(first), to.at_unix_millis);
-            let span = Span { epoch: to.epoch, first, last, start_unix_millis, end_unix_millis };
+            let (last, end_unix_millis) = (to.revision().max(first), to.at_unix_millis());
+            let span = Span { epoch: to.epoch(), first, last, start_unix_millis, end_unix_millis };
             let baseline = continued.is_none().then(|| history::seed(from));
             tables.insert(span, baseline.as_ref(), records.iter().map(|record| &**record))?;
             Ok(baseline.is_some())

@@ -39,7 +39,8 @@ impl Machine {
 
     /// Returns the time of the entry.
     fn apply(&mut self, commands: Vec<Command>) -> u64 {
-        let entry = Entry { parent: self.fleet.revision, at_unix_millis: self.fleet.at_unix_millis + 1_000, commands };
+        let entry =
+            Entry { parent: self.fleet.revision(), at_unix_millis: self.fleet.at_unix_millis() + 1_000, commands };
         self.fleet.apply(&entry).unwrap();
         self.journal.record(&entry, &self.fleet);
         entry.at_unix_millis
@@ -53,11 +54,11 @@ impl Machine {
     /// Publishes a commit and assigns it to one cluster.
     fn deploy(&mut self, commit: &str, cluster: &str) -> u64 {
         let pair = Pair { variant: Digest::of(commit.as_bytes()), variables: Digest::default() };
-        let goal = vec![(pair, self.fleet.names.keys().copied().collect())];
+        let goal = vec![(pair, self.fleet.names().keys().copied().collect())];
         let bundles = [(WEB.to_owned(), DesiredBundle { goal, ..DesiredBundle::default() })].into();
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
         let mut commands = publish::publish(&self.fleet, &head);
-        let clusters = Bits([self.fleet.clusters[cluster].number].into());
+        let clusters = Bits([self.fleet.clusters()[cluster].number].into());
         commands.push(Command::Move(BundleMoves { bundle: WEB.into(), clusters, ..BundleMoves::default() }));
         self.apply(commands)
     }
@@ -156,7 +157,7 @@ fn follows_a_name_through_removal_and_a_number_through_a_restore() {
 
     let mut restored = Machine::at(&backup.recovered(60_000));
     restored.declare(&["a", "b", "z"]);
-    assert_eq!(restored.fleet.clusters["z"].number, machine.fleet.clusters["a"].number);
+    assert_eq!(restored.fleet.clusters()["z"].number, machine.fleet.clusters()["a"].number);
     let third = restored.deploy("c3", "z");
     restored.write(&store);
     let answers = |cluster| [first, removed, second, 30_000, third].map(|time| assigned(&store, cluster, time));

@@ -16,7 +16,7 @@ fn content(fleet: &Fleet, bundle: &Bundle, end: u32) -> Digest {
     let mut numbers: Vec<u32> =
         bundle.goal.iter().take_while(|(cluster, _)| **cluster < end).map(|(_, pair)| *pair).collect();
     numbers.dedup();
-    let pairs: BTreeSet<_> = numbers.into_iter().filter_map(|number| fleet.pairs.pair(number)).collect();
+    let pairs: BTreeSet<_> = numbers.into_iter().filter_map(|number| fleet.pairs().pair(number)).collect();
     Digest::of_parts(pairs.iter().flat_map(|pair| [&pair.variant.0[..], &pair.variables.0[..]]))
 }
 
@@ -28,9 +28,9 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         last: Option<&ReportedRollout>,
     ) -> Option<ReportedRollout> {
         let fleet = self.scan.fleet;
-        let head = fleet.sources.get(self.source)?.head.as_ref()?;
+        let head = fleet.sources().get(self.source)?.head.as_ref()?;
         let end = bundle.goal.last_key().map_or(0, |cluster| cluster + 1);
-        let (source, clusters) = (fleet.notifications.sources.get(self.source), bundle.goal.len() as u64);
+        let (source, clusters) = (fleet.notifications().sources.get(self.source), bundle.goal.len() as u64);
         // The digest takes a pass over the clusters, and only a publish or a cluster's removal changes it.
         let is_seen = source.is_some_and(|one| one.commit == head.commit && one.at_unix_millis == head.at_unix_millis);
         let known = last.and_then(|last| last.goal.clone()).filter(|goal| is_seen && goal.clusters == clusters);

@@ -24,12 +24,16 @@ fn join(hub: &mut Hub) -> Command {
 }
 
 fn assigned(hub: &Hub) -> Option<Pair> {
-    hub.fleet.assigned(&hub.fleet.bundles[WEB], NEWCOMER)
+    hub.fleet.assigned(&hub.fleet.bundles()[WEB], NEWCOMER)
 }
 
 fn revisions(hub: &Hub) -> Vec<BTreeMap<u32, Pair>> {
-    let bundle = &hub.fleet.bundles[WEB];
-    bundle.revisions.iter().map(|revision| hub.fleet.retained_pairs(bundle, GoalId::Revision(revision.id))).collect()
+    let bundle = &hub.fleet.bundles()[WEB];
+    bundle
+        .revisions
+        .iter()
+        .map(|revision| hub.fleet.delivery().retained_pairs(bundle, GoalId::Revision(revision.id)))
+        .collect()
 }
 
 #[test]
@@ -41,7 +45,7 @@ fn newcomer_gets_the_proven_revision_and_no_other_cluster_changes() {
     hub.apply(command).settle();
     assert_eq!(revisions(&hub), expected);
     assert_eq!(assigned(&hub), Some(pair("own1/c")));
-    assert_eq!(hub.fleet.assigned_commit(&hub.fleet.bundles[WEB], NEWCOMER), Some(&*id(1)));
+    assert_eq!(hub.fleet.delivery().assigned_commit(&hub.fleet.bundles()[WEB], NEWCOMER), Some(&*id(1)));
     assert_eq!(hub.fleet.backfill_requests("main"), []);
 }
 
@@ -66,6 +70,6 @@ fn nothing_is_requested_below_the_level_or_of_another_source() {
     let mut hub = awaiting_approval();
     join(&mut hub);
     assert_eq!(hub.fleet.backfill_requests("mai"), []);
-    hub.fleet.level = hub_desired::feature::Feature::Guarantees.level() - 1;
+    hub.fleet.edit_for_test().level = hub_desired::feature::Feature::Guarantees.level() - 1;
     assert_eq!(hub.fleet.backfill_requests("main"), []);
 }

@@ -24,7 +24,7 @@ impl Hub {
     }
 
     fn has_failed(&self) -> bool {
-        !self.fleet.bundles[WEB].rollout.as_ref().unwrap().failed.is_empty()
+        !self.fleet.bundles()[WEB].rollout.as_ref().unwrap().failed.is_empty()
     }
 }
 

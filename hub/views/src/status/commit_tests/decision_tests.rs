@@ -200,7 +200,7 @@ fn approve_only_web(hub: &mut Hub) -> &mut Hub {
 fn depend_at_site(hub: &mut Hub) -> &mut Hub {
     release(add_db(hub).waves(APPROVAL, "", ""));
     let dependency = SiteDependency { bundle: DB.into(), label: "name".into(), backend: Backend::Kubernetes };
-    Arc::make_mut(hub.fleet.bundles.get_mut(WEB).unwrap()).site_dependencies.push(dependency);
+    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).site_dependencies.push(dependency);
     hub.act(RolloutAction::Approve { wave: 0 })
 }
 

@@ -13,7 +13,7 @@ pub(super) fn freeze<'a>(hub: &'a mut Hub, selector: &str) -> &'a mut Hub {
 }
 
 fn expedite(hub: &mut Hub) -> &mut Hub {
-    let goal = hub.fleet.goal_digest(&hub.fleet.bundles[WEB]);
+    let goal = hub.fleet.delivery().goal_digest(&hub.fleet.bundles()[WEB]);
     hub.operate(OperatorAction::Freeze(FreezeAction::Expedite { bundle: WEB.into(), goal }))
 }
 
@@ -21,7 +21,7 @@ fn expedite(hub: &mut Hub) -> &mut Hub {
 #[track_caller]
 fn assert_assigned(hub: &Hub, contents: [&str; 3]) {
     let name = |found| ["one", "two", "three", "four"].into_iter().find(|one| found == Some(pair(one))).unwrap_or("");
-    assert_eq!([0, 1, 2].map(|cluster| name(hub.fleet.assigned(&hub.fleet.bundles[WEB], cluster))), contents);
+    assert_eq!([0, 1, 2].map(|cluster| name(hub.fleet.assigned(&hub.fleet.bundles()[WEB], cluster))), contents);
 }
 
 const SALE: &str = "apiVersion: drover.dev/v1alpha1\nkind: Freeze\nmetadata: {name: sale}\n\
@@ -49,8 +49,8 @@ fn updates_variables_and_removals_wait_until_the_end() {
         let mut hub = Hub::new();
         hub.overrides.insert("c", content);
         assert_assigned(freeze(&mut hub, "name=c").commit(2, "two").settle(), ["two", "two", "one"]);
-        if content.is_empty() && !hub.fleet.bundles[WEB].held.is_empty() {
-            let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles[WEB]));
+        if content.is_empty() && !hub.fleet.bundles()[WEB].held.is_empty() {
+            let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
             hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown });
         }
         let status = hub.advance(119).status(2);
@@ -60,7 +60,7 @@ fn updates_variables_and_removals_wait_until_the_end() {
             "{status:?}"
         );
         assert_eq!(hub.advance(1).settle().status(2).state, Succeeded);
-        assert!(hub.fleet.freezes.is_empty());
+        assert!(hub.fleet.freezes().is_empty());
     }
 }
 
@@ -70,7 +70,7 @@ fn move_to_an_excepted_bundle_waits_for_the_frozen_one() {
     declare(&mut hub, &SALE.replace("reason", "exceptBundles: [new], reason"));
     hub.bundles = [("main/new", "two")].into();
     assert_assigned(hub.publish(2).settle(), ["", "", "one"]);
-    assert_eq!(hub.fleet.bundles["main/new"].assigned.len(), 2);
+    assert_eq!(hub.fleet.bundles()["main/new"].assigned.len(), 2);
     assert_eq!(declare(&mut hub, "").settle().status(2).state, Succeeded);
 }
 
@@ -115,10 +115,10 @@ fn deadlines_stop_for_offline_clusters_and_restart_afterwards() {
     let mut hub = Hub::new();
     hub.waves("", r#", "maxConcurrent": 1"#, r#", "offline": "fail""#).commit(2, "two").healthy("a");
     assert_assigned(freeze(&mut hub, "name!=a").offline(&["b", "c"]).advance(60), ["two", "two", "one"]);
-    let failed = |hub: &Hub| hub.fleet.bundles[WEB].rollout.as_ref().unwrap().failed.0.len();
-    let generation = hub.fleet.clusters["b"].generation;
+    let failed = |hub: &Hub| hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().failed.0.len();
+    let generation = hub.fleet.clusters()["b"].generation;
     assert_eq!(failed(hub.offline(&[]).advance(60).advance(14)), 0);
-    assert_eq!(hub.fleet.clusters["b"].generation, generation + 1);
+    assert_eq!(hub.fleet.clusters()["b"].generation, generation + 1);
     assert_eq!(failed(hub.advance(2)), 1);
 }
 
@@ -132,13 +132,13 @@ fn outdated_assignment_is_released_only_if_the_planner_cannot_replace_it() {
         }
         hub.commit(3, "three");
         let commands = freezes::removals(&hub.fleet, &catalog::Catalog::default());
-        hub.fleet.apply(&Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands }).unwrap();
-        assert!(hub.fleet.bundles[WEB].frozen.parked.contains(2));
-        let generation = hub.fleet.clusters["c"].generation;
+        hub.fleet.apply(&Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands }).unwrap();
+        assert!(hub.fleet.bundles()[WEB].frozen.parked.contains(2));
+        let generation = hub.fleet.clusters()["c"].generation;
         hub.queue.plan_all();
         assert_assigned(hub.advance(0), [expected; 3]);
-        assert!(hub.fleet.bundles[WEB].frozen.parked.is_empty());
-        assert_eq!(hub.fleet.clusters["c"].generation, generation + step, "a replacement skips a generation");
+        assert!(hub.fleet.bundles()[WEB].frozen.parked.is_empty());
+        assert_eq!(hub.fleet.clusters()["c"].generation, generation + step, "a replacement skips a generation");
     }
 }
 

@@ -27,7 +27,7 @@ fn approval_of_an_empty_wave_is_given_in_the_next_and_recorded() {
     hub.policy = r#"{"waves": [{"selector": {"matchLabels": {"name": "x"}}, "approval": "required"}, {}]}"#.into();
     assert!(hub.commit(2, "two").assigns(["one"; 3]));
     assert!(hub.act(RolloutAction::Approve { wave: 1 }).assigns(["two"; 3]));
-    assert!(rollout_records(&hub.fleet, &hub.fleet.bundles[WEB])[0].waves[0].approved.is_some());
+    assert!(rollout_records(&hub.fleet, &hub.fleet.bundles()[WEB])[0].waves[0].approved.is_some());
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn take_chooses_among_the_clusters_that_change() {
         let mut hub = Hub::new();
         hub.policy = r#"{"waves": [{"take": 1, "soak": "10m"}, {}]}"#.into();
         change_only(&mut hub, &changed, "one/tag").publish(2).settle();
-        assert_eq!(hub.fleet.bundles[WEB].rollout.as_ref().unwrap().moved.0.len(), 1, "{changed:?}");
+        assert_eq!(hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().moved.0.len(), 1, "{changed:?}");
     }
 }
 
@@ -69,7 +69,7 @@ fn rollback_passes_over_a_rollout_that_moved_nobody_and_withdraws_what_ran() {
 fn rollback_names_the_clusters_that_its_target_never_reached() {
     let mut hub = Hub::new();
     hub.waves("", APPROVAL, "").commit(2, "two").settle().commit(3, "three").settle();
-    let bundle = &hub.fleet.bundles[WEB];
+    let bundle = &hub.fleet.bundles()[WEB];
     let to = hub.fleet.find_rollback_target(bundle, &id(2)).unwrap();
     let check = RollbackCheck { fleet: &hub.fleet, replica: &hub.replica, name: WEB, bundle, covered: None };
     let named = check.preview(&hub.fleet.rollback_target(bundle, &to).unwrap()).clusters;

@@ -43,7 +43,7 @@ impl Hub {
         while let Some(command) = self.next_scan(subscriptions) {
             dropped += overflow(&self.fleet, &command).values().sum::<usize>();
             let commands = vec![Command::Notify(command)];
-            let entry = Entry { parent: self.fleet.revision, at_unix_millis: self.unix_millis, commands };
+            let entry = Entry { parent: self.fleet.revision(), at_unix_millis: self.unix_millis, commands };
             assert!(entry.encode().len() < limits::ENTRY_BYTES_MAX);
             self.fleet.apply(&Entry::decode(&entry.encode()).unwrap()).unwrap();
         }
@@ -61,7 +61,7 @@ impl Hub {
     fn expect_with(&mut self, subscriptions: &Subscriptions, events: &[&str], statuses: &[&str]) -> &mut Self {
         self.scan_all(subscriptions);
         for (receiver, expected) in [("chat", events), ("git", statuses)] {
-            let queue = self.fleet.notifications.queues.get(receiver).cloned().unwrap_or_default();
+            let queue = self.fleet.notifications().queues.get(receiver).cloned().unwrap_or_default();
             let texts = queue.iter().map(|queued| match &queued.message.subject {
                 Subject::Status { state, .. } => {
                     format!("{:.1} {state:?} {}", queued.message.commit, queued.message.text)
@@ -124,9 +124,9 @@ fn reports_blocked_deletions_and_the_removal_of_a_bundle() {
     let mut hub = Hub::notifying();
     hub.bundles.clear();
     hub.publish(2).expect(&["started", "the deletion guard holds 3 clusters"], &["2 Pending"]);
-    hub.fleet.bundles.remove(WEB);
+    hub.fleet.edit_for_test().bundles.remove(WEB);
     hub.expect(&["succeeded: the bundle was removed"], &["2 Failure no deployment matches"]);
-    assert!(hub.fleet.notifications.bundles.is_empty());
+    assert!(hub.fleet.notifications().bundles.is_empty());
 }
 
 #[test]
@@ -153,16 +153,17 @@ fn a_joining_cluster_is_no_event() {
         hub.publish(3).expect(&[], &["3 Success"]);
         let labels = |name: &str| (name.to_owned(), [("name".to_owned(), name.to_owned())].into());
         hub.apply(publish::declare(&hub.fleet, "main", &["a", "b", "c", "d"].map(labels).into()).unwrap());
-        hub.fleet.clusters.get_mut("d").unwrap().key = Some(Digest::default());
-        let pair = hub.fleet.goal(&hub.fleet.bundles[WEB], 0).unwrap();
+        hub.fleet.edit_for_test().clusters.get_mut("d").unwrap().key = Some(Digest::default());
+        let pair = hub.fleet.goal(&hub.fleet.bundles()[WEB], 0).unwrap();
         let own = Pair { variables: Digest::of(b"d"), ..pair };
-        let (policy, goal) = (hub.fleet.bundles[WEB].policy.clone(), vec![(pair, (0..3).collect()), (own, [3].into())]);
+        let (policy, goal) =
+            (hub.fleet.bundles()[WEB].policy.clone(), vec![(pair, (0..3).collect()), (own, [3].into())]);
         let bundles = [(WEB.to_owned(), DesiredBundle { policy, goal, ..Default::default() })].into();
         let head = publish::Head { source: "main".into(), commit: id(3), bundles, ..Default::default() };
         for command in publish::publish(&hub.fleet, &head) {
             hub.apply(command);
         }
-        assert_eq!(hub.fleet.bundles[WEB].rollout.as_ref().map(|one| one.number), has_waves.then_some(3));
+        assert_eq!(hub.fleet.bundles()[WEB].rollout.as_ref().map(|one| one.number), has_waves.then_some(3));
         hub.expect(&[], &[]).healthy("d").expect(&[], &[]);
     }
 }
@@ -209,7 +210,7 @@ fn no_superseded_commit_stays_pending() {
     let receivers =
         root_subscriptions(&[document("Receiver", "git", "{type: gitea, address: 'https://h', credentials: c}")]);
     hub.expect_with(&receivers, &[], &["6 Canceled the notification was removed"]);
-    let state = &hub.fleet.notifications;
+    let state = hub.fleet.notifications();
     assert!(state.sources.is_empty() && state.bundles.is_empty() && state.statuses.is_empty());
 }
 
@@ -220,14 +221,14 @@ fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
     hub.apply(Command::Level(Feature::Notifications.level())).commit(2, "two");
     let command = Command::Notify(hub.next_scan(&subscriptions).unwrap());
     let accepts = |fleet: &mut Fleet| {
-        fleet.apply(&Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command.clone()] }).is_ok()
+        fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command.clone()] }).is_ok()
     };
     assert!(accepts(&mut hub.fleet) && !accepts(&mut hub.fleet));
     assert!(!accepts(&mut Fleet::new("h")));
-    assert_eq!(hub.fleet.notifications.queues["chat"].len(), 1);
+    assert_eq!(hub.fleet.notifications().queues["chat"].len(), 1);
     hub.fleet = hub.fleet.recovered(hub.unix_millis);
-    assert!(hub.fleet.notifications.is_unused() && hub.next_scan(&subscriptions).is_none());
-    hub.fleet.recovery = None;
+    assert!(hub.fleet.notifications().is_unused() && hub.next_scan(&subscriptions).is_none());
+    hub.fleet.edit_for_test().recovery = None;
     assert_eq!(hub.next_scan(&subscriptions), None, "the source has not been published again");
 }
 
@@ -235,16 +236,16 @@ fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
 fn queues_and_entries_are_bounded() {
     let mut hub = Hub::notifying();
     hub.commit(2, "two");
-    let bundle = Arc::clone(&hub.fleet.bundles[WEB]);
+    let bundle = Arc::clone(&hub.fleet.bundles()[WEB]);
     let mut fresh = (*bundle).clone();
     fresh.history.clear();
     let copies =
         (0..limits::NOTIFICATIONS_QUEUED_MAX + 9).map(|at| (format!("main/copy-{at}"), Arc::new(fresh.clone())));
-    hub.fleet.bundles.extend(copies);
+    hub.fleet.edit_for_test().bundles.extend(copies);
     assert_eq!(hub.scan_all(&subscriptions("")), 10);
-    assert_eq!(hub.fleet.notifications.queues["chat"].len(), limits::NOTIFICATIONS_QUEUED_MAX);
+    assert_eq!(hub.fleet.notifications().queues["chat"].len(), limits::NOTIFICATIONS_QUEUED_MAX);
     hub.scan_all(&Subscriptions::default());
-    assert!(hub.fleet.notifications.queues.is_empty(), "the receivers were removed");
+    assert!(hub.fleet.notifications().queues.is_empty(), "the receivers were removed");
 }
 
 #[test]

@@ -5,12 +5,12 @@ use hub_core::state::rollout::State as Progress;
 use super::*;
 
 pub(super) fn observe(hub: &mut Hub, cluster: &str, observing: bool) {
-    let command = hub.fleet.mode_of_spoke(cluster, hub.fleet.clusters[cluster].session_id(), observing);
+    let command = hub.fleet.mode_of_spoke(cluster, hub.fleet.clusters()[cluster].session_id(), observing);
     hub.apply(command.unwrap());
 }
 
 fn assert_rollout(hub: &Hub, contents: [&str; 3], state: &Progress) {
-    let bundle = &hub.fleet.bundles[WEB];
+    let bundle = &hub.fleet.bundles()[WEB];
     assert_eq!([0, 1, 2].map(|cluster| hub.fleet.assigned(bundle, cluster).unwrap()), contents.map(pair));
     let rollout = bundle.rollout.as_ref().unwrap();
     assert_eq!((&rollout.state, rollout.failed.0.len()), (state, 0));
@@ -52,5 +52,5 @@ fn observing_canary_proves_nothing_until_it_applies() {
 #[test]
 fn observe_mode_is_not_stored_while_a_replica_could_not_read_it() {
     let hub = Hub::at_level(8);
-    assert_eq!(hub.fleet.mode_of_spoke("a", hub.fleet.clusters["a"].session_id(), true), None);
+    assert_eq!(hub.fleet.mode_of_spoke("a", hub.fleet.clusters()["a"].session_id(), true), None);
 }

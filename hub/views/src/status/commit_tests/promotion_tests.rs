@@ -93,7 +93,7 @@ impl Pipeline {
     }
 
     fn request(&self, name: &str, action: RolloutAction) -> OperatorAction {
-        let goal = self.hub.fleet.action_digest(&self.hub.fleet.bundles[name], &action);
+        let goal = self.hub.fleet.action_digest(&self.hub.fleet.bundles()[name], &action);
         OperatorAction::Rollout { bundle: name.into(), goal, action }
     }
 
@@ -104,7 +104,7 @@ impl Pipeline {
     }
 
     fn roll_back(&mut self, name: &str, commit: u32) -> &mut Self {
-        let to = self.hub.fleet.find_rollback_target(&self.hub.fleet.bundles[name], &sha(commit)).unwrap();
+        let to = self.hub.fleet.find_rollback_target(&self.hub.fleet.bundles()[name], &sha(commit)).unwrap();
         self.act(name, RolloutAction::RollBack { to })
     }
 
@@ -113,7 +113,7 @@ impl Pipeline {
         let action = self.request(name, action);
         let request = OperatorRequest { request: "refused".into(), actor: "ann".into(), reason: "why".into(), action };
         let entry =
-            Entry { parent: self.hub.fleet.revision, at_unix_millis: 0, commands: vec![Command::Operator(request)] };
+            Entry { parent: self.hub.fleet.revision(), at_unix_millis: 0, commands: vec![Command::Operator(request)] };
         let refusal = self.hub.fleet.apply(&entry).unwrap_err().to_string();
         assert!(refusal.contains(text), "{refusal}");
         self
@@ -124,7 +124,7 @@ impl Pipeline {
     fn runs(&mut self, versions: [u32; 3]) -> &mut Self {
         let fleet = &self.hub.fleet;
         let found = [(DEV, 0), (STAGING, 1), (PROD, 2)].map(|(name, cluster)| {
-            let assigned = fleet.bundles.get(name).and_then(|bundle| fleet.assigned(bundle, cluster));
+            let assigned = fleet.bundles().get(name).and_then(|bundle| fleet.assigned(bundle, cluster));
             (1..100).find(|version| assigned == Some(content(name, *version))).unwrap_or(0)
         });
         assert_eq!(found, versions, "{:#?}", stages(fleet));
@@ -183,7 +183,7 @@ fn candidates_are_bounded_and_the_soaking_one_survives() {
         pipeline.change(version, &[DEV, STAGING, PROD]);
     }
     let fleet = &pipeline.hub.fleet;
-    for bundle in fleet.bundles.values() {
+    for bundle in fleet.bundles().values() {
         assert!(bundle.stage.as_ref().unwrap().candidates.len() <= limits::CANDIDATES_KEPT);
     }
     assert!(fleet.referenced().contains(&content(PROD, 2).variant));
@@ -193,10 +193,10 @@ fn candidates_are_bounded_and_the_soaking_one_survives() {
 #[test]
 fn sweeping_pairs_keeps_those_of_candidates() {
     let mut pipeline = Pipeline::new([SOAKED, PLAIN, PLAIN]);
-    let pairs = &mut pipeline.release(2).hub.fleet.pairs;
+    let fleet = &mut pipeline.release(2).hub.fleet;
     let mut unused = 100;
-    while !pairs.wants_sweep() {
-        pairs.intern(content(PROD, unused));
+    while !fleet.pairs().wants_sweep() {
+        fleet.edit_for_test().pairs.intern(content(PROD, unused));
         unused += 1;
     }
     let referenced = pipeline.release(3).hub.fleet.referenced();
@@ -245,7 +245,7 @@ fn change_of_a_later_stage_alone_waits_only_for_earlier_commits() {
 fn hotfix_passes_the_earlier_stages_and_older_commits_do_not_follow_it() {
     let mut pipeline = Pipeline::new([SOAKED, PLAIN, GATED]);
     pipeline.release(2).release(3).refuses(PROD, approve(3), "not eligible").act(PROD, hotfix(3)).runs([2, 1, 1]);
-    assert!(pipeline.hub.fleet.audit.back().unwrap().action.ends_with("in main/prod as a hotfix"));
+    assert!(pipeline.hub.fleet.audit().back().unwrap().action.ends_with("in main/prod as a hotfix"));
     pipeline.act(PROD, approve(3)).runs([2, 1, 3]).answers(3, Succeeded, "").pass(60).runs([3, 2, 3]);
     pipeline.release(4).act(STAGING, hotfix(4)).act(PROD, approve(4)).runs([3, 4, 4]);
 }
@@ -287,7 +287,7 @@ fn new_cluster_gets_the_promoted_commit_or_waits() {
     pipeline.release(2).hub.apply(declare);
     pipeline.git(PROD).goal = vec![(content(PROD, 2), [2, 3].into()), (pair("own/values"), [4].into())];
     let fleet = &pipeline.publish(2).hub.fleet;
-    assert_eq!([3, 4].map(|cluster| fleet.assigned(&fleet.bundles[PROD], cluster)), [Some(content(PROD, 1)), None]);
+    assert_eq!([3, 4].map(|cluster| fleet.assigned(&fleet.bundles()[PROD], cluster)), [Some(content(PROD, 1)), None]);
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn pause_rollback_unpin_and_retry_deploy_nothing_unproven() {
     let mut pipeline = Pipeline::new([SOAKED, PLAIN, SOAKED]);
     pipeline.release(2).pass(60).release(3).act(PROD, RolloutAction::Pause).pass(60).runs([3, 3, 2]);
     pipeline.release(4).roll_back(PROD, 1).runs([4, 3, 1]).refuses(PROD, hotfix(4), "pinned");
-    assert!(pipeline.hub.fleet.find_rollback_target(&pipeline.hub.fleet.bundles[PROD], &sha(4)).is_err());
+    assert!(pipeline.hub.fleet.find_rollback_target(&pipeline.hub.fleet.bundles()[PROD], &sha(4)).is_err());
     pipeline.act(PROD, RolloutAction::Unpin).runs([4, 3, 3]).act(PROD, RolloutAction::Abort);
     pipeline.act(PROD, RolloutAction::Retry { cluster: None }).runs([4, 3, 3]);
 }
@@ -334,12 +334,12 @@ fn recovered_hub_promotes_only_commits_that_it_has_read_since() {
     let hub = &mut pipeline.release(2).hub;
     hub.fleet = hub.fleet.clone().recovered(hub.unix_millis);
     for name in CLUSTERS {
-        let (cluster, generation) = (name.to_owned(), hub.fleet.clusters[name].generation);
+        let (cluster, generation) = (name.to_owned(), hub.fleet.clusters()[name].generation);
         let (held, gone) = (Vec::new(), Vec::new());
         hub.apply(Command::Recount(ResyncedCluster { cluster, session: 0, generation, held, gone, is_last: true }));
     }
     hub.operate(OperatorAction::ResumeHub);
-    assert!(pipeline.pass(60).runs([2, 1, 1]).release(3).pass(59).runs([3, 1, 1]).hub.fleet.bundles[PROD].stale);
+    assert!(pipeline.pass(60).runs([2, 1, 1]).release(3).pass(59).runs([3, 1, 1]).hub.fleet.bundles()[PROD].stale);
     pipeline.pass(2).runs([3; 3]);
 }
 
@@ -362,16 +362,16 @@ fn withdrawn_commit_stays_failed_after_a_fix() {
 #[test]
 fn repeated_approval_leaves_the_next_commit_alone() {
     let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
-    let before = pipeline.release(2).release(3).act(PROD, approve(2)).hub.fleet.bundles[PROD].history.len();
+    let before = pipeline.release(2).release(3).act(PROD, approve(2)).hub.fleet.bundles()[PROD].history.len();
     pipeline.act(PROD, approve(2)).act(PROD, hotfix(2)).runs([3, 3, 2]).answers(3, InProgress, "approval");
-    assert_eq!(pipeline.hub.fleet.bundles[PROD].history.len(), before);
+    assert_eq!(pipeline.hub.fleet.bundles()[PROD].history.len(), before);
 }
 
 #[test]
 fn commit_that_was_never_approved_is_no_rollback_target() {
     let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
     let fleet = &pipeline.pass(1).release(2).release(3).act(PROD, approve(3)).release(4).hub.fleet;
-    let is_target = |commit| fleet.find_rollback_target(&fleet.bundles[PROD], &sha(commit)).is_ok();
+    let is_target = |commit| fleet.find_rollback_target(&fleet.bundles()[PROD], &sha(commit)).is_ok();
     assert_eq!([1, 2, 4].map(is_target), [true, false, false]);
 }
 

@@ -6,7 +6,7 @@ use super::*;
 fn rolling_out(on_failure: &str) -> Hub {
     let mut hub = Hub::new();
     for name in ["a", "b"] {
-        hub.fleet.clusters.get_mut(name).unwrap().apply_rules = Some(proto_model::revert::APPLY_RULES);
+        hub.fleet.edit_for_test().clusters.get_mut(name).unwrap().apply_rules = Some(proto_model::revert::APPLY_RULES);
     }
     hub.waves("", "", &format!(r#", "revertIfCutOff": "10m", "onFailure": "{on_failure}""#)).commit(2, "two");
     hub
@@ -19,12 +19,12 @@ fn revert(hub: &mut Hub) -> &mut Hub {
 }
 
 fn attempt(hub: &Hub) -> Option<u64> {
-    hub.fleet.bundles[WEB].permit(0).revert.map(|terms| terms.attempt)
+    hub.fleet.bundles()[WEB].permit(0).revert.map(|terms| terms.attempt)
 }
 
 #[track_caller]
 fn assert_assigned(hub: &Hub, contents: [&str; 3], failed: u64) {
-    let bundle = &hub.fleet.bundles[WEB];
+    let bundle = &hub.fleet.bundles()[WEB];
     assert_eq!([0, 1, 2].map(|cluster| hub.fleet.assigned(bundle, cluster).unwrap()), contents.map(pair));
     assert_eq!(bundle.rollout.as_ref().unwrap().failed.0.len(), failed);
 }
@@ -37,7 +37,7 @@ fn revert_stops_the_wave_until_a_retry_and_old_spokes_are_held() {
         assert_assigned(revert(&mut hub), ["two", "one", "one"], 1);
         assert_eq!(attempt(hub.advance(60).publish(3)), Some(first + retries));
         assert_assigned(hub.act(RolloutAction::Retry { cluster: None }), ["two", "one", "one"], 0);
-        assert_eq!(attempt(&hub), Some(hub.fleet.clusters["a"].generation));
+        assert_eq!(attempt(&hub), Some(hub.fleet.clusters()["a"].generation));
     }
     assert_assigned(hub.settle(), ["two", "two", "one"], 0);
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);

@@ -13,7 +13,7 @@ impl Hub {
     }
 
     fn target(&self, text: &str) -> Result<Digest, String> {
-        self.fleet.find_rollback_target(&self.fleet.bundles[WEB], text)
+        self.fleet.find_rollback_target(&self.fleet.bundles()[WEB], text)
     }
 
     fn roll_back_to(&mut self, commit: u8) -> &mut Self {
@@ -22,7 +22,7 @@ impl Hub {
 
     #[track_caller]
     fn assert_runs(&self, contents: [&str; 3]) {
-        let assigned = [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles[WEB], cluster));
+        let assigned = [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles()[WEB], cluster));
         assert_eq!(assigned, contents.map(|content| (!content.is_empty()).then(|| pair(content))), "{contents:?}");
     }
 
@@ -49,9 +49,9 @@ fn rollback_to_a_commit_restores_its_variables_and_repeating_it_changes_nothing(
     hub.commit(2, "one/1.1").settle().commit(3, "one/1.2").settle().commit(4, "one/1.3").settle();
     hub.roll_back_to(2).settle().assert_runs(["one/1.1"; 3]);
     hub.assert_state(RolloutState::RolledBack, "of commit 22222222");
-    let before = hub.fleet.bundles[WEB].clone();
+    let before = hub.fleet.bundles()[WEB].clone();
     hub.roll_back().roll_back_to(2).settle();
-    assert_eq!((&hub.fleet.bundles[WEB], &*hub.commits()), (&before, "222"));
+    assert_eq!((&hub.fleet.bundles()[WEB], &*hub.commits()), (&before, "222"));
 
     // The next failure returns to what the clusters ran, not to the commit before it.
     hub.act(RolloutAction::Unpin).commit(5, "one/1.4").degrade("a");
@@ -70,7 +70,8 @@ fn rollback_to_a_commit_restores_its_variables_and_repeating_it_changes_nothing(
 fn retained_variables_are_not_collected_and_lost_ones_are_not_offered() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().commit(3, "two/1.2").settle();
-    hub.fleet.pairs.sweep(&hub.fleet.bundles[WEB].assigned.values().copied().collect());
+    let used = hub.fleet.bundles()[WEB].assigned.values().copied().collect();
+    hub.fleet.edit_for_test().pairs.sweep(&used);
     let (old, bodies) = (pair("one/1.0"), hub.fleet.referenced());
     assert!(bodies.contains(&old.variant) && bodies.contains(&old.variables));
     hub.fleet = hub.fleet.clone().with_lost_bodies(&[old.variables].into());
@@ -83,7 +84,7 @@ fn retained_variables_are_not_collected_and_lost_ones_are_not_offered() {
 fn ambiguous_and_untried_targets_are_refused() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().commit(3, "two/2.0").settle().commit(4, "three/3.0").settle();
-    let release = hub.fleet.bundles[WEB].revisions.iter().next().unwrap().release.short();
+    let release = hub.fleet.bundles()[WEB].revisions.iter().next().unwrap().release.short();
     let refusal = hub.target(&release).unwrap_err();
     assert!(refusal.contains("different variables by the commits 22222222, 11111111"), "{refusal}");
     hub.roll_back().commit(5, "four/4.0").commit(6, "five/5.0");
@@ -112,7 +113,7 @@ fn each_cluster_has_the_commit_that_last_changed_it() {
         hub.commit(6 + u8::from(round % 2 == 1), "one/1.1").settle();
     }
     assert_eq!(hub.commits(), "744");
-    assert!(hub.fleet.bundles[WEB].revisions.iter().count() <= crate::limits::RELEASES_KEPT + 1);
+    assert!(hub.fleet.bundles()[WEB].revisions.iter().count() <= crate::limits::RELEASES_KEPT + 1);
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn rollback_returns_the_bundle_to_a_cluster_that_the_release_removed_it_from() {
     let mut hub = Hub::with_tag();
     hub.overrides.insert("c", "");
     hub.commit(2, "one/1.1").settle();
-    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles[WEB]));
+    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
     hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown }).settle();
     hub.assert_runs(["one/1.1", "one/1.1", ""]);
     hub.roll_back().settle().assert_runs(["one/1.0"; 3]);
@@ -145,7 +146,7 @@ fn cluster_that_joined_later_follows_its_peers_or_is_named() {
 fn offline_and_suspended_clusters_are_named_until_they_are_restored() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().suspend("a").offline(&["c"]);
-    let (bundle, to) = (&hub.fleet.bundles[WEB], hub.target("").unwrap());
+    let (bundle, to) = (&hub.fleet.bundles()[WEB], hub.target("").unwrap());
     let check = RollbackCheck { fleet: &hub.fleet, replica: &hub.replica, name: WEB, bundle, covered: None };
     let preview = check.preview(&hub.fleet.rollback_target(bundle, &to).unwrap()).sentence();
     assert_eq!(preview.as_deref(), Some("not rolled back: a (suspended), c (offline)"));
@@ -173,7 +174,7 @@ fn failed_first_release_is_not_called_rolled_back() {
     let mut hub = Hub::empty(LEVEL);
     hub.on_failure("rollback").commit(1, "bad").degrade("a");
     hub.assert_state(RolloutState::Failed, "a was Degraded: bad image; not rolled back: no cluster has an earlier");
-    assert!(hub.fleet.bundles[WEB].history.is_empty() && hub.target("").is_err());
+    assert!(hub.fleet.bundles()[WEB].history.is_empty() && hub.target("").is_err());
     hub.commit(2, "fix").settle().assert_state(RolloutState::Succeeded, "");
 }
 
@@ -193,9 +194,9 @@ fn older_release_is_restored_only_if_its_variables_are_known() {
     let mut hub = Hub::at_level(8);
     hub.on_failure("pause").commit(2, "one/1.1").settle().commit(3, "one/1.2").settle().commit(4, "one/1.3").settle();
     assert!(hub.target("").is_ok() && hub.target(&id(2)).unwrap_err().contains("without its variables"));
-    let assigned = hub.fleet.bundles[WEB].assigned.clone();
+    let assigned = hub.fleet.bundles()[WEB].assigned.clone();
     hub.apply(Command::Level(LEVEL));
-    assert_eq!((&hub.fleet.bundles[WEB].assigned, &*hub.commits()), (&assigned, "444"));
+    assert_eq!((&hub.fleet.bundles()[WEB].assigned, &*hub.commits()), (&assigned, "444"));
     assert!(hub.target(&id(2)).unwrap_err().contains("without its variables"));
     assert_eq!(hub.target(&id(3)), hub.target(""));
     hub.roll_back().settle().roll_back().settle().assert_runs(["one/1.2"; 3]);
@@ -204,9 +205,9 @@ fn older_release_is_restored_only_if_its_variables_are_known() {
     let mut hub = Hub::at_level(8);
     hub.on_failure("pause").commit(2, "two").settle().commit(3, "three").settle().commit(4, "four").settle();
     hub.apply(Command::Level(LEVEL)).commit(5, "five").settle().roll_back_to(2).settle().assert_runs(["two"; 3]);
-    let number = hub.fleet.bundles[WEB].rollout.as_ref().unwrap().number;
+    let number = hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().number;
     hub.roll_back_to(2).roll_back();
-    assert_eq!((hub.fleet.bundles[WEB].rollout.as_ref().unwrap().number, &*hub.commits()), (number, "222"));
+    assert_eq!((hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().number, &*hub.commits()), (number, "222"));
     hub.roll_back_to(4).settle().assert_runs(["four"; 3]);
 }
 

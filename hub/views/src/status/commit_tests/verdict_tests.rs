@@ -31,7 +31,7 @@ impl Hub {
 
     /// The deletions that the canary may make, and the names of the objects that it must keep.
     fn canary_permit(&self) -> (u64, Vec<String>) {
-        let permit = self.fleet.bundles[WEB].permit(0);
+        let permit = self.fleet.bundles()[WEB].permit(0);
         (permit.deletions, permit.keep.into_iter().map(|object| object.name).collect())
     }
 }
@@ -105,14 +105,16 @@ fn power_cut_during_the_update_renews_the_deadline_once() {
 fn rollback_keeps_what_may_be_another_bundles_or_exceeds_the_fleets_limit() {
     for is_taken_over in [true, false] {
         let mut hub = Hub::new();
-        hub.fleet.clusters.get_mut("a").unwrap().apply_rules = Some(APPLY_RULES);
+        hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(APPLY_RULES);
         hub.on_failure("rollback").commit(2, "extra");
-        let bundle = Arc::make_mut(hub.fleet.bundles.get_mut(WEB).unwrap());
+        let mut edit = hub.fleet.edit_for_test();
+        let bundle = Arc::make_mut(edit.bundles.get_mut(WEB).unwrap());
         if is_taken_over {
             bundle.releases.back_mut().unwrap().took_over.entry(pair("extra").variant).or_default().0.insert(0);
         } else {
             bundle.deleted.insert(1, vec![(hub.unix_millis / 3_600_000, 1_000)]);
         }
+        drop(edit);
         assert!(hub.degrade("a").assigns(["one"; 3]));
         assert_eq!(hub.canary_permit(), (0, vec!["extra".into()]));
     }
@@ -171,7 +173,7 @@ fn wave_with_take_tries_one_other_canary_and_no_more() {
     let mut hub = Hub::new();
     hub.policy = r#"{"waves": [{"take": 1}, {}]}"#.into();
     hub.commit(2, "two");
-    let updated = |hub: &Hub| hub.fleet.bundles[WEB].rollout.as_ref().unwrap().moved.0.clone();
+    let updated = |hub: &Hub| hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().moved.0.clone();
     for _ in 0..3 {
         for cluster in updated(&hub) {
             hub.judge(CLUSTERS[cluster as usize], Verdict::NoEvidence);
@@ -193,7 +195,7 @@ fn broken_cluster_delays_neither_other_rollbacks_nor_the_fix() {
 /// Release two adds a protected object and fails at the canary, whose spoke has these apply rules.
 fn fail_with_new_claim(apply_rules: u32) -> Hub {
     let mut hub = Hub::new();
-    hub.fleet.clusters.get_mut("a").unwrap().apply_rules = Some(apply_rules);
+    hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(apply_rules);
     hub.content("one", &["web"]);
     hub.content("two", &["web", "extra", "claim"]);
     hub.content("fix", &["web", "claim"]);
@@ -210,7 +212,7 @@ fn rollback_keeps_a_new_claim_until_its_deletion_is_approved() {
     hub.keeps("a").assert_state(RolloutState::RolledBack, "");
     assert_eq!(hub.commit(3, "other").canary_permit(), (0, vec!["claim".into()]));
     hub.keeps("a");
-    let shown = held_digest(&held(&hub.fleet, &hub.fleet.bundles[WEB]));
+    let shown = held_digest(&held(&hub.fleet, &hub.fleet.bundles()[WEB]));
     hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown });
     assert_eq!(hub.canary_permit(), (1, vec![]));
 }

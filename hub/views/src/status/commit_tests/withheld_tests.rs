@@ -3,7 +3,7 @@
 use super::*;
 
 fn runs(hub: &Hub) -> [Option<Pair>; 3] {
-    [0, 1, 2].map(|cluster| hub.fleet.assigned(&hub.fleet.bundles[WEB], cluster))
+    [0, 1, 2].map(|cluster| hub.fleet.assigned(&hub.fleet.bundles()[WEB], cluster))
 }
 
 fn each(contents: [&str; 3]) -> [Option<Pair>; 3] {
@@ -11,7 +11,7 @@ fn each(contents: [&str; 3]) -> [Option<Pair>; 3] {
 }
 
 fn roll_back(hub: &mut Hub) {
-    let to = hub.fleet.find_rollback_target(&hub.fleet.bundles[WEB], "").unwrap();
+    let to = hub.fleet.find_rollback_target(&hub.fleet.bundles()[WEB], "").unwrap();
     hub.act(RolloutAction::RollBack { to }).settle();
 }
 
@@ -24,7 +24,7 @@ fn withheld_cluster_keeps_its_release_and_catches_up() {
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
     let holds: Vec<_> = views.map(|view| view.hold.map(|hold| hold.kind)).collect();
     assert_eq!(holds, [None, None, Some(HoldKind::ClusterValue)]);
-    let bundle = &hub.fleet.bundles[WEB];
+    let bundle = &hub.fleet.bundles()[WEB];
     assert_eq!(Vec::from_iter(bundle.proven.keys().copied()), [0, 1]);
     assert_eq!(changes::rollout_transitions(&hub.fleet, bundle).len(), 2);
     hub.overrides.clear();
@@ -48,7 +48,7 @@ fn first_values_add_no_revision_and_a_rollback_lends_none() {
     hub.on_failure("pause").commit(1, "one/a").settle();
     hub.overrides.insert("b", "one/b");
     hub.publish(1).settle();
-    assert_eq!(hub.fleet.bundles[WEB].revisions.iter().count(), 1);
+    assert_eq!(hub.fleet.bundles()[WEB].revisions.iter().count(), 1);
     hub.overrides.insert("b", "withheld");
     hub.commit(2, "two/a").settle();
     roll_back(&mut hub);

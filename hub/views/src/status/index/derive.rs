@@ -116,7 +116,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         tracker: &mut BundleTracker,
     ) -> RoaringBitmap {
         let (fleet, mut changed) = (self.fleet, RoaringBitmap::new());
-        let bundle = fleet.bundles.get(name).map(|bundle| &**bundle);
+        let bundle = fleet.bundles().get(name).map(|bundle| &**bundle);
         self.holds.set_scope(stale.clone());
         for number in stale {
             let row = bundle.zip(self.cluster_state(number)).and_then(|(bundle, state)| {
@@ -222,7 +222,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             connection: connection_state,
             severity: totals.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
             hold,
-            suspended: self.fleet.has_suspension(name, None),
+            suspended: self.fleet.holds().has_suspension(name, None),
             deployments: totals.deployments,
             unhealthy_deployments: totals.unhealthy,
             message: totals.worst.and_then(|(bundle, row)| describe(bundle, row)).unwrap_or_default(),

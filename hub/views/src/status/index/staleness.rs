@@ -52,7 +52,7 @@ impl<'a> FleetChanges<'a> {
         let mut found = Self {
             outdated_in: (&was.offline ^ &is.offline) | (&was.disconnected ^ &is.disconnected),
             are_outdated_stale: was.is_impaired != is.is_impaired
-                || changed_keys(&before.lost, &fleet.lost).next().is_some(),
+                || changed_keys(before.lost(), fleet.lost()).next().is_some(),
             has_new_calendar: !inputs.has_same_calendar(inputs_before),
             has_new_connectivity: was != is,
             recheck: replica.recheck,
@@ -60,8 +60,8 @@ impl<'a> FleetChanges<'a> {
         };
         found.compare_clusters(before, fleet);
         found.compare_freezes(before, fleet);
-        let number = |name: &String| fleet.clusters.get(name).map(|cluster| cluster.number);
-        let names = replica.clusters.iter().chain(changed_keys(&before.suspensions, &fleet.suspensions));
+        let number = |name: &String| fleet.clusters().get(name).map(|cluster| cluster.number);
+        let names = replica.clusters.iter().chain(changed_keys(before.suspensions(), fleet.suspensions()));
         found.clusters.extend(names.filter_map(number));
         for (cluster, bundle) in &replica.reports {
             if let Some(number) = number(cluster) {
@@ -70,9 +70,9 @@ impl<'a> FleetChanges<'a> {
         }
         let has_new_gap = |name: &String| {
             let gap = |source: &Source| source.head.as_ref()?.gap.clone();
-            before.sources.get(name).and_then(gap) != fleet.sources.get(name).and_then(gap)
+            before.sources().get(name).and_then(gap) != fleet.sources().get(name).and_then(gap)
         };
-        if changed_keys(&before.sources, &fleet.sources).any(has_new_gap) {
+        if changed_keys(before.sources(), fleet.sources()).any(has_new_gap) {
             found.holds.extend([HoldKind::Guard, HoldKind::Rendering]);
         }
         found.holds.extend(found.has_new_calendar.then_some(HoldKind::Window));
@@ -82,12 +82,12 @@ impl<'a> FleetChanges<'a> {
     }
 
     fn compare_clusters(&mut self, before: &Fleet, fleet: &Fleet) {
-        if (before.epoch, before.level, &before.recovery) != (fleet.epoch, fleet.level, &fleet.recovery) {
-            self.clusters.extend(fleet.names.keys().copied());
+        if (before.epoch(), before.level(), before.recovery()) != (fleet.epoch(), fleet.level(), fleet.recovery()) {
+            self.clusters.extend(fleet.names().keys().copied());
         }
         // These counters change with each assignment and connection, and no row shows them.
         let shown = |cluster: &Cluster| Cluster { generation: 0, session: 0, presented: 0, ..cluster.clone() };
-        for change in before.clusters.diff(&fleet.clusters) {
+        for change in before.clusters().diff(fleet.clusters()) {
             match change {
                 DiffItem::Add(_, cluster) | DiffItem::Remove(_, cluster) => {
                     self.clusters.insert(cluster.number);
@@ -102,7 +102,7 @@ impl<'a> FleetChanges<'a> {
     }
 
     fn compare_freezes(&mut self, before: &Fleet, fleet: &Fleet) {
-        for change in before.freezes.diff(&fleet.freezes) {
+        for change in before.freezes().diff(fleet.freezes()) {
             self.clusters |= match change {
                 DiffItem::Add(_, freeze) | DiffItem::Remove(_, freeze) => freeze.clusters.0.clone(),
                 DiffItem::Update { old: (_, old), new: (_, new) } if old.phase == new.phase => {
@@ -155,10 +155,10 @@ impl BundleTracker {
             self.stale |= &table.all;
             self.is_rollout_stale = true;
         }
-        if before.live_fields.get(name) != fleet.live_fields.get(name) {
+        if before.live_fields().get(name) != fleet.live_fields().get(name) {
             self.stale |= &table.all;
         }
-        let (old, new) = (before.bundles.get(name), fleet.bundles.get(name));
+        let (old, new) = (before.bundles().get(name), fleet.bundles().get(name));
         let site_waits = new.map(|new| dependencies::site_waits(fleet, name, new)).unwrap_or_default();
         self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
         // A soak ends with the mere passing of time.

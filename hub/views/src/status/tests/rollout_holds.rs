@@ -17,11 +17,11 @@ fn place(wave: u32) -> WaveGroup {
 impl Fixture {
     /// The hold on the off-goal cluster, after `change` has set up the rollout.
     fn rollout_hold(&mut self, change: impl FnOnce(&mut Rollout)) -> String {
-        let mut bundle = (*self.fleet.bundles["main/web"]).clone();
+        let mut bundle = (*self.fleet.bundles()["main/web"]).clone();
         let mut rollout = Rollout::new(1, Digest::default(), Digest::default(), serde_json::from_str(POLICY).unwrap());
         change(&mut rollout);
         bundle.rollout = Some(Arc::new(rollout));
-        self.fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+        self.fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
         self.hold()
     }
 }
@@ -87,9 +87,9 @@ fn blocked_release_shows_a_readable_reason() {
     assert_eq!(fixture.rollout_hold(block), format!("{prefix}, was aborted or was rolled back earlier; {next}"));
 
     fixture.rollout_hold(|rollout| rollout.failed = Bits([0].into()));
-    let mut bundle = (*fixture.fleet.bundles["main/web"]).clone();
+    let mut bundle = (*fixture.fleet.bundles()["main/web"]).clone();
     bundle.history.push_back(fixture.fleet.rollout_record(&bundle, bundle.rollout.as_ref().unwrap(), 1));
-    fixture.fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+    fixture.fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
     assert_eq!(fixture.rollout_hold(block), format!("{prefix} on a; {next}"));
     let shown = rollouts(&fixture.fleet, &fixture, &[]).remove(0).rollout;
     assert!(matches!(&shown.state, State::Aborted(by) if by.reason.ends_with("failed on a")), "{shown:?}");

@@ -46,10 +46,10 @@ struct Update<'a> {
 
 impl VersionTable {
     pub(super) fn update(&mut self, fleet: &Fleet, bundle: &Arc<Bundle>, bodies: &dyn Bodies) {
-        if (self.seen.1, self.seen.2) != (fleet.level, fleet.epoch) || self.seen.0.charts != bundle.charts {
+        if (self.seen.1, self.seen.2) != (fleet.level(), fleet.epoch()) || self.seen.0.charts != bundle.charts {
             *self = Self::default();
         }
-        let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.level, fleet.epoch));
+        let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.level(), fleet.epoch()));
         let mut stale = mem::take(&mut self.missing);
         if !Arc::ptr_eq(&old, bundle) {
             let applied = fleet.applied_clusters(bundle);
@@ -97,7 +97,7 @@ impl VersionTable {
             // It was installed before an upgrade or a recovery of the hub.
             None => bundle.installed.contains(cluster).then(|| self.unknown("")),
         };
-        let partial = fleet.partial_content(bundle, cluster).into_iter();
+        let partial = fleet.delivery().partial_content(bundle, cluster).into_iter();
         let mut partial: BTreeSet<_> = partial.map(|content| self.version(update, cluster, content)).collect();
         partial.extend(bundle.applied.is_truncated(cluster).then(|| self.unknown("")));
         partial.retain(|version| Some(version) != applied.as_ref());
@@ -122,7 +122,7 @@ impl VersionTable {
     }
 
     fn read<'a>(&mut self, update: &mut Update<'a>, (pair, commit): Deployed<'a>) -> Option<Arc<Version>> {
-        if update.fleet.lost.contains_key(&pair) {
+        if update.fleet.lost().contains_key(&pair) {
             return None;
         }
         let template = self.templates.get(&pair.variant, update.bodies)?;

@@ -64,7 +64,7 @@ impl World {
     }
 
     fn apply(&mut self, command: Command) {
-        self.fleet.apply(&Entry { parent: self.fleet.revision, at_unix_millis: 1, commands: vec![command] }).unwrap();
+        self.fleet.apply(&Entry { parent: self.fleet.revision(), at_unix_millis: 1, commands: vec![command] }).unwrap();
     }
 
     fn run(&mut self) {
@@ -109,8 +109,8 @@ impl World {
     }
 
     fn report(&mut self, cluster: &str, sync: Sync, suspended: bool) {
-        let known = &self.fleet.clusters[cluster];
-        let pair = self.fleet.assigned(&self.fleet.bundles[WEB], known.number).unwrap();
+        let known = &self.fleet.clusters()[cluster];
+        let pair = self.fleet.assigned(&self.fleet.bundles()[WEB], known.number).unwrap();
         let report = Report {
             bundle: WEB.into(),
             generation: known.generation,
@@ -191,14 +191,14 @@ fn applied_content_outlives_the_history_and_a_sweep() {
     }
     let sweep = |world: &mut World, tag: u32| {
         for number in 0..3_000_u32 {
-            world.fleet.pairs.intern(Pair { variables: Digest::of(&number.to_be_bytes()), ..unused });
+            world.fleet.edit_for_test().pairs.intern(Pair { variables: Digest::of(&number.to_be_bytes()), ..unused });
         }
         world.release(tag, "last");
         world.fleet.referenced()
     };
     let kept = sweep(&mut world, 1_000);
     assert!(kept.contains(&first.variant) && !kept.contains(&unused.variant));
-    assert_eq!(world.fleet.bundles[WEB].charts.values().collect::<Vec<_>>(), ["web-1.0.0"]);
+    assert_eq!(world.fleet.bundles()[WEB].charts.values().collect::<Vec<_>>(), ["web-1.0.0"]);
     world.report("b", Sync::Applied, false);
     assert_eq!(world.shown(), "web:1 c1 a, web:1000 last b");
     world.report("a", Sync::Applied, false);
@@ -214,7 +214,7 @@ fn unknown_content_is_marked_until_it_is_known() {
     assert_eq!(world.shown(), "?  a, ? c2 b");
     world.bodies.insert(second.variant, body);
     assert_eq!(world.shown(), "?  a, web:2 c2 b");
-    assert!(world.fleet.bundles[WEB].applied.is_empty(), "older replicas cannot read it");
+    assert!(world.fleet.bundles()[WEB].applied.is_empty(), "older replicas cannot read it");
     world.apply(Command::Level(LEVEL));
     world.release(3, "c3");
     assert_eq!(world.shown(), "?  a, web:2 c2 b");

@@ -55,7 +55,8 @@ impl World {
     }
 
     pub(crate) fn operator_freezes(&self) -> Vec<String> {
-        let started = self.hub.committed.freezes.values().filter(|freeze| freeze.actor.is_some() && freeze.is_active());
+        let started =
+            self.hub.committed.freezes().values().filter(|freeze| freeze.actor.is_some() && freeze.is_active());
         started.map(|freeze| freeze.name.clone()).collect()
     }
 
@@ -79,7 +80,7 @@ impl World {
 
     fn steer(&self, name: String, verb: Verb) -> Result<OperatorAction, String> {
         let fleet = &self.hub.committed;
-        let bundle = fleet.bundles.get(&name).ok_or("bundle not found")?;
+        let bundle = fleet.bundles().get(&name).ok_or("bundle not found")?;
         let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running);
         let action = match verb {
             Verb::ApproveDeletions => {
@@ -89,7 +90,7 @@ impl World {
             }
             Verb::ExpediteThroughFreeze => {
                 return Ok(OperatorAction::Freeze(FreezeAction::Expedite {
-                    goal: fleet.goal_digest(bundle),
+                    goal: fleet.delivery().goal_digest(bundle),
                     bundle: name,
                 }));
             }

@@ -125,7 +125,7 @@ impl World {
 
     fn approve_force_push(&mut self) {
         let accepted =
-            self.hub.committed.sources.get(SOURCE).and_then(|source| commit_number(&source.head.as_ref()?.commit));
+            self.hub.committed.sources().get(SOURCE).and_then(|source| commit_number(&source.head.as_ref()?.commit));
         if accepted.is_none_or(|accepted| self.script.source.head.includes(accepted)) {
             return;
         }
@@ -137,7 +137,7 @@ impl World {
     }
 
     pub(super) fn assignable_clusters(&self) -> Vec<ClusterFacts> {
-        let assignable = self.hub.committed.clusters.iter().filter(|(_, cluster)| cluster.is_assignable());
+        let assignable = self.hub.committed.clusters().iter().filter(|(_, cluster)| cluster.is_assignable());
         assignable.map(|(name, cluster)| publish::cluster_facts(name, cluster)).collect()
     }
 
@@ -145,7 +145,7 @@ impl World {
     fn compute_goals(&mut self, parsed: &ParsedCommit) -> (Goals<BundleUpdate>, Vec<Command>) {
         let inputs = Inputs {
             catalog: &parsed.catalog,
-            common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level),
+            common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level()),
             source_recipes: &parsed.recipes,
             clusters: &self.script.source.clusters.clone(),
             renderings: &Renderings::default(),

@@ -72,7 +72,7 @@ impl World {
             message: summary.message,
             ..RolloutRow::default()
         };
-        let Some(bundle) = fleet.bundles.get(name) else { return row };
+        let Some(bundle) = fleet.bundles().get(name) else { return row };
         let Some(view) = status::rollouts(fleet, replica, std::slice::from_ref(name)).pop() else { return row };
         let remaining = RollbackCheck { fleet, replica, name, bundle, covered: None }.remaining();
         RolloutRow {

@@ -10,7 +10,7 @@ use proto_wire::{status as wire, timestamp};
 use crate::api::status::fleet_wire::{backend, count, health, hold, sync};
 
 pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire::Recovery> {
-    fleet.recovery.as_ref().map(|recovery| wire::Recovery {
+    fleet.recovery().map(|recovery| wire::Recovery {
         start_time: timestamp(recovery.at_unix_millis),
         state_time: timestamp(recovery.state_unix_millis),
         unreported_clusters: count(
@@ -107,7 +107,7 @@ pub(super) fn bundle(view: status::BundleSummary) -> wire::BundleDetails {
 }
 
 pub(in crate::api) fn join_tokens(fleet: &Fleet) -> Vec<wire::JoinToken> {
-    let tokens = fleet.tokens.values().map(|state| {
+    let tokens = fleet.tokens().values().map(|state| {
         let used = u32::try_from(state.used.len()).unwrap_or(u32::MAX);
         wire::JoinToken {
             id: state.token.id.clone(),
@@ -128,7 +128,7 @@ pub(super) fn defect(defect: Defect) -> wire::Defect {
 }
 
 pub(in crate::api) fn audit_log(fleet: &Fleet) -> Vec<wire::AuditRecord> {
-    let records = fleet.audit.iter().map(|line| wire::AuditRecord {
+    let records = fleet.audit().iter().map(|line| wire::AuditRecord {
         time: timestamp(line.at_unix_millis),
         actor: line.actor.clone(),
         action: line.action.clone(),

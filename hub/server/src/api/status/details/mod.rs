@@ -156,7 +156,7 @@ fn rollouts_with_state(
     bundles: &[String],
 ) -> Result<Vec<wire::RolloutDetails>, Status> {
     let has_defect = |bundle: &str| {
-        let source = bundle.split('/').next().and_then(|name| caller.state.fleet().sources.get(name));
+        let source = bundle.split('/').next().and_then(|name| caller.state.fleet().sources().get(name));
         let head = source.and_then(|source| source.head.as_ref());
         head.is_some_and(|head| views.status.defects(&head.defects).contains_key(bundle))
     };

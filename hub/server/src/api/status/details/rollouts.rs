@@ -19,7 +19,7 @@ const SINGLE_WAVE: &str = "all clusters";
 /// The rollouts of `bundles`, or of all bundles if it is empty, sorted by name. Only named bundles get their history.
 pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -> Vec<RolloutDetails> {
     let with_waves = status::rollouts(fleet, store, bundles).into_iter().map(|view| {
-        let Some(bundle) = fleet.bundles.get(&view.bundle) else { return rollout(view) };
+        let Some(bundle) = fleet.bundles().get(&view.bundle) else { return rollout(view) };
         let rollout = with_unrestored(store, fleet, &Coverage::Full, rollout(view));
         if bundles.is_empty() { rollout } else { with_history(fleet, bundle, rollout) }
     });
@@ -27,7 +27,7 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -
         bundle.rollout.is_none() && (bundles.is_empty() || bundles.iter().any(|one| one == name))
     };
     let at_once = status::rollout_summaries_where(fleet, store, is_at_once).into_iter().filter_map(|summary| {
-        let bundle = fleet.bundles.get(&summary.bundle)?;
+        let bundle = fleet.bundles().get(&summary.bundle)?;
         let rollout = all_at_once(store, bundle, summary, |_| true);
         Some(if bundles.is_empty() { rollout } else { with_releases(bundle, rollout) })
     });
@@ -43,7 +43,7 @@ pub(super) fn with_unrestored(
     coverage: &Coverage,
     rollout: RolloutDetails,
 ) -> RolloutDetails {
-    let Some(bundle) = fleet.bundles.get(&rollout.bundle) else { return rollout };
+    let Some(bundle) = fleet.bundles().get(&rollout.bundle) else { return rollout };
     let covered = if let Coverage::Part(covered) = coverage { Some(covered) } else { None };
     let found = RollbackCheck { fleet, replica: store, name: &rollout.bundle, bundle, covered }.remaining();
     let cluster = |UnrestoredCluster { cluster, obstacle, message }| wire::NotRolledBack {

@@ -55,7 +55,7 @@ fn partial(
     whole: RolloutDetails,
 ) -> Option<RolloutDetails> {
     let (name, (visible, Coverage::Part(covered))) = (&whole.bundle, scope) else { return None };
-    let bundle = fleet.bundles.get(name)?;
+    let bundle = fleet.bundles().get(name)?;
     let mut own = match status::rollout_within(fleet, store, name, covered) {
         Some(view) => {
             let own = RolloutDetails {

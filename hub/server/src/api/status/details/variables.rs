@@ -28,7 +28,7 @@ pub(super) fn origins(
     let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
     let decode = |source: &Source| bodies.catalog(&source.head.as_ref()?.catalog);
     let catalogs: BTreeMap<&str, Catalog> =
-        fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
+        fleet.sources().iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
     let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);
     let common = SharedDeclarations::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
     let mut out = Vec::new();
@@ -36,7 +36,7 @@ pub(super) fn origins(
         let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
             continue;
         };
-        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles.get(&one.bundle)) else {
+        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles().get(&one.bundle)) else {
             continue;
         };
         let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));

@@ -70,7 +70,7 @@ impl Views {
         let (bundles, _) = names::lenient_bundles(caller, &bundles);
         let only = std::slice::from_ref(&request.cluster);
         let found = self.clusters(fleet, caller.visible().as_ref(), only, &bundles).pop();
-        let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
+        let (Some(view), Some(known)) = (found, fleet.clusters().get(&request.cluster)) else {
             return Err(Status::not_found(format!(
                 "cluster {:?} not found; list clusters with `drover cluster list`",
                 request.cluster
@@ -134,7 +134,7 @@ impl Views {
 
     pub(in crate::api) fn sources(&self, caller: &Caller) -> Vec<wire::SourceDetails> {
         let fleet = caller.state.fleet();
-        let sources = fleet.sources.iter().map(|(name, source)| {
+        let sources = fleet.sources().iter().map(|(name, source)| {
             let head = source.head.as_ref();
             let found = head.and_then(|head| self.bodies.defects(&head.defects)).unwrap_or_default();
             wire::SourceDetails {
@@ -151,7 +151,7 @@ impl Views {
             }
         });
         // Also list declared sources that could not be added to the log, with their errors.
-        let others = self.status.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
+        let others = self.status.source_names().into_iter().filter(|name| !fleet.sources().contains_key(name));
         let others = others.filter_map(|source| {
             let error = self.status.source_error(&source)?;
             Some(wire::SourceDetails { name: source, error, ..wire::SourceDetails::default() })
@@ -161,9 +161,9 @@ impl Views {
 
     /// Rendering notes for the bundles in `view`, from the current heads of their sources.
     fn notes(&self, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
-        let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
+        let head = |name: &str| fleet.sources().get(name)?.head.as_ref();
         let stored: BTreeMap<&str, Defects> = fleet
-            .sources
+            .sources()
             .keys()
             .filter_map(|name| Some((&**name, self.bodies.defects(&head(name)?.defects)?)))
             .collect();

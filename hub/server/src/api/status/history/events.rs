@@ -122,7 +122,7 @@ impl<'a> Query<'a> {
     /// Does not check the scope.
     pub(super) fn has_cluster(&self, name: &str) -> bool {
         let is_selected =
-            |selector: &Selector| self.fleet.clusters.get(name).is_some_and(|known| known.matches_filter(selector));
+            |selector: &Selector| self.fleet.clusters().get(name).is_some_and(|known| known.matches_filter(selector));
         (self.clusters.is_empty() || self.clusters.contains(name)) && self.selector.as_ref().is_none_or(is_selected)
     }
 
@@ -163,7 +163,7 @@ fn to_wire(fleet: &Fleet, id: String, event: Event) -> wire::Event {
     let Event { at_unix_millis, kind, message, source, commit, bundles, cluster, actor, reason, push, .. } = event;
     let commits = push.commits.into_iter().map(|PushedCommit { id, author, subject, unix_secs }| wire::Commit {
         source: source.clone(),
-        url: fleet.sources.get(&source).and_then(|known| commit_url(&known.url, &id)).unwrap_or_default(),
+        url: fleet.sources().get(&source).and_then(|known| commit_url(&known.url, &id)).unwrap_or_default(),
         id,
         author,
         subject,

@@ -86,8 +86,8 @@ impl World {
     /// Joined and connected clusters, without bundles.
     pub(super) fn new(seed: u64, size: usize) -> Self {
         let (replica, changes, declared, bundles) = Default::default();
-        let (random, fleet, queue) = (Random(seed), Fleet::new("h"), ProposalQueue::new());
-        let fleet = Fleet { level: hub_desired::feature::LEVEL, ..fleet };
+        let (random, queue) = (Random(seed), ProposalQueue::new());
+        let fleet = Fleet::at_level("h", hub_desired::feature::LEVEL);
         let mut world =
             Self { random, fleet, replica, changes, queue, declared, bundles, size, now_millis: 1, serial: 0 };
         let (url, reference, path) = Default::default();
@@ -107,7 +107,7 @@ impl World {
     /// Applies one log entry, and returns whether there was one.
     pub(super) fn apply_entry(&mut self) -> bool {
         let unix_millis = 1_700_000_000_000 + self.now_millis;
-        let away = self.fleet.clusters.iter().filter(|(name, _)| !self.is_connected(name));
+        let away = self.fleet.clusters().iter().filter(|(name, _)| !self.is_connected(name));
         let offline: roaring::RoaringBitmap = away.map(|(_, cluster)| cluster.number).collect();
         let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
         self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(unix_millis / 60_000));
@@ -145,7 +145,7 @@ impl World {
     }
 
     fn connect(&mut self, cluster: &str, connected: bool) {
-        if self.fleet.clusters.get(cluster).is_some_and(|known| known.key.is_none()) {
+        if self.fleet.clusters().get(cluster).is_some_and(|known| known.key.is_none()) {
             let key = Digest::of(cluster.as_bytes());
             self.queue.push(Command::Enrol { cluster: cluster.into(), token: "t".into(), key });
         }
@@ -168,7 +168,7 @@ impl World {
     pub(super) fn commit(&mut self) {
         self.declare();
         self.serial += 1;
-        let targets = self.fleet.clusters.values().filter(|cluster| cluster.is_assignable());
+        let targets = self.fleet.clusters().values().filter(|cluster| cluster.is_assignable());
         let targets: roaring::RoaringBitmap = targets.map(|cluster| cluster.number).collect();
         let bundles = self.bundles.iter().map(|(name, (pair, policy))| {
             let policy = policy.map(|text| Arc::new(serde_json::from_str(text).unwrap()));
@@ -183,7 +183,9 @@ impl World {
     }
 
     pub(super) fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) {
-        let Some((known, state)) = self.fleet.clusters.get(cluster).zip(self.fleet.bundles.get(bundle)) else { return };
+        let Some((known, state)) = self.fleet.clusters().get(cluster).zip(self.fleet.bundles().get(bundle)) else {
+            return;
+        };
         let pair = self.fleet.assigned(state, known.number);
         let problem = ObjectProblem::new(None, false, format!("{cluster} is {sync}"));
         let report = Report {
@@ -254,7 +256,7 @@ impl World {
     }
 
     fn operate(&mut self, cluster: String, name: &str) {
-        let Some(bundle) = self.fleet.bundles.get(name) else { return };
+        let Some(bundle) = self.fleet.bundles().get(name) else { return };
         let steering = self.random.pick(&[
             RolloutAction::Pause,
             RolloutAction::Resume,
@@ -273,7 +275,7 @@ impl World {
             12 => OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis }),
             13 => OperatorAction::Freeze(FreezeAction::Expedite {
                 bundle: name.into(),
-                goal: self.fleet.goal_digest(bundle),
+                goal: self.fleet.delivery().goal_digest(bundle),
             }),
             0 => OperatorAction::Suspend { cluster, bundle: scope, duration_millis },
             1 => OperatorAction::RemoveCluster(cluster),

@@ -1,0 +1,170 @@
+//! Remembers the content that each cluster has applied, which can be older than its assignment. From level 9.
+//!
+//! A spoke reports only on its newest assignment, so the hub must keep the rest:
+//!
+//! | event | applied | partial |
+//! |---|---|---|
+//! | A is reported as Applied | A | |
+//! | B is assigned | A | |
+//! | B is reported as Failed | A | B |
+//! | C is assigned | A | B |
+//! | C is reported as Applied | C | |
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Bits, Pair};
+use proto_model::Sync;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::{Bundle, Column, Delivery};
+
+/// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
+const ABANDONED_MAX: usize = 4;
+
+/// In a settled fleet, this is one bitmap.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AppliedContent {
+    /// Clusters that have reported their assignment as Applied, whatever they reported afterwards.
+    current: Bits,
+    /// Other clusters that have reported working on their assignment.
+    started: Bits,
+    /// The last pair that the clusters outside `current` applied.
+    earlier: Column<u32>,
+    earlier_commits: BTreeMap<String, Bits>,
+    /// The pairs and commits that they started since, and that were replaced before they were Applied. Oldest first.
+    abandoned: Column<Vec<(u32, String)>>,
+    /// Clusters with more of those than are kept.
+    truncated: Bits,
+}
+
+/// A pair, and the commit that gave it to a cluster; empty if that is unknown.
+pub type Deployed<'a> = (Pair, &'a str);
+
+impl AppliedContent {
+    pub fn is_empty(&self) -> bool {
+        self.current.is_empty() && self.started.is_empty() && self.earlier.is_empty() && self.abandoned.is_empty()
+    }
+
+    /// The pairs that must be kept although they may be assigned nowhere.
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+        self.earlier.values().chain(self.abandoned.values().flatten().map(|(pair, _)| pair))
+    }
+
+    /// Those of `clusters` that have not begun to apply their assignment.
+    #[must_use]
+    pub fn not_started(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+        clusters - &self.current.0 - &self.started.0
+    }
+
+    pub fn is_truncated(&self, cluster: u32) -> bool {
+        self.truncated.contains(cluster)
+    }
+
+    pub fn changed_clusters(&self, new: &Self) -> RoaringBitmap {
+        let mut changed = (&self.current.0 ^ &new.current.0) | (&self.started.0 ^ &new.started.0);
+        changed.extend(self.earlier.changed_keys(&new.earlier).chain(self.abandoned.changed_keys(&new.abandoned)));
+        changed
+    }
+}
+
+impl Bundle {
+    /// Call it after a report on the cluster's assignment was stored.
+    pub(in crate::state::delivery) fn record_applied(&mut self, cluster: u32) {
+        if self.applied.current.contains(cluster) {
+            return;
+        }
+        match self.sync(cluster) {
+            Sync::Applied => {
+                self.forget_applied(cluster);
+                Arc::make_mut(&mut self.applied).current.0.insert(cluster);
+            }
+            Sync::Applying | Sync::Waiting | Sync::Failed if !self.suspended.contains(cluster) => {
+                Arc::make_mut(&mut self.applied).started.0.insert(cluster);
+            }
+            _ => {}
+        }
+    }
+
+    /// Call it before a cluster's assignment and commit are replaced.
+    pub(in crate::state::delivery) fn retain_applied(&mut self, cluster: u32) {
+        let is_reported = self.applied.current.contains(cluster) || self.applied.started.contains(cluster);
+        let Some(&pair) = self.assigned.get(&cluster).filter(|_| is_reported) else { return };
+        let commit = self.commits.get(cluster).cloned().unwrap_or_default();
+        let applied = Arc::make_mut(&mut self.applied);
+        if applied.current.0.remove(cluster) {
+            applied.earlier.insert(cluster, pair);
+            applied.earlier_commits.entry(commit).or_default().0.insert(cluster);
+            return;
+        }
+        applied.started.0.remove(cluster);
+        let abandoned = applied.abandoned.get_or_insert(cluster, Vec::new());
+        abandoned.retain(|(known, _)| *known != pair);
+        abandoned.push((pair, commit));
+        if abandoned.len() > ABANDONED_MAX {
+            abandoned.remove(0);
+            applied.truncated.0.insert(cluster);
+        }
+    }
+
+    pub(in crate::state::delivery) fn forget_applied(&mut self, cluster: u32) {
+        let AppliedContent { current, started, earlier, earlier_commits, abandoned, truncated } =
+            Arc::make_mut(&mut self.applied);
+        for clusters in [current, started, truncated].into_iter().chain(earlier_commits.values_mut()) {
+            clusters.0.remove(cluster);
+        }
+        earlier_commits.retain(|_, clusters| !clusters.is_empty());
+        earlier.remove(&cluster);
+        abandoned.remove(&cluster);
+    }
+}
+
+impl Delivery {
+    /// The content that a cluster has begun to apply since its last applied content, oldest first.
+    pub fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
+        let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten();
+        let abandoned = abandoned.filter_map(|(pair, commit)| Some((self.pairs.pair(*pair)?, commit.as_str())));
+        let started = bundle.applied.started.contains(cluster).then(|| self.assigned_content(bundle, cluster));
+        abandoned.chain(started.flatten()).collect()
+    }
+
+    fn assigned_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
+        Some((self.assigned(bundle, cluster)?, self.assigned_commit(bundle, cluster).unwrap_or_default()))
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
+        if self.header.supports(Feature::AppliedVersions) {
+            Cow::Borrowed(&bundle.applied.current.0)
+        } else {
+            bundle.with_sync(Sync::Applied)
+        }
+    }
+
+    pub(in crate::state) fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
+        if self.applied_clusters(bundle).contains(cluster) {
+            return self.delivery.assigned_content(bundle, cluster);
+        }
+        let pair = self.delivery.pairs.pair(*bundle.applied.earlier.get(&cluster)?)?;
+        let (commit, _) = bundle.applied.earlier_commits.iter().find(|(_, clusters)| clusters.contains(cluster))?;
+        Some((pair, commit))
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Records the chart of the variants in a bundle's new goal.
+    pub(in crate::state::delivery) fn record_chart(&mut self, name: &str, chart: &str) {
+        let Some(bundle) = self.delivery.bundles.get_mut(name).map(Arc::make_mut) else { return };
+        for pair in bundle.goal.values().filter_map(|number| self.delivery.pairs.pair(*number)) {
+            if bundle.charts.get(&pair.variant).is_none_or(|known| known != chart) {
+                bundle.charts.insert(pair.variant, chart.to_owned());
+            }
+        }
+    }
+}

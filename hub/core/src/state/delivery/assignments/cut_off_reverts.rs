@@ -1,0 +1,141 @@
+//! The hub's side of `revertIfCutOff`: the permit that lets a site undo an assignment, and the retry of one that it undid.
+//!
+//! **Invariant:** an assignment's attempt changes only when an operator retries it, so a site never applies reverted
+//! content again by itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::Guard;
+use proto_model::revert::RevertPermit;
+use proto_model::{Digest, Permit};
+
+use crate::state::command::RolloutAction;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::Attribution;
+use crate::state::{Bundle, Refused};
+
+impl Bundle {
+    /// A rollback is exempt, because undoing it would bring the failed release back.
+    fn assigns_with_revert(&self) -> bool {
+        self.policy.as_ref().is_some_and(|policy| policy.revert_if_cut_off.is_some()) && !self.is_rolling_back()
+    }
+
+    /// The apply rules that a new assignment needs, whatever its variant.
+    pub fn required_rules(&self) -> u32 {
+        if self.assigns_with_revert() { Feature::CutOffReverts.apply_rules() } else { 0 }
+    }
+
+    fn revert_permit(&self, attempt: u64) -> Option<Box<RevertPermit>> {
+        let after_secs = self.policy.as_ref()?.revert_if_cut_off?.secs;
+        let kinds = &self.guard.protected_kinds | &self.goal_guard.protected_kinds;
+        let protected_kinds = &kinds - &Guard::default().protected_kinds;
+        Some(Box::new(RevertPermit { after_secs, attempt, protected_kinds }))
+    }
+
+    /// Returns whether the cluster's permit changed.
+    fn set_revert_permit(&mut self, cluster: u32, revert: Option<Box<RevertPermit>>) -> bool {
+        if self.permits.get(&cluster).and_then(|permit| permit.revert.as_ref()) == revert.as_ref() {
+            return false;
+        }
+        let permit = Permit { revert, ..self.permit(cluster) };
+        if permit == Permit::default() {
+            self.permits.remove(&cluster);
+        } else {
+            self.permits.insert(cluster, permit);
+        }
+        true
+    }
+}
+
+impl DeliveryView<'_> {
+    /// What keeps an operator's command from changing a cluster's permit.
+    pub(in crate::state::delivery) fn obstacle_to_new_permit(
+        &self,
+        name: &str,
+        bundle: &Bundle,
+        number: u32,
+    ) -> Option<&'static str> {
+        let (cluster, known) = self.membership.by_number(number)?;
+        let obstacles = [
+            (bundle.is_frozen(number), "its freeze"),
+            (self.holds.suspension(cluster, name).is_some(), "its suspension"),
+            (self.recovery.pending().is_some() || !self.header.is_resynced(known), "the hub's recovery"),
+        ];
+        obstacles.into_iter().find(|(applies, _)| *applies).map(|(_, obstacle)| obstacle)
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Call it after a cluster was given a new assignment or removal.
+    pub(super) fn grant_revert(&self, bundle: &mut Bundle, cluster: u32, generation: u64) {
+        let applies = bundle.assigns_with_revert()
+            && bundle.assigned.contains_key(&cluster)
+            && self.header.supports(Feature::CutOffReverts)
+            && !self.membership.is_observing(cluster);
+        let revert = applies.then(|| bundle.revert_permit(generation)).flatten();
+        bundle.set_revert_permit(cluster, revert);
+    }
+
+    /// Retries a rollout or one of its clusters, and makes the sites that reverted its goal apply that again.
+    pub(in crate::state::delivery) fn retry_rollout(
+        &mut self,
+        name: &str,
+        goal: Digest,
+        only: Option<&String>,
+        by: Attribution,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<String, Refused> {
+        // A site that reverted an earlier rollout's content, or a fallback, has not failed in this rollout.
+        for cluster in self.reverted_goals(name, only) {
+            let rollout = self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
+            if let Some(rollout) = rollout.map(Arc::make_mut) {
+                rollout.moved.0.insert(cluster);
+                rollout.failed.0.insert(cluster);
+            }
+        }
+        let result = self.apply_rollout_action(name, goal, &RolloutAction::Retry { cluster: only.cloned() }, by)?;
+        for cluster in self.reverted_goals(name, only) {
+            self.renew_attempt(name, cluster, moved)?;
+        }
+        Ok(result)
+    }
+
+    /// The clusters that have reverted their goal. A rollback leaves rejected content where it has nothing better.
+    fn reverted_goals(&self, name: &str, only: Option<&String>) -> Vec<u32> {
+        let Some(bundle) = self.delivery.bundles.get(name) else { return Vec::new() };
+        let is_selected = |cluster: &u32| match only {
+            Some(only) => self.membership.clusters().get(only).is_some_and(|known| known.number == *cluster),
+            None => bundle.rollout.as_ref().is_some_and(|rollout| !rollout.skipped.contains(*cluster)),
+        };
+        let is_wanted = |cluster: &u32| {
+            let is_rejected = |pair: &u32| bundle.is_rolling_back() && bundle.rejected_in.contains(&(*cluster, *pair));
+            bundle.has_goal(*cluster) && bundle.assigned.get(cluster).is_some_and(|pair| !is_rejected(pair))
+        };
+        bundle.reverted.0.iter().filter(is_selected).filter(is_wanted).collect()
+    }
+
+    fn renew_attempt(&mut self, name: &str, number: u32, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        let Some((cluster, known)) = self.membership.by_number(number) else { return Ok(()) };
+        let mut bundle = self.delivery.bundle_or_new(name);
+        let generation = known.generation + 1;
+        if let Some(obstacle) = self.view().obstacle_to_new_permit(name, &bundle, number) {
+            return Err(Refused::Invalid(format!(
+                "cluster {cluster} has reverted {name}, and cannot apply it again during {obstacle}; retry afterwards, or \
+                 name other clusters with --cluster"
+            )));
+        }
+        if bundle.set_revert_permit(number, bundle.revert_permit(generation)) {
+            bundle.unconfirmed.insert(number, generation);
+            bundle.clear_status(number);
+            // The old failure is cleared, so a new one counts at once.
+            if let Some(rollout) = &mut bundle.rollout {
+                Arc::make_mut(rollout).retried.0.remove(number);
+            }
+            self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+            moved.insert(number);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,13 @@
+//! What each cluster is told to run now, what it may delete, and what it reports.
+//!
+//! Example: `moves` assigns `store-7` its goal, with a permit to delete one object. The store is offline when a freeze
+//! starts, so `parking` keeps the assignment from being sent. After the freeze the spoke applies it, `reports` stores
+//! the status, and `applied` remembers the content.
+
+pub(in crate::state) mod applied;
+mod cluster_changes;
+mod cut_off_reverts;
+mod kept_objects;
+pub(in crate::state) mod moves;
+pub(in crate::state) mod parking;
+mod reports;

@@ -1,0 +1,92 @@
+//! Rules that only older fleet levels need, and the conversion of their bundles. A hub at the newest level runs them
+//! to replay its log, and to roll back to a release from before its upgrade.
+//!
+//! `releases::revisions::legacy` belongs here too, but needs the private fields of revisions.
+//!
+//! **Invariant:** what these rules store never changes, because every replica must reach the state that older ones did.
+
+mod rollback;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+
+use super::{Delivery, DeliveryHandler};
+use crate::state::rollout::{Rollout, State};
+use crate::state::{ApprovalScope, Bundle, Relapses};
+
+impl Delivery {
+    /// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
+    /// their variables do not count.
+    pub(super) fn skips_no_wave_by_variant(
+        &self,
+        before: &Bundle,
+        rollout: &Rollout,
+        mut changed: impl Iterator<Item = (u32, u32)>,
+    ) -> bool {
+        let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
+        let known: BTreeSet<u32> = before.goal.values().copied().filter(|pair| !self.is_pending(Some(pair))).collect();
+        let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
+        let is_known = |pair: u32| variant(pair).is_none_or(|variant| known.contains(&variant));
+        !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
+    }
+
+    /// Brings an unfinished rollout of an earlier level under the approval rules of level 10.
+    fn seed_approval_scope(&self, bundle: &mut Bundle) {
+        if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state != State::Done) {
+            Arc::make_mut(rollout).approval_scope = Some(ApprovalScope::default());
+            self.update_exemptions(bundle);
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Adds the records of the levels after `previous`. Call it once the header has the new level.
+    pub(in crate::state) fn upgrade_bundles(&mut self, previous: u32) {
+        let crosses = |feature: Feature| (previous + 1..=self.header.level()).contains(&feature.level());
+        let adds_revisions = crosses(Feature::Revisions);
+        let adds_relapses = crosses(Feature::Relapses);
+        let adds_applied = crosses(Feature::AppliedVersions);
+        let adds_guarantees = crosses(Feature::Guarantees);
+        for (name, mut bundle) in self.delivery.bundles.clone() {
+            if adds_revisions {
+                bundle = Arc::new(self.seed_revisions(&name, &bundle));
+            }
+            if adds_applied {
+                Arc::make_mut(&mut bundle).seed_applied();
+            }
+            if adds_relapses && let Some(rollout) = &mut Arc::make_mut(&mut bundle).rollout {
+                Arc::make_mut(rollout).relapses = Some(Relapses::default());
+            }
+            if adds_guarantees {
+                self.delivery.seed_approval_scope(Arc::make_mut(&mut bundle));
+            }
+            self.delivery.bundles.insert(name, bundle);
+        }
+    }
+
+    /// Below level 10, the pair outlives its mark. The leader repairs that with `RestoreFinding::LostBodies`.
+    pub(super) fn forget_lost_marks(&mut self) {
+        let named = self
+            .delivery
+            .bundles
+            .values()
+            .flat_map(|one| one.assigned.values().chain(one.goal.values()).chain(one.applied.pairs()));
+        let named: BTreeSet<u32> = named.copied().collect();
+        let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| self.delivery.pairs.pair(number)).collect();
+        self.delivery.lost =
+            self.delivery.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
+    }
+}
+
+impl Bundle {
+    /// Starts from the stored reports. Content from before the current assignments is unknown.
+    fn seed_applied(&mut self) {
+        for cluster in self.assigned.clone().keys() {
+            self.record_applied(*cluster);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The bundles: what Git wants each cluster to run, how far that has been rolled out, and what each cluster is assigned.
+//!
+//! A commit changes `web` from pair 1 to pair 2, in the clusters `canary` and `prod`:
+//!
+//! | command | folder | goal | assigned | rollout |
+//! |---|---|---|---|---|
+//! | `Publish` | `releases` | 2, 2 | 1, 1 | begins |
+//! | `Move` | `assignments` | 2, 2 | 2, 1 | is in its first wave |
+//! | `Observe`: `canary` fails | `assignments` | 2, 2 | 2, 1 | runs the deadline |
+//! | `Move` that stops the wave | `rollouts` | 1, 1 | 2, 1 | is a rollback, with `onFailure: rollback` |
+//!
+//! `restores` handles what a restored hub or cluster has forgotten, and `legacy` what only older fleet levels need.
+//!
+//! These folders are **one owner**, because they change the same [`Bundle`] in one step: a new goal starts a rollout, and
+//! a rollback replaces the goal. No other part can change a stored bundle.
+//!
+//! A method belongs to the first of these types that has what it needs:
+//!
+//! | type | reads | changes |
+//! |---|---|---|
+//! | [`Bundle`] | one bundle | that bundle |
+//! | [`Delivery`] | all bundles, and the pairs behind their numbers | a copy of a bundle that it is given |
+//! | `DeliveryView` | the other parts too, to answer a question | nothing |
+//! | `DeliveryHandler` | the other parts too, to apply a command | this part |
+
+pub(super) mod assignments;
+pub(super) mod bundle;
+mod garbage;
+mod legacy;
+pub(super) mod releases;
+mod restores;
+pub(super) mod rollouts;
+
+use std::sync::Arc;
+
+use hub_desired::goal::Pair;
+use imbl::OrdMap;
+use proto_model::Digest;
+
+use crate::state::header::Header;
+use crate::state::recovery::RecoveryState;
+use crate::state::sources::Sources;
+use crate::state::stored_form::StoredFleet;
+use crate::state::{Bundle, HubHolds, Interner, Membership};
+
+/// The bundles, and the pairs that they refer to by number.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Delivery {
+    /// The fleet time until which an operator has overridden the "hub impaired" check, so that disconnected clusters
+    /// count as offline.
+    impairment_ignored_until: u64,
+    /// Bundles by full name.
+    bundles: OrdMap<String, Arc<Bundle>>,
+    pairs: Interner,
+    /// Pairs whose bodies were lost. The value is the digest of their object list, if a spoke has reported it.
+    lost: OrdMap<Pair, Option<Digest>>,
+}
+
+pub(super) struct DeliveryView<'a> {
+    pub(super) delivery: &'a Delivery,
+    pub(super) header: &'a Header,
+    pub(super) membership: &'a Membership,
+    pub(super) sources: &'a Sources,
+    pub(super) holds: &'a HubHolds,
+    pub(super) recovery: &'a RecoveryState,
+}
+
+pub(super) struct DeliveryHandler<'a> {
+    pub(super) delivery: &'a mut Delivery,
+    pub(super) header: &'a Header,
+    pub(super) membership: &'a Membership,
+    pub(super) sources: &'a Sources,
+    pub(super) holds: &'a HubHolds,
+    pub(super) recovery: &'a RecoveryState,
+}
+
+impl Delivery {
+    pub(super) fn from_stored(stored: &StoredFleet) -> Self {
+        Self {
+            impairment_ignored_until: stored.impairment_ignored_until,
+            bundles: stored.bundles.clone(),
+            pairs: stored.pairs.clone(),
+            lost: stored.lost.clone(),
+        }
+    }
+
+    pub(super) fn impairment_ignored_until(&self) -> u64 {
+        self.impairment_ignored_until
+    }
+
+    pub(super) fn bundles(&self) -> &OrdMap<String, Arc<Bundle>> {
+        &self.bundles
+    }
+
+    pub(super) fn pairs(&self) -> &Interner {
+        &self.pairs
+    }
+
+    pub(super) fn lost(&self) -> &OrdMap<Pair, Option<Digest>> {
+        &self.lost
+    }
+
+    fn bundle_or_new(&self, name: &str) -> Bundle {
+        self.bundles.get(name).map_or_else(Bundle::new, |bundle| (**bundle).clone())
+    }
+}
+
+impl DeliveryHandler<'_> {
+    fn view(&self) -> DeliveryView<'_> {
+        let Self { delivery, header, membership, sources, holds, recovery } = self;
+        DeliveryView { delivery, header, membership, sources, holds, recovery }
+    }
+
+    pub(super) fn intern_pairs(&mut self, pairs: impl IntoIterator<Item = Pair>) {
+        for pair in pairs {
+            self.delivery.pairs.intern(pair);
+        }
+    }
+
+    /// Once a bundle is at its goal, activates the goal's guard and clears approvals and holds. A bundle that is
+    /// neither declared nor deployed anywhere is dropped.
+    fn tidy_bundle(&mut self, name: &str) {
+        let mut bundle = self.delivery.bundle_or_new(name);
+        bundle.drop_stale_approvals();
+        bundle.expire_deletion_counts(self.header.at_unix_millis());
+        if bundle.adopt_guard() {
+            bundle.held.clear();
+            bundle.approved.clear();
+            if !bundle.declared && bundle.assigned.is_empty() && bundle.removing.0.is_empty() {
+                self.delivery.bundles.remove(name);
+                return;
+            }
+        }
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    }
+}

@@ -1,0 +1,329 @@
+//! Adds a newcomer to the goals that were computed without it. From level 10.
+//!
+//! A *newcomer* is a cluster that Git's head targets and that has no assignment of the bundle: it has joined, was
+//! relabelled, or got its first values. The head may be unproven, and the peers' pairs have their values and passwords. So
+//! the leader computes the earlier commits for it:
+//!
+//! | goal of a later stage | commit | peer | newcomer after the publish | after the backfill |
+//! |---|---|---|---|---|
+//! | proven | A | `web:1`, id 7 | | `web:1`, id 8 |
+//! | in force, awaiting approval | B | `web:2`, id 7 | | `web:2`, id 8 |
+//! | newest candidate | C | `web:3`, id 7 | `web:3`, id 8 | the same |
+//!
+//! **Invariant:** a backfill only fills gaps. It changes no content, assigns nothing and starts no rollout.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+use crate::state::command::Command;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::State;
+use crate::state::{Bundle, Column, Delivery, Revision};
+
+/// The proven revision, and the default target of a rollback from it. Each costs a rendering.
+const COMPLETED_MAX: usize = 2;
+/// When an older candidate is promoted, the newcomer keeps what it has.
+const CANDIDATES_MAX: usize = 8;
+const NEWCOMERS_PER_COMMAND: usize = 32;
+const _: () = assert!(NEWCOMERS_PER_COMMAND * (COMPLETED_MAX + CANDIDATES_MAX + 3) * 128 < limits::ENTRY_BYTES_MAX);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum GoalId {
+    Revision(Digest),
+    Candidate(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetainedGoal {
+    pub id: GoalId,
+    pub commit: String,
+    /// Whether a newcomer installs it first, or gets it from the running rollout.
+    pub is_required: bool,
+}
+
+/// The pairs that one bundle lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackfillRequest {
+    pub bundle: String,
+    /// Each newcomer's pair at the head.
+    pub clusters: BTreeMap<u32, Pair>,
+    pub goals: Vec<RetainedGoal>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Backfill {
+    pub bundle: String,
+    pub goals: Vec<GoalId>,
+    pub newcomers: Vec<Newcomer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Newcomer {
+    pub cluster: u32,
+    /// Its pair at the head. If that has changed, so may have the values that `pairs` were computed with.
+    pub latest: Pair,
+    /// In the order of [`Backfill::goals`]; `None` where the commit has no content for it.
+    pub pairs: Vec<Option<Pair>>,
+}
+
+impl BackfillRequest {
+    /// `pair` is a cluster's content at a goal's commit. Its bodies must be durable.
+    pub fn commands(&self, mut pair: impl FnMut(&RetainedGoal, u32) -> Option<Pair>) -> Vec<Command> {
+        let newcomers = self.clusters.iter().map(|(cluster, latest)| Newcomer {
+            cluster: *cluster,
+            latest: *latest,
+            pairs: self.goals.iter().map(|goal| pair(goal, *cluster).filter(|pair| !pair.is_withheld())).collect(),
+        });
+        let newcomers = Vec::from_iter(newcomers.filter(|newcomer| newcomer.pairs.iter().any(Option::is_some)));
+        let command = |part: &[Newcomer]| {
+            let goals = self.goals.iter().map(|goal| goal.id).collect();
+            Command::Backfill(Backfill { bundle: self.bundle.clone(), goals, newcomers: part.to_vec() })
+        };
+        newcomers.chunks(NEWCOMERS_PER_COMMAND).map(command).collect()
+    }
+}
+
+/// The record of one goal in the clusters that it has.
+struct Standing {
+    id: GoalId,
+    is_proven: bool,
+    /// Whether it was rejected in every cluster that it changes, as by an abort.
+    is_rejected: bool,
+    chart: Option<String>,
+}
+
+impl Bundle {
+    /// Oldest first.
+    fn backfilled_revisions(&self) -> impl Iterator<Item = &Revision> {
+        let completed = self.revisions.completed().take(COMPLETED_MAX);
+        let needed = completed.chain(self.current_revision()).chain(self.revisions.newest());
+        let needed = Vec::from_iter(needed.map(|revision| revision.id));
+        self.revisions.iter().filter(move |revision| needed.contains(&revision.id) && !revision.commit.is_empty())
+    }
+}
+
+impl Delivery {
+    /// The installed clusters that a rollback would leave out, because their late values are not checked for its release.
+    fn without_way_back(&self, bundle: &Bundle) -> RoaringBitmap {
+        let target = bundle.revisions.completed().nth(COMPLETED_MAX - 1).filter(|_| bundle.has_late_checks);
+        let Some(goal) = target.filter(|_| bundle.queued.is_none()).and_then(|target| self.goal_at(bundle, &target.id))
+        else {
+            return RoaringBitmap::new();
+        };
+        bundle
+            .assigned
+            .keys()
+            .copied()
+            .filter(|cluster| !goal.contains_key(cluster) && bundle.has_goal(*cluster))
+            .collect()
+    }
+
+    fn lacks(&self, goal: &Column<u32>, cluster: u32) -> bool {
+        self.pair_of(goal.get(&cluster).copied()).is_none_or(|pair| pair.is_withheld())
+    }
+
+    /// The content of a goal, by cluster; empty if it is no longer retained.
+    #[must_use]
+    pub fn retained_pairs(&self, bundle: &Bundle, id: GoalId) -> BTreeMap<u32, Pair> {
+        match id {
+            GoalId::Revision(id) => {
+                self.goal_at(bundle, &id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair)).collect()
+            }
+            GoalId::Candidate(number) => {
+                let content = bundle.stage.as_ref().and_then(|stage| stage.get(number)?.content.as_ref());
+                let goal = content.into_iter().flat_map(|content| &content.goal);
+                let pairs = goal.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
+                pairs.filter(|(_, pair)| !pair.is_withheld()).collect()
+            }
+        }
+    }
+
+    fn standing(&self, bundle: &Bundle, id: GoalId) -> Standing {
+        let mut has_proof = false;
+        let mut rejections = Vec::new();
+        let pairs = self.retained_pairs(bundle, id);
+        // A renamed bundle has inherited proofs before it has assignments.
+        let is_peer = |cluster: &u32| bundle.assigned.contains_key(cluster) || bundle.proven.contains_key(cluster);
+        for (cluster, pair) in pairs.iter().filter(|(cluster, _)| is_peer(cluster)) {
+            let mut rejected = bundle.rejected_in.range((*cluster, 0)..=(*cluster, u32::MAX));
+            let is_rejected = rejected.any(|(_, number)| self.pairs.pair(*number) == Some(*pair));
+            if !is_rejected && self.pair_of(bundle.proven.get(cluster).copied()) == Some(*pair) {
+                has_proof = true;
+            } else {
+                rejections.push(is_rejected);
+            }
+        }
+        let is_last_completed = bundle.revisions.completed().next().is_some_and(|last| GoalId::Revision(last.id) == id);
+        Standing {
+            id,
+            is_proven: is_last_completed && has_proof,
+            is_rejected: !is_last_completed && !rejections.is_empty() && !rejections.contains(&false),
+            chart: pairs.values().find_map(|pair| bundle.charts.get(&pair.variant)).cloned(),
+        }
+    }
+
+    /// `own` has the cluster's interned pairs.
+    fn fill_goals(&self, bundle: &mut Bundle, cluster: u32, standings: &[Standing], own: &BTreeMap<GoalId, u32>) {
+        let fill = |goal: &mut Column<u32>, pair: Option<u32>| {
+            let missing = pair.filter(|_| self.lacks(goal, cluster));
+            goal.extend(missing.map(|pair| (cluster, pair)));
+        };
+        let in_revision = |revision: Option<&Revision>| own.get(&GoalId::Revision(revision?.id)).copied();
+        let proven = standings.iter().find(|goal| goal.is_proven).and_then(|goal| own.get(&goal.id)).copied();
+        if !bundle.assigned.contains_key(&cluster) {
+            fill(&mut bundle.proven, proven);
+        }
+        // A rollback passes every gate, and its revision may never have completed. Nor has the commit of a rename.
+        let is_unproven = bundle.pinned.is_none() && bundle.is_rolling_back()
+            || bundle.is_pinned_to_unproven()
+            || bundle.has_only_inherited_content();
+        // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
+        let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
+        let newest = in_revision(bundle.revisions.newest()).or(current);
+        let completed = in_revision(bundle.revisions.completed().next());
+        fill(&mut bundle.goal, current);
+        if let Some(queued) = &mut bundle.queued {
+            fill(&mut Arc::make_mut(queued).goal, newest);
+        }
+        for candidate in bundle.stage.iter_mut().flat_map(|stage| &mut Arc::make_mut(stage).candidates) {
+            if let Some(content) = &mut candidate.content {
+                fill(&mut Arc::make_mut(content).goal, own.get(&GoalId::Candidate(candidate.number)).copied());
+            }
+        }
+        let rejected = standings.iter().filter(|goal| goal.is_rejected).filter_map(|goal| own.get(&goal.id));
+        rejected.filter(|pair| Some(**pair) != completed).for_each(|pair| bundle.reject_in(cluster, *pair));
+    }
+
+    /// Call it after [`Self::fill_goals`]. Revisions are stored relative to the goal from Git, so it reads them in `before`.
+    fn fill_revisions(&self, bundle: &mut Bundle, before: &Bundle, cluster: u32, own: &BTreeMap<GoalId, u32>) {
+        let mut contents = self.contents_of(before, cluster);
+        let newest = before.revisions.newest().map(|newest| newest.id);
+        let mut previous: Option<(Pair, &str)> = None;
+        for (revision, content) in before.revisions.iter().zip(&mut contents) {
+            let number = match Some(revision.id) == newest {
+                true => bundle.wanted().0.get(&cluster),
+                false => own.get(&GoalId::Revision(revision.id)),
+            };
+            if content.is_none_or(|(pair, _)| pair.is_withheld())
+                && let Some(pair) = self.pair_of(number.copied())
+            {
+                *content = previous.filter(|(earlier, _)| *earlier == pair).or(Some((pair, &revision.commit)));
+            }
+            previous = *content;
+        }
+        Arc::make_mut(&mut bundle.revisions).set_contents(cluster, &contents);
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
+        if !self.header.supports(Feature::Guarantees) || self.recovery.pending().is_some() {
+            return Vec::new();
+        }
+        let own = self
+            .delivery
+            .bundles
+            .iter()
+            .filter(|(name, bundle)| name.split('/').next() == Some(source) && !bundle.stale);
+        own.filter_map(|(name, bundle)| self.backfill_request(name, bundle)).collect()
+    }
+
+    fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
+        let is_inherited = bundle.has_only_inherited_content();
+        let installed = if is_inherited { self.proven_under_former_name(bundle)? } else { RoaringBitmap::new() };
+        let has_rollout = is_inherited || bundle.rollout.is_some();
+        let is_unfinished = is_inherited || bundle.rollout.as_ref().is_some_and(|rollout| rollout.state != State::Done);
+        let needs_proven = is_unfinished && bundle.revisions.completed().next().is_some();
+        let is_at_head = !has_rollout || !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none();
+        let without_way_back = self.delivery.without_way_back(bundle);
+        if is_at_head && without_way_back.is_empty() {
+            return None;
+        }
+        let is_waiting = |cluster: &u32| {
+            !is_at_head
+                && !bundle.assigned.contains_key(cluster)
+                && !installed.contains(*cluster)
+                && (self.delivery.lacks(&bundle.goal, *cluster)
+                    || needs_proven && self.delivery.lacks(&bundle.proven, *cluster))
+                && self
+                    .membership
+                    .by_number(*cluster)
+                    .is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none())
+        };
+        let waiting = bundle
+            .latest_goal()
+            .iter()
+            .filter(|(cluster, _)| is_waiting(cluster) || without_way_back.contains(**cluster));
+        let pairs = waiting.filter_map(|(cluster, pair)| Some((*cluster, self.delivery.pairs.pair(*pair)?)));
+        let clusters: BTreeMap<u32, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
+        if clusters.is_empty() {
+            return None;
+        }
+        let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
+        let required = [bundle.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
+        let revisions = bundle.backfilled_revisions().map(|revision| RetainedGoal {
+            id: GoalId::Revision(revision.id),
+            commit: revision.commit.clone(),
+            is_required: required.iter().flatten().any(|other| other.id == revision.id),
+        });
+        let candidates = bundle.stage.iter().flat_map(|stage| stage.candidates.iter().rev()).filter_map(|candidate| {
+            let goal = &candidate.content.as_ref()?.goal;
+            let has_gap = clusters.keys().any(|cluster| self.delivery.lacks(goal, *cluster));
+            has_gap.then(|| RetainedGoal {
+                id: GoalId::Candidate(candidate.number),
+                commit: candidate.commit().into(),
+                is_required: false,
+            })
+        });
+        let goals = revisions.chain(candidates.take(CANDIDATES_MAX)).collect();
+        Some(BackfillRequest { bundle: name.to_owned(), clusters, goals })
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Leaves out what has become outdated since the request, which then comes again.
+    pub(in crate::state) fn backfill(&mut self, command: &Backfill) {
+        let Some(before) = self.delivery.bundles.get(&command.bundle).filter(|bundle| !bundle.stale).cloned() else {
+            return;
+        };
+        if !before.backfilled_revisions().all(|revision| command.goals.contains(&GoalId::Revision(revision.id))) {
+            return;
+        }
+        let standings = Vec::from_iter(command.goals.iter().map(|id| self.delivery.standing(&before, *id)));
+        let mut bundle = Bundle::clone(&before);
+        for Newcomer { cluster, latest, pairs } in &command.newcomers {
+            if self.delivery.pair_of(before.latest_goal().get(cluster).copied()) != Some(*latest) {
+                continue;
+            }
+            let mut own = BTreeMap::new();
+            for (standing, pair) in standings.iter().zip(pairs) {
+                let Some(pair) = *pair else { continue };
+                own.insert(standing.id, self.delivery.pairs.intern(pair));
+                self.delivery.lost.remove(&pair);
+                if let Some(chart) = &standing.chart {
+                    bundle.charts.entry(pair.variant).or_insert_with(|| chart.clone());
+                }
+            }
+            self.delivery.fill_goals(&mut bundle, *cluster, &standings, &own);
+            self.delivery.fill_revisions(&mut bundle, &before, *cluster, &own);
+        }
+        if bundle.goal != before.goal {
+            if bundle.rollout.is_none() && bundle.has_only_inherited_content() {
+                bundle.rollout = self.inherited_rollout(&bundle);
+            }
+            let goal = self.delivery.goal_digest(&bundle);
+            bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
+        }
+        self.delivery.update_exemptions(&mut bundle);
+        self.delivery.bundles.insert(command.bundle.clone(), Arc::new(bundle));
+    }
+}

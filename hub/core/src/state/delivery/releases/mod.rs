@@ -1,0 +1,16 @@
+//! What Git wants each cluster to run: goals, their revisions, and their promotion from stage to stage.
+//!
+//! Example: a commit changes `web-dev` and `web-prod`, which is promoted from it. `publish` gives `web-dev` its new goal,
+//! and `revisions` records the way back. `promotion` keeps the goal of `web-prod` as a candidate until `web-dev` has
+//! proven the commit. If a store joins in the meantime, `backfill` adds it to the goal that its peers run.
+
+pub mod backfill;
+mod goals;
+pub(super) mod peers;
+mod pending;
+pub(in crate::state) mod promotion;
+mod publish;
+mod rename;
+pub(in crate::state) mod reverted_commits;
+pub(in crate::state) mod revisions;
+mod withheld;

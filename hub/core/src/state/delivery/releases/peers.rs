@@ -1,0 +1,75 @@
+//! Derives the earlier content of a cluster that joined a bundle later, from the clusters that were there.
+//!
+//! Example: Git now gives the stores `a`, `b` and the new `c` variant V2, each with its own id. If `a` and `b` had V1
+//! with the same variables as now, `c` would have had V1 with its id. If their variables have changed too, `c`'s table
+//! has the new values, and nothing is derived.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::state::{Bundle, Column, Delivery};
+
+pub(in crate::state::delivery) struct Peers {
+    /// Their earlier pairs, by their pair now.
+    by_pair: BTreeMap<Pair, BTreeSet<Pair>>,
+    /// Their earlier variants, by their variant now. `None` stands for a cluster whose variables have changed too.
+    by_variant: BTreeMap<Digest, BTreeSet<Option<Digest>>>,
+}
+
+impl Peers {
+    pub(in crate::state::delivery) fn new(
+        delivery: &Delivery,
+        goal: &Column<u32>,
+        earlier: impl Iterator<Item = (u32, Pair)>,
+    ) -> Self {
+        let mut peers = Self { by_pair: BTreeMap::new(), by_variant: BTreeMap::new() };
+        for (cluster, then) in earlier {
+            let Some(now) = delivery.pair_of(goal.get(&cluster).copied()) else { continue };
+            peers.by_pair.entry(now).or_default().insert(then);
+            let variant = (then.variables == now.variables).then_some(then.variant);
+            peers.by_variant.entry(now.variant).or_default().insert(variant);
+        }
+        peers
+    }
+
+    /// `None` unless all similar clusters agree.
+    pub(in crate::state::delivery) fn earlier_pair(&self, now: Pair) -> Option<Pair> {
+        fn only<T: Copy + Ord>(values: &BTreeSet<T>) -> Option<T> {
+            values.first().copied().filter(|_| values.len() == 1)
+        }
+        match self.by_pair.get(&now) {
+            // Clusters that lack the same value have nothing else in common.
+            _ if now.is_withheld() => None,
+            Some(pairs) => only(pairs),
+            None => Some(Pair { variant: only(self.by_variant.get(&now.variant)?)??, ..now }),
+        }
+    }
+}
+
+impl Delivery {
+    /// The proven revision for clusters that do not have the bundle yet, where it is known.
+    pub(crate) fn first_installs(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<(u32, Pair)> {
+        if bundle.proven.is_empty() {
+            return Vec::new();
+        }
+        let peers = std::cell::LazyCell::new(|| {
+            let proven = bundle.proven.iter().filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
+            Peers::new(self, &bundle.goal, proven.filter(|_| !bundle.has_late_checks))
+        });
+        let completed = std::cell::LazyCell::new(|| self.completed_variants(bundle));
+        let first_install = |cluster: u32| {
+            let goal = self.goal(bundle, cluster)?;
+            let derived = || {
+                // The only proven peer may have come from another group since.
+                let is_own = |pair: &Pair| completed.get(&cluster).is_none_or(|then| *then == pair.variant);
+                peers.earlier_pair(goal).filter(is_own)
+            };
+            let pair = self.pair_of(bundle.proven.get(&cluster).copied()).or_else(derived)?;
+            Some((cluster, pair))
+        };
+        clusters.iter().filter_map(first_install).collect()
+    }
+}

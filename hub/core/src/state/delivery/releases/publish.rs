@@ -1,0 +1,154 @@
+//! Gives the bundles the goals of a published commit.
+//!
+//! | the commit | the bundle |
+//! |---|---|
+//! | changes `web` | gets the staged goal; `rollouts::supersede` starts or queues its rollout |
+//! | changes `web-prod`, a later stage | gets a candidate for promotion |
+//! | no longer declares `mailer` | gets an empty goal, and is dropped once no cluster has it |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::state::command::{BundleHead, GoalPart, Publish};
+use crate::state::delivery::DeliveryHandler;
+use crate::state::sources::staging::AcceptedPublish;
+use crate::state::{Bundle, Column, Refused, Staged};
+
+impl DeliveryHandler<'_> {
+    pub(in crate::state) fn publish(&mut self, publish: &Publish, accepted: &AcceptedPublish) -> Result<(), Refused> {
+        let AcceptedPublish { staged, is_rewritten } = accepted;
+        let before = self.delivery.bundles.clone();
+        self.publish_goals(publish, staged, *is_rewritten)?;
+        for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
+            self.record_behind(&head.bundle, before.get(&head.bundle).map(|bundle| &**bundle), &publish.commit);
+        }
+        Ok(())
+    }
+
+    fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
+        let at = self.header.at_unix_millis();
+        let all = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+        let heads = || all().filter(|head| head.sets_goal());
+        let mut stages: BTreeMap<&String, (&BundleHead, Column<u32>)> =
+            all().filter(|head| !head.sets_goal()).map(|head| (&head.bundle, (head, Column::new()))).collect();
+        let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
+        let names = || heads().map(|head| &head.bundle).chain(gone());
+        staged.parts.iter().for_each(|part| self.welcome_back(part));
+        let withdrawn: Vec<_> = all().map(|head| self.delivery.withdrawn_before_rename(head)).collect();
+        all().for_each(|head| self.inherit_history(head, &publish.commit));
+        let before: Vec<_> = names().map(|name| self.delivery.bundles.get(name).map(Arc::clone)).collect();
+        heads().for_each(|head| self.begin_goal(head, &publish.commit));
+        for name in gone() {
+            let mut bundle = self.delivery.bundle_or_new(name);
+            bundle.declared = false;
+            bundle.stage = None;
+            bundle.stale = false;
+            bundle.goal.clear();
+            bundle.record_release(Digest::default(), &publish.commit, at);
+            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+        // A cluster's removal may have started after the goals were computed.
+        let staying = self
+            .membership
+            .clusters()
+            .values()
+            .filter(|known| known.leaving.is_none())
+            .map(|known| known.number)
+            .collect();
+        for part in &staged.parts {
+            match stages.get_mut(&part.bundle) {
+                Some((_, goal)) => self.read_part(part, &staying, goal)?,
+                None => self.add_goals(part, &staying)?,
+            }
+        }
+        heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_chart(&head.bundle, &head.chart));
+        for (head, clusters) in all().zip(&withdrawn) {
+            self.reject_renamed(&head.bundle, clusters, stages.get(&head.bundle).map(|(_, goal)| goal));
+        }
+        for (name, before) in names().zip(&before) {
+            self.handle_new_goal(name, before.as_deref(), &publish.commit);
+            if is_rewritten {
+                self.withdraw_force_pushed(name);
+            }
+            self.tidy_bundle(name);
+        }
+        self.publish_stages(publish, &Vec::from_iter(stages.into_values()), is_rewritten);
+        self.forget_lost();
+        self.sweep();
+        Ok(())
+    }
+
+    /// Resets a bundle's goal, which the staged parts then fill in.
+    fn begin_goal(&mut self, head: &BundleHead, commit: &str) {
+        let mut bundle = self.delivery.bundle_or_new(&head.bundle);
+        bundle.goal.clear();
+        bundle.declared = true;
+        bundle.set_role(head);
+        bundle.has_late_checks |= head.has_late_checks;
+        bundle.stale = false;
+        bundle.path.clone_from(&head.path);
+        bundle.goal_guard = head.guard.clone();
+        bundle.policy.clone_from(&head.policy);
+        bundle.site_dependencies.clone_from(&head.site_dependencies);
+        if bundle.releases.is_empty() {
+            bundle.guard = head.guard.clone();
+        }
+        bundle.record_release(head.release, commit, self.header.at_unix_millis());
+        self.delivery.bundles.insert(head.bundle.clone(), Arc::new(bundle));
+    }
+
+    fn read_part(&mut self, part: &GoalPart, staying: &RoaringBitmap, goal: &mut Column<u32>) -> Result<(), Refused> {
+        let pairs: Vec<u32> = part.pairs.iter().map(|pair| self.delivery.pairs.intern(*pair)).collect();
+        // The bodies of a pair are stored before it is published, so it is no longer lost.
+        for pair in &part.pairs {
+            self.delivery.lost.remove(pair);
+        }
+        for (cluster, index) in &part.clusters {
+            let pair = usize::try_from(*index).ok().and_then(|index| pairs.get(index));
+            let pair = pair.ok_or_else(|| {
+                Refused::Invalid(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
+            })?;
+            if staying.contains(*cluster) {
+                goal.insert(*cluster, *pair);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_goals(&mut self, part: &GoalPart, staying: &RoaringBitmap) -> Result<(), Refused> {
+        let mut bundle = self.delivery.bundle_or_new(&part.bundle);
+        self.read_part(part, staying, &mut bundle.goal)?;
+        if let Some(release) = bundle.releases.back_mut() {
+            release.variants.extend(part.pairs.iter().map(|pair| pair.variant));
+            // The same release can be published again for a different set of clusters.
+            let listed: RoaringBitmap = part.clusters.iter().map(|(cluster, _)| *cluster).collect();
+            release.clusters.values_mut().for_each(|clusters| clusters.0 -= &listed);
+            for (cluster, index) in &part.clusters {
+                let pair = usize::try_from(*index).ok().and_then(|index| part.pairs.get(index));
+                let variant = pair.map(|pair| pair.variant).unwrap_or_default();
+                release.clusters.entry(variant).or_default().0.insert(*cluster);
+            }
+        }
+        self.delivery.bundles.insert(part.bundle.clone(), Arc::new(bundle));
+        Ok(())
+    }
+
+    /// Keeps the goals from before a force-push from reaching more clusters. Call it once the bundle has the new one.
+    pub(super) fn withdraw_force_pushed(&mut self, name: &str) {
+        let Some(known) = self.delivery.bundles.get(name).filter(|_| self.header.supports(Feature::Guarantees)) else {
+            return;
+        };
+        let mut bundle = Bundle::clone(known);
+        bundle.missed.0 -= known.proven.changed_keys(known.latest_goal()).collect::<RoaringBitmap>();
+        if bundle.promoted_from().is_some() {
+            bundle.mark_force_pushed();
+        } else if !bundle.is_rolling_back() {
+            self.start_queued(&mut bundle);
+        }
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    }
+}

@@ -1,0 +1,128 @@
+//! Notices that Git has taken a change back before it reached a cluster. From level 10.
+//!
+//! | commit | the store's goal | the store runs | conclusion |
+//! |---|---|---|---|
+//! | A | `web:1` | `web:0` | |
+//! | B | `web:2` | `web:0` | |
+//! | C | `web:1` | `web:0` | C reverts B. Unless B is rolled out after all, it never counts as deployed |
+
+use std::sync::Arc;
+
+use hub_desired::goal::Bits;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::{Bundle, Candidate, Column, Delivery};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevertedChange {
+    pub commit: String,
+    pub reverted_by: String,
+    /// The clusters that have not had it.
+    pub clusters: Bits,
+}
+
+impl Bundle {
+    /// The goals that clusters may still get, each with its commit, oldest first.
+    fn upcoming_goals(&self) -> impl Iterator<Item = (&str, &Column<u32>)> {
+        let current = self
+            .current_revision()
+            .filter(|_| !self.is_rolling_back())
+            .map(|revision| (revision.commit.as_str(), &self.goal));
+        let queued = self.queued.as_ref().map(|queued| (queued.commit.as_str(), &queued.goal));
+        let waiting = self.stage.iter().flat_map(|stage| stage.waiting());
+        current
+            .into_iter()
+            .chain(queued)
+            .chain(waiting.filter_map(|candidate| Some((candidate.commit(), &candidate.content.as_ref()?.goal))))
+    }
+
+    /// `changed` are the clusters whose goal at the head differs from that in `before`.
+    pub(super) fn record_reverted(&mut self, before: &Self, changed: &RoaringBitmap, head: &str) {
+        let mut previous = &before.assigned;
+        let mut returned = RoaringBitmap::new();
+        for (commit, goal) in before.upcoming_goals() {
+            let latest = self.latest_goal();
+            let stepping = previous.changed_keys(goal).collect::<RoaringBitmap>() & changed;
+            returned.extend(stepping.iter().filter(|cluster| previous.get(cluster) == latest.get(cluster)));
+            let is_undone = |cluster: &u32| goal.contains_key(cluster) && goal.get(cluster) != latest.get(cluster);
+            let clusters = Bits((stepping & &returned).iter().filter(is_undone).collect());
+            if !clusters.is_empty() && commit != head {
+                self.reverted_changes.push_back(RevertedChange {
+                    commit: commit.into(),
+                    reverted_by: head.into(),
+                    clusters,
+                });
+            }
+            previous = goal;
+        }
+        while self.reverted_changes.len() > limits::RELEASES_KEPT {
+            self.reverted_changes.pop_front();
+        }
+    }
+}
+
+impl Delivery {
+    /// The first waiting commit of a stage that takes back a change which its rollout has yet to make.
+    pub fn reverting_candidate<'a>(&self, bundle: &'a Bundle) -> Option<&'a Candidate> {
+        bundle.stage.as_ref()?.waiting().find(|candidate| {
+            let Some(content) = &candidate.content else { return false };
+            let mut changed =
+                content.goal.changed_keys(&bundle.goal).filter(|cluster| !self.is_withheld(bundle.goal.get(cluster)));
+            changed.any(|cluster| {
+                bundle.assigned.get(&cluster).is_some_and(|pair| content.goal.get(&cluster) == Some(pair))
+            })
+        })
+    }
+
+    /// Whether a stage's rollout gives way to `next`, because it would go on to deploy a reverted change without asking.
+    pub(super) fn yields_to_revert(&self, bundle: &Bundle, next: &Candidate) -> bool {
+        let is_unasked = bundle.rollout.as_ref().is_some_and(|rollout| {
+            !rollout.is_awaiting_approval()
+                && rollout.approval_scope.as_ref().is_some_and(|scope| !scope.ignores_revert)
+        });
+        // This runs after every entry, and comparing the goals costs a pass over the clusters.
+        let is_recorded = |change: &RevertedChange| {
+            bundle
+                .stage
+                .iter()
+                .flat_map(|stage| stage.waiting())
+                .any(|candidate| candidate.has_commit(&change.reverted_by))
+        };
+        is_unasked
+            && bundle.reverted_changes.iter().any(is_recorded)
+            && self.reverting_candidate(bundle).is_some_and(|revert| revert.number <= next.number)
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Call it when clusters are assigned the goal in force, which may have a change that Git has reverted since.
+    pub(in crate::state::delivery) fn record_deployed_anyway(
+        &self,
+        name: &str,
+        bundle: &mut Bundle,
+        clusters: &RoaringBitmap,
+    ) {
+        let Some(current) = bundle.current_revision().map(|revision| revision.commit.clone()) else { return };
+        let includes = |commit: &str| self.sources.commit_order(name, commit, &current).is_le();
+        for change in bundle.reverted_changes.iter_mut() {
+            if !change.clusters.0.is_disjoint(clusters) && includes(&change.commit) && !includes(&change.reverted_by) {
+                change.clusters.0 -= clusters;
+            }
+        }
+    }
+
+    /// Call it after an operator has approved or named a commit, and so was warned if it is reverted.
+    pub(in crate::state::delivery) fn accept_reverted(&mut self, name: &str) {
+        if self.delivery.bundles.get(name).is_some_and(|bundle| self.delivery.reverting_candidate(bundle).is_some())
+            && let Some(rollout) =
+                self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut())
+            && let Some(scope) = &mut Arc::make_mut(rollout).approval_scope
+        {
+            scope.ignores_revert = true;
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! The goals that Git has asked for, so that a rollback can restore any of them exactly. From level 9.
+//!
+//! A release digest covers only variants. A *revision* is a whole goal: each cluster's variant and variables. The newest
+//! one is the bundle's goal from Git, and each revision stores only the way back to the one before it:
+//!
+//! | commit | change | stored with the revision |
+//! |---|---|---|
+//! | A | `web` goes to staging and prod | nothing |
+//! | B | a new `tag` for staging | staging had the variables of A |
+//! | C | a new manifest | both had the variant of A; staging since B, prod since A |
+
+mod legacy;
+mod rewrite;
+mod undo;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use undo::{Content, Undo};
+
+use crate::limits;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::{Bundle, Column, Delivery, Grouped};
+
+pub(in crate::state::delivery) use undo::Goal;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Revisions {
+    /// Oldest first.
+    list: Vec<Arc<Revision>>,
+    /// The commit that last changed each cluster's goal in the newest revision.
+    commits: Grouped<String>,
+    /// The revisions that completed a rollout or that an operator returned to, most recent last.
+    completed: Vec<Digest>,
+    /// Releases up to this time were recorded without revisions; 0 if there are none.
+    pub(in crate::state::delivery) since_unix_millis: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Revision {
+    pub id: Digest,
+    /// Empty if unknown.
+    pub commit: String,
+    pub release: Digest,
+    undo: Undo,
+}
+
+impl Revisions {
+    pub(in crate::state) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// Oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Revision> {
+        self.list.iter().map(|revision| &**revision)
+    }
+
+    #[must_use]
+    pub fn get(&self, id: &Digest) -> Option<&Revision> {
+        self.iter().find(|revision| revision.id == *id)
+    }
+
+    #[must_use]
+    pub fn newest(&self) -> Option<&Revision> {
+        self.iter().next_back()
+    }
+
+    pub(super) fn set_newest_release(&mut self, release: Digest) {
+        self.list.last_mut().into_iter().for_each(|newest| Arc::make_mut(newest).release = release);
+    }
+
+    /// Most recent first.
+    pub fn completed(&self) -> impl Iterator<Item = &Revision> {
+        self.completed.iter().rev().filter_map(|id| self.get(id))
+    }
+
+    pub(in crate::state::delivery) fn variants(&self) -> impl Iterator<Item = Digest> {
+        self.iter().flat_map(|revision| revision.undo.variants())
+    }
+
+    pub(in crate::state::delivery) fn variables(&self) -> impl Iterator<Item = Digest> {
+        self.iter().flat_map(|revision| revision.undo.variables())
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(usize, &Revision) -> bool) {
+        let mut dropped: Option<Undo> = None;
+        for (at, mut revision) in std::mem::take(&mut self.list).into_iter().enumerate() {
+            if self.list.is_empty() && at > 0 {
+                Arc::make_mut(&mut revision).undo = Undo::default();
+            } else if let Some(earlier) = dropped.take() {
+                Arc::make_mut(&mut revision).undo.extend(earlier);
+            }
+            if is_kept(at, &revision) {
+                dropped = None;
+                self.list.push(revision);
+            } else {
+                dropped = Some(Arc::unwrap_or_clone(revision).undo);
+            }
+        }
+        self.completed.retain(|id| self.list.iter().any(|revision| revision.id == *id));
+    }
+
+    /// Drops the revisions that cannot be restored without these bodies, and all before them.
+    pub(in crate::state::delivery) fn drop_lost(&mut self, missing: &BTreeSet<Digest>) {
+        if let Some(first) = self.list.iter().rposition(|revision| revision.undo.needs_any(missing)) {
+            self.retain(|at, _| at >= first);
+        }
+    }
+}
+
+impl Bundle {
+    /// The revision of the goal in force, which is not the newest while that is queued.
+    #[must_use]
+    pub fn current_revision(&self) -> Option<&Revision> {
+        match &self.queued {
+            Some(_) => self.revisions.get(self.rollout.as_ref()?.revision.as_ref()?),
+            None => self.revisions.newest(),
+        }
+    }
+
+    /// The most recent revision that completed, other than the current one.
+    pub fn last_completed_revision(&self) -> Option<&Revision> {
+        let current = self.current_revision()?;
+        self.revisions.completed().find(|revision| revision.id != current.id)
+    }
+
+    /// The last commit that changed the goal from Git.
+    #[must_use]
+    pub fn last_commit(&self) -> Option<&str> {
+        let by_release = || self.releases.back().map(|release| &*release.commit);
+        self.revisions.newest().map(|newest| &*newest.commit).or_else(by_release)
+    }
+
+    /// Makes a revision the default target of later rollbacks.
+    pub(in crate::state::delivery) fn mark_completed(&mut self, id: Digest) {
+        self.unmark_completed(id);
+        let completed = &mut Arc::make_mut(&mut self.revisions).completed;
+        completed.push(id);
+        completed.drain(..completed.len().saturating_sub(limits::RELEASES_KEPT));
+    }
+
+    pub(in crate::state::delivery) fn unmark_completed(&mut self, id: Digest) {
+        Arc::make_mut(&mut self.revisions).completed.retain(|other| *other != id);
+    }
+
+    /// Keeps the newest revision, the completed ones and those of retained rollouts. Others were only queued.
+    pub(in crate::state::delivery) fn drop_unused_revisions(&mut self) {
+        let mut used: BTreeSet<Digest> = self.history.iter().filter_map(|record| record.revision).collect();
+        used.extend(self.rollout.as_ref().and_then(|rollout| rollout.revision));
+        used.extend(self.revisions.newest().map(|newest| newest.id));
+        used.extend(&self.revisions.completed);
+        if !self.revisions.iter().all(|revision| used.contains(&revision.id)) {
+            Arc::make_mut(&mut self.revisions).retain(|_, revision| used.contains(&revision.id));
+        }
+    }
+}
+
+impl Delivery {
+    /// The goal of a retained revision.
+    pub(in crate::state::delivery) fn goal_at<'a>(&self, bundle: &'a Bundle, id: &Digest) -> Option<Goal<'a>> {
+        bundle.revisions.get(id)?;
+        let newest = |cluster: &u32| Some((*cluster, self.newest_content(bundle, *cluster)?));
+        let mut goal: Goal<'a> = bundle.wanted().0.keys().filter_map(newest).collect();
+        for later in bundle.revisions.iter().rev().take_while(|revision| revision.id != *id) {
+            later.undo.apply(&mut goal);
+        }
+        goal.retain(|_, (pair, _)| !pair.is_withheld());
+        Some(goal)
+    }
+
+    /// Each cluster's variant in the last revision that completed; empty if there is none.
+    pub(super) fn completed_variants(&self, bundle: &Bundle) -> BTreeMap<u32, Digest> {
+        let goal = bundle.revisions.completed().next().and_then(|revision| self.goal_at(bundle, &revision.id));
+        goal.into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair.variant)).collect()
+    }
+
+    /// Each cluster's pair in [`Bundle::last_completed_revision`].
+    pub fn last_completed_pairs(&self, bundle: &Bundle) -> Option<BTreeMap<u32, Pair>> {
+        let goal = self.goal_at(bundle, &bundle.last_completed_revision()?.id)?;
+        Some(goal.into_iter().map(|(cluster, (pair, _))| (cluster, pair)).collect())
+    }
+
+    /// The last content that Git asked for in a cluster whose goal is now withheld.
+    #[must_use]
+    pub fn goal_before_withheld(&self, bundle: &Bundle, cluster: u32) -> Option<Pair> {
+        let mut content = self.newest_content(bundle, cluster).filter(|(pair, _)| pair.is_withheld())?;
+        for revision in bundle.revisions.iter().rev() {
+            content = revision.undo.apply_to(cluster, Some(content))?;
+            if !content.0.is_withheld() {
+                return Some(content.0);
+            }
+        }
+        None
+    }
+
+    fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Content<'a>> {
+        let pair = self.pair_of(bundle.wanted().0.get(&cluster).copied())?;
+        Some((pair, bundle.revisions.commits.get(cluster).map_or("", String::as_str)))
+    }
+
+    /// The commit that gave a cluster this pair, looking at revision `from` and earlier ones first.
+    fn commit_with<'a>(
+        &self,
+        bundle: &'a Bundle,
+        from: Option<&'a Revision>,
+        cluster: u32,
+        pair: Pair,
+    ) -> Option<&'a str> {
+        let mut content = self.newest_content(bundle, cluster);
+        let mut found = None;
+        let mut is_reached = false;
+        let mut derived = None;
+        for revision in bundle.revisions.iter().rev() {
+            if from.is_some_and(|from| from.id == revision.id) {
+                is_reached = true;
+                // A cluster that joined later was given this revision's content for similar clusters.
+                derived = content.is_none().then_some(&*revision.commit);
+            }
+            if let Some((_, commit)) = content.filter(|(known, _)| *known == pair) {
+                found = Some(commit);
+                if is_reached {
+                    break;
+                }
+            }
+            content = revision.undo.apply_to(cluster, content);
+        }
+        found.or(derived).filter(|commit| !commit.is_empty())
+    }
+
+    /// Records the commit of each of these clusters' new assignment. `from` is the revision that it was taken from.
+    pub(in crate::state::delivery) fn record_commits(
+        &self,
+        bundle: &mut Bundle,
+        from: Option<Digest>,
+        clusters: &RoaringBitmap,
+    ) {
+        if clusters.is_empty() || bundle.revisions.is_empty() {
+            return;
+        }
+        let from = from.and_then(|id| bundle.revisions.get(&id));
+        let mut groups: BTreeMap<&str, RoaringBitmap> = BTreeMap::new();
+        for cluster in clusters {
+            if let Some(commit) =
+                self.assigned(bundle, cluster).and_then(|pair| self.commit_with(bundle, from, cluster, pair))
+            {
+                groups.entry(commit).or_default().insert(cluster);
+            }
+        }
+        let mut commits = (*bundle.commits).clone();
+        commits.remove(clusters);
+        groups.into_iter().for_each(|(commit, clusters)| commits.insert(commit.into(), clusters));
+        bundle.commits = Arc::new(commits);
+    }
+
+    /// The commit that last changed what a cluster is assigned; `None` if that is unknown or there is no assignment.
+    #[must_use]
+    pub fn assigned_commit<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<&'a str> {
+        let pair = self.assigned(bundle, cluster)?;
+        let recorded = bundle.commits.get(cluster).map(String::as_str);
+        let by_release = || bundle.introducing_commit(&pair.variant);
+        recorded.or_else(|| (bundle.revisions.is_empty() || !pair.has_variables()).then(by_release)?)
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Records a published goal. `bundle.goal` is that goal, and `before` is the bundle before the publish.
+    pub(in crate::state::delivery) fn record_revision(
+        &self,
+        bundle: &mut Bundle,
+        before: Option<&Bundle>,
+        commit: &str,
+    ) {
+        if !self.header.supports(Feature::Revisions) {
+            return;
+        }
+        let none = Column::new();
+        let earlier = before.filter(|before| !before.revisions.is_empty()).map_or(&none, |before| before.wanted().0);
+        let changed: RoaringBitmap = earlier.changed_keys(&bundle.goal).collect();
+        let pair = |goal: &Column<u32>, cluster: u32| self.delivery.pair_of(goal.get(&cluster).copied());
+        let known = |cluster: u32| bundle.revisions.commits.get(cluster).map_or("", String::as_str);
+        // A cluster that supplies its first values is joining, not changing.
+        let content = |cluster: u32| {
+            pair(earlier, cluster)
+                .filter(|pair| !pair.is_withheld() || pair.is_pending() || bundle.assigned.contains_key(&cluster))
+        };
+        let mut undo = Undo::of(changed.iter().map(|cluster| {
+            (cluster, content(cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goal, cluster))
+        }));
+        // A cluster that gets what others have shares their commit, whichever commit is the head when it joins.
+        let added: BTreeSet<&u32> = undo.added.0.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
+        let peers = earlier.iter().filter(|(cluster, pair)| added.contains(pair) && !changed.contains(**cluster));
+        let peers: BTreeMap<u32, u32> = peers.map(|(cluster, pair)| (*pair, *cluster)).collect();
+        let mut commits: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
+        let mut own: RoaringBitmap = changed.iter().filter(|cluster| bundle.goal.contains_key(cluster)).collect();
+        for cluster in &undo.added.0 {
+            if let Some(peer) = bundle.goal.get(&cluster).and_then(|pair| peers.get(pair)) {
+                commits.entry(known(*peer).to_owned()).or_default().insert(cluster);
+                own.remove(cluster);
+            }
+        }
+        commits.entry(commit.to_owned()).or_default().extend(own);
+
+        let revisions = Arc::make_mut(&mut bundle.revisions);
+        revisions.commits.remove(&changed);
+        commits.into_iter().for_each(|(commit, clusters)| revisions.commits.insert(commit, clusters));
+        let is_first = revisions.is_empty();
+        match revisions.list.last_mut().filter(|_| undo.only_adds() && (!earlier.is_empty() || changed.is_empty())) {
+            // Joining clusters would otherwise push the real changes out of the list.
+            Some(newest) => {
+                let newest = Arc::make_mut(newest);
+                undo.extend(std::mem::take(&mut newest.undo));
+                newest.undo = undo;
+                newest.release = bundle.release;
+            }
+            None => {
+                let last = revisions.newest().map(|newest| newest.id).unwrap_or_default();
+                let id = Digest::of_parts([&last.0, commit.as_bytes(), &self.header.revision().to_be_bytes()]);
+                let undo = if is_first { Undo::default() } else { undo };
+                revisions.list.push(Arc::new(Revision { id, commit: commit.into(), release: bundle.release, undo }));
+            }
+        }
+    }
+
+    /// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
+    pub(super) fn record_behind(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
+        let knows_last_head =
+            |before: &Bundle| !before.stale || before.stage.as_ref().is_some_and(|stage| stage.latest().is_some());
+        let Some(before) = before.filter(|before| self.header.supports(Feature::Guarantees) && knows_last_head(before))
+        else {
+            return;
+        };
+        let Some(bundle) = self.delivery.bundles.get_mut(name).map(Arc::make_mut) else { return };
+        let changed = before.latest_goal().changed_keys(bundle.latest_goal());
+        let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();
+        let were_behind: RoaringBitmap = before.latest_goal().changed_keys(&before.assigned).collect();
+        bundle.record_reverted(before, &(&changed & &were_behind), commit);
+        Arc::make_mut(&mut bundle.behind_since).insert(commit.into(), changed - were_behind);
+    }
+}

@@ -1,0 +1,12 @@
+//! Brings the bundles back in line with the clusters, after the hub or a cluster was restored from a backup.
+//!
+//! | restored | what the hub finds | module |
+//! |---|---|---|
+//! | the hub | a cluster runs release 4, and the backup says 2 | `resync` adopts release 4, and `evidence` has it soak again |
+//! | the hub | the content of release 4 is not in the backup | `lost_bodies` marks it as lost |
+//! | a cluster | it has objects that Git dropped long ago | `strays` offers them to the deletion guard |
+
+mod evidence;
+mod lost_bodies;
+mod resync;
+mod strays;

@@ -1,0 +1,352 @@
+//! Operator actions on rollouts: pause, resume, approve, retry, skip, abort, supersede, expedite and roll back.
+//!
+//! **Invariant:** an action applies only to the goal that the operator reviewed.
+//!
+//! **Invariant:** content that failed, was aborted or was rolled back is never redeployed automatically, whichever
+//! commit contains it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use imbl::OrdSet;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::limits;
+use crate::state::command::RolloutAction;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::{Attribution, Rollout, State};
+use crate::state::{Bundle, Column, Delivery, Refused, Release, results};
+
+fn rollout_changed(bundle: &str) -> Refused {
+    Refused::Invalid(format!(
+        "the rollout of {bundle} has changed since it was shown; check it again with `drover rollout \
+             describe {bundle}`"
+    ))
+}
+
+impl Delivery {
+    /// Blocks the automatic redeployment of a rollout's content. After a failure, that is the content of the failed
+    /// clusters. After an abort or a manual rollback, it is all that was deployed; an abort includes the content that
+    /// was still to come.
+    pub(in crate::state::delivery) fn reject(&self, bundle: &mut Bundle, goal: &Column<u32>, rollout: &Rollout) {
+        let was_moved = |cluster: u32| rollout.moved.contains(cluster);
+        let deployed =
+            |cluster: u32| if was_moved(cluster) { bundle.assigned.get(&cluster) } else { goal.get(&cluster) };
+        let clusters = match &rollout.state {
+            State::Failed(_) => rollout.failed.0.clone(),
+            State::Aborted(_) => goal.keys().copied().filter(|one| goal.get(one) != bundle.assigned.get(one)).collect(),
+            _ => RoaringBitmap::new(),
+        };
+        let clusters = if matches!(rollout.state, State::Failed(_)) { clusters } else { clusters | &rollout.moved.0 };
+        // An exempt cluster only got the proven revision.
+        let clusters =
+            if matches!(rollout.state, State::Failed(_)) { clusters } else { rollout.without_exempt(&clusters) };
+        let found = clusters.iter().filter_map(|cluster| Some((cluster, *deployed(cluster)?))).collect();
+        self.reject_pairs(bundle, &clusters, found);
+    }
+
+    /// Rejects the pair of each of these clusters.
+    pub(super) fn reject_pairs(&self, bundle: &mut Bundle, clusters: &RoaringBitmap, pairs: Vec<(u32, u32)>) {
+        let found: Vec<(u32, u32)> = pairs.into_iter().filter(|(_, pair)| !self.is_withheld(Some(pair))).collect();
+        let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
+        // A variant that other clusters run is not the cause.
+        let others = bundle.assigned.iter().filter(|(cluster, _)| !clusters.contains(**cluster));
+        let others: BTreeSet<Digest> = others.filter_map(|(_, pair)| variant(*pair)).collect();
+        let variants = found.iter().filter_map(|(_, pair)| variant(*pair)).filter(|one| !others.contains(one));
+        bundle.rejected.extend(variants);
+        found.into_iter().for_each(|(cluster, pair)| bundle.reject_in(cluster, pair));
+    }
+
+    /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
+    /// which it was rejected gets it with different variables, which tests whether they fix it.
+    pub fn is_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
+        let rejected = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
+        if rejected().any(|(bad, now)| bad == now) {
+            return true;
+        }
+        let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
+        let retested =
+            rejected().filter(|(bad, now)| variant(*bad) == variant(*now)).filter_map(|(bad, _)| variant(bad));
+        let retested: BTreeSet<Digest> = retested.collect();
+        let is_blocked = |variant: Digest| bundle.rejected.contains(&variant) && !retested.contains(&variant);
+        !bundle.rejected.is_empty() && goal.values().filter_map(|pair| variant(*pair)).any(is_blocked)
+    }
+}
+
+impl DeliveryHandler<'_> {
+    pub(in crate::state) fn execute_rollout_action(
+        &mut self,
+        name: &str,
+        goal: Digest,
+        action: &RolloutAction,
+        by: Attribution,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<String, Refused> {
+        let result = match action {
+            RolloutAction::Retry { cluster } => self.retry_rollout(name, goal, cluster.as_ref(), by, moved)?,
+            _ => self.apply_rollout_action(name, goal, action, by)?,
+        };
+        // The action may have brought the bundle to its goal, which activates the goal's guard.
+        self.tidy_bundle(name);
+        Ok(result)
+    }
+
+    /// Executes an action, unless `goal` no longer matches [`Fleet::action_digest`](crate::state::Fleet::action_digest).
+    pub(in crate::state) fn apply_rollout_action(
+        &mut self,
+        name: &str,
+        goal: Digest,
+        action: &RolloutAction,
+        by: Attribution,
+    ) -> Result<String, Refused> {
+        let is_reviewed = self.delivery.bundles.get(name).is_some_and(|bundle| {
+            bundle.stage.is_some()
+                && (*action == RolloutAction::Unpin || goal == self.view().action_digest(bundle, action))
+        });
+        if is_reviewed && let Some(result) = self.prepare_stage_action(name, action)? {
+            return Ok(result);
+        }
+        let known = self.delivery.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
+        let bundle = (**known).clone();
+        match action {
+            RolloutAction::RollBack { .. } if goal != self.view().action_digest(&bundle, action) => {
+                Err(rollout_changed(name))
+            }
+            RolloutAction::RollBack { to } => self.roll_back(name, bundle, *to, by),
+            RolloutAction::Promote { commit, wave } => self.promote_commit(name, commit, *wave, by),
+            RolloutAction::Hotfix { commit } => self.hotfix(name, commit, by),
+            RolloutAction::Unpin => self.unpin(name, bundle),
+            _ => self.change_current_rollout(name, bundle, goal, action, by),
+        }
+    }
+
+    /// Executes an action on the current rollout, such as a pause or an approval.
+    fn change_current_rollout(
+        &mut self,
+        name: &str,
+        mut bundle: Bundle,
+        goal: Digest,
+        action: &RolloutAction,
+        by: Attribution,
+    ) -> Result<String, Refused> {
+        let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
+        let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
+        let clusters = self.action_targets(&bundle, &rollout, action)?;
+        let was_held = bundle.confirm_release(action);
+        let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
+        if is_only_held && matches!(action, RolloutAction::Retry { .. }) {
+            self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+            return Ok(results::retried_after_rollback(name));
+        }
+        if matches!((action, &rollout.state), (RolloutAction::Resume, State::Running)) {
+            // Resuming a running rollout overrides the "hub impaired" check for a limited time.
+            self.delivery.impairment_ignored_until = self.header.clock_millis() + limits::IMPAIRED_SECS_MAX * 1_000;
+        }
+        let retries_all = matches!(action, RolloutAction::Retry { cluster: None }) && clusters.is_empty();
+        if retries_all && rollout.is_rollback && bundle.queued.is_some() && bundle.pinned.is_none() {
+            return Ok(self.retry_rolled_back(name, bundle));
+        }
+        let message =
+            rollout.apply_action(name, action, &clusters, by, self.header.clock_millis()).map_err(Refused::Invalid)?;
+        match action {
+            RolloutAction::Abort => {
+                let aborted = bundle.goal.clone();
+                self.delivery.reject(&mut bundle, &aborted, &rollout);
+            }
+            // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
+            RolloutAction::Retry { cluster: None } if !rollout.is_rollback => bundle.clear_rejected(),
+            RolloutAction::Supersede if bundle.pinned.is_some() => {
+                let reason = format!(
+                    "bundle {name} is pinned to a release; run `drover rollback {name} --unpin` to follow Git again"
+                );
+                return Err(Refused::Invalid(reason));
+            }
+            _ => {}
+        }
+        bundle.rollout = Some(Arc::new(rollout));
+        if matches!(action, RolloutAction::Retry { cluster: Some(_) }) {
+            self.restart_untried(&mut bundle);
+        }
+        if matches!(action, RolloutAction::Supersede) && bundle.queued.is_none() {
+            return Err(Refused::Invalid(format!("no newer release is queued behind the rollout of {name}")));
+        }
+        self.start_next_rollout(&mut bundle);
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+        if matches!(action, RolloutAction::Approve { .. }) {
+            self.accept_reverted(name);
+        }
+        let is_superseded = *action == RolloutAction::Supersede && self.header.supports(Feature::ReasonCodes);
+        Ok(if is_superseded { results::superseded(name) } else { message })
+    }
+
+    /// Allows rolled-back content to be deployed again.
+    fn retry_rolled_back(&mut self, name: &str, mut bundle: Bundle) -> String {
+        bundle.clear_rejected();
+        self.start_next_rollout(&mut bundle);
+        let starts_now = bundle.queued.is_none();
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+        if starts_now { results::retried_after_rollback(name) } else { results::retry_queued(name) }
+    }
+
+    fn unpin(&mut self, name: &str, mut bundle: Bundle) -> Result<String, Refused> {
+        let pinned = bundle.pinned.take();
+        let (release, _) =
+            pinned.ok_or_else(|| Refused::Invalid(format!("bundle {name} is not pinned; it already follows Git")))?;
+        self.start_next_rollout(&mut bundle);
+        let is_blocked =
+            self.header.supports(Feature::Revisions) && self.delivery.is_rejected(&bundle, bundle.wanted().0);
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+        Ok(if is_blocked { results::unpinned_but_blocked(name) } else { results::unpinned(name, release.short()) })
+    }
+
+    /// The clusters that an action applies to.
+    fn action_targets(&self, bundle: &Bundle, rollout: &Rollout, action: &RolloutAction) -> Result<Vec<u32>, Refused> {
+        match action {
+            RolloutAction::Skip { cluster } | RolloutAction::Retry { cluster: Some(cluster) } => {
+                let known =
+                    self.membership.clusters().get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
+                if !bundle.goal.contains_key(&known.number) && !bundle.is_deployed_to(known.number) {
+                    return Err(Refused::Invalid(format!(
+                        "this bundle neither targets cluster {cluster} nor is deployed there"
+                    )));
+                }
+                Ok(vec![known.number])
+            }
+            RolloutAction::Retry { cluster: None } => Ok(rollout.failed.0.iter().collect()),
+            _ => Ok(Vec::new()),
+        }
+    }
+}
+
+impl Bundle {
+    /// A retry or an approval ends the hold on a release that may have been rolled back. Returns whether it did.
+    fn confirm_release(&mut self, action: &RolloutAction) -> bool {
+        let confirms = matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. })
+            && self.may_be_rolled_back();
+        if confirms {
+            self.gone_back.0.clear();
+        }
+        confirms
+    }
+
+    fn clear_rejected(&mut self) {
+        self.rejected.clear();
+        self.unrestored.clear();
+        self.rejected_in = OrdSet::new();
+    }
+
+    /// Finds a release that the bundle can roll back to. If it is retained several times, for different clusters, the
+    /// newest wins.
+    #[must_use]
+    pub(crate) fn retained_release(&self, release: &Digest) -> Option<&Release> {
+        self.releases.iter().rev().find(|one| one.release == *release && !one.variants.is_empty())
+    }
+}
+
+impl Rollout {
+    /// Gives failed clusters a full deadline again, during which an apply failure does not fail them.
+    fn restart_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
+        self.failed.0 -= clusters;
+        self.accepted_failures.0 -= clusters;
+        if !clusters.is_disjoint(&self.members.0) {
+            self.gate = None;
+        }
+        let has_goal = clusters & &self.moved.0;
+        self.retried.0 |= &has_goal;
+        self.start_deadlines(&has_goal, now_millis);
+    }
+
+    /// Retries failed or skipped clusters.
+    fn retry(&mut self, name: &str, clusters: &[u32], now_millis: u64) -> Result<String, String> {
+        if clusters.is_empty() {
+            return Err("there are no failed clusters to retry".into());
+        }
+        for cluster in clusters {
+            if self.skipped.0.remove(*cluster) {
+                continue;
+            }
+            if !self.failed.contains(*cluster) {
+                return Err("this cluster has neither failed nor been skipped".into());
+            }
+            self.restart_deadlines(&RoaringBitmap::from([*cluster]), now_millis);
+        }
+        if matches!(self.state, State::Failed(_)) {
+            self.state = State::Running;
+        }
+        Ok(results::clusters_retried(name, clusters.len()))
+    }
+
+    /// Returns the result or the refusal, as text for the operator.
+    fn apply_action(
+        &mut self,
+        name: &str,
+        action: &RolloutAction,
+        clusters: &[u32],
+        by: Attribution,
+        now_millis: u64,
+    ) -> Result<String, String> {
+        match (action, &self.state) {
+            (RolloutAction::Retry { cluster: None }, State::Aborted(_)) => {
+                self.state = State::Running;
+                let unhealthy: RoaringBitmap = self.unhealthy.keys().copied().collect();
+                self.restart_deadlines(&(&self.failed.0 | &unhealthy), now_millis);
+                return Ok(results::retried_after_abort(name));
+            }
+            // A cluster can fall behind after the approval was waived.
+            (RolloutAction::Approve { .. }, State::Done) if self.is_approval_waived() => {}
+            (_, State::Done) if !matches!(action, RolloutAction::Retry { .. } | RolloutAction::Skip { .. }) => {
+                return Err("the rollout has already finished".into());
+            }
+            (_, State::Aborted(_)) => {
+                return Err("the rollout was aborted; run `drover rollout retry` to restart it".into());
+            }
+            _ => {}
+        }
+        Ok(match action {
+            RolloutAction::Pause => {
+                self.state = State::Paused(by);
+                results::paused(name)
+            }
+            RolloutAction::Resume if self.state == State::Running => {
+                results::resumed_while_impaired(name, limits::IMPAIRED_SECS_MAX / 60)
+            }
+            RolloutAction::Resume => {
+                let had_failed = matches!(self.state, State::Failed(_));
+                self.state = State::Running;
+                if !had_failed {
+                    return Ok(results::rollout_resumed(name));
+                }
+                self.accepted_failures.0 |= &self.failed.0;
+                results::resumed_after_failure(name)
+            }
+            // The index after the last wave is valid: it holds the clusters that match no wave.
+            RolloutAction::Approve { wave } if *wave as usize > self.policy.waves.len() => {
+                return Err(format!("the rollout policy has no wave {}", u64::from(*wave) + 1));
+            }
+            RolloutAction::Approve { wave } => {
+                self.approve(*wave, by);
+                results::wave_approved(name, wave + 1)
+            }
+            RolloutAction::Retry { .. } => self.retry(name, clusters, now_millis)?,
+            RolloutAction::Skip { cluster } => {
+                self.skipped.0.extend(clusters);
+                results::cluster_skipped(name, cluster)
+            }
+            RolloutAction::Expedite => {
+                self.expedited = Some(by);
+                if matches!(self.state, State::Paused(_)) {
+                    return Ok(results::expedited_while_paused(name));
+                }
+                self.state = State::Running;
+                results::expedited(name)
+            }
+            RolloutAction::Abort | RolloutAction::Supersede if self.is_in_progress() => {
+                self.state = State::Aborted(by);
+                results::aborted(name)
+            }
+            _ => return Err("the rollout has already ended".into()),
+        })
+    }
+}

@@ -1,0 +1,243 @@
+//! The history of a bundle's releases and rollouts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::waves::title;
+use proto_model::{Digest, ObjectProblem, Report, Sync};
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+use crate::state::command::Observed;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::{Attribution, Rollout, State};
+use crate::state::{Bundle, Delivery, stored_text};
+
+/// The maximum number of failed clusters named in a record; the rest are only counted.
+pub const FAILED_NAMED_MAX: usize = 50;
+
+/// A release that is or was the bundle's goal.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Release {
+    pub release: Digest,
+    /// The first commit that produced it.
+    pub commit: String,
+    pub variants: BTreeSet<Digest>,
+    /// The target clusters of each variant.
+    #[serde(default)]
+    pub clusters: BTreeMap<Digest, Bits>,
+    /// The variants with which clusters took objects over from other bundles while this was the newest release.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "took")]
+    pub took_over: BTreeMap<Digest, Bits>,
+    pub at_unix_millis: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RolloutRecord {
+    pub number: u64,
+    pub release: Digest,
+    /// The commit that requested it; empty if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub commit: String,
+    #[serde(rename = "is_back")]
+    pub is_rollback: bool,
+    /// The state in which it ended or was superseded.
+    pub state: State,
+    /// 0 while it is in progress.
+    pub ended_unix_millis: u64,
+    /// The waves that started, in order.
+    pub waves: Vec<WaveRecord>,
+    /// The number of clusters that it updated.
+    pub moved: u64,
+    pub failed: Vec<FailedCluster>,
+    /// The number of failed clusters not listed in `failed`.
+    pub failed_more: u64,
+    /// The id of the revision that it deployed. From level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
+    /// The number of clusters that a rollback did not restore. From level 9.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub unrestored: u64,
+    /// The clusters that an unfinished rollout updated, or whose wave it passed. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub reached: Bits,
+}
+
+/// A failed cluster: its name, last status and last status message.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub String);
+
+impl FailedCluster {
+    pub fn was_offline(&self) -> bool {
+        self.2 == stored_text::SPOKE_DISCONNECTED
+    }
+
+    /// The failure message, or the status if no message was stored.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        match self.2.as_str() {
+            "" => status_name(self.1),
+            _ if self.was_offline() => "the spoke was not connected".into(),
+            message => message.into(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WaveRecord {
+    /// The wave's name, with its group.
+    pub title: String,
+    pub began_unix_millis: u64,
+    /// When the next wave was entered or the rollout ended; 0 if not yet or unknown.
+    #[serde(default)]
+    pub ended_unix_millis: u64,
+    pub approved: Option<Attribution>,
+}
+
+impl Delivery {
+    /// The release digest of the bundle's current goal.
+    pub(in crate::state::delivery) fn release_of(&self, bundle: &Bundle) -> Digest {
+        let variant =
+            |pair: &u32| self.pairs.pair(*pair).filter(|pair| !pair.is_withheld()).map(|Pair { variant, .. }| variant);
+        let variants: BTreeSet<Digest> = bundle.goal.values().filter_map(variant).collect();
+        Digest::of_parts(variants.iter().map(|digest| &digest.0[..]))
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn rollout_record(
+        &self,
+        bundle: &Bundle,
+        rollout: &Rollout,
+        ended_unix_millis: u64,
+    ) -> RolloutRecord {
+        let last = rollout.entered.len().saturating_sub(1);
+        let wave = |(at, (group, began)): (usize, &(hub_desired::waves::WaveGroup, u64))| WaveRecord {
+            title: title(&rollout.policy, group),
+            began_unix_millis: *began,
+            ended_unix_millis: if at == last { ended_unix_millis } else { rollout.left.get(at).copied().unwrap_or(0) },
+            approved: rollout.approval_of(group.wave).cloned(),
+        };
+        let named = rollout.failed.0.iter().take(FAILED_NAMED_MAX).filter_map(|cluster| {
+            let (name, _) = self.membership.by_number(cluster)?;
+            let status =
+                rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.observed_status(cluster));
+            let message = rollout.failed_messages.get(&cluster).cloned();
+            Some(FailedCluster(name.to_owned(), status, message.unwrap_or_default()))
+        });
+        RolloutRecord {
+            number: rollout.number,
+            release: rollout.release,
+            commit: rollout.commit.clone(),
+            is_rollback: rollout.is_rollback,
+            state: rollout.state.clone(),
+            ended_unix_millis,
+            waves: rollout.entered.iter().enumerate().map(wave).collect(),
+            moved: rollout.moved.0.len(),
+            failed: named.collect(),
+            failed_more: rollout.failed.0.len().saturating_sub(FAILED_NAMED_MAX as u64),
+            revision: rollout.revision,
+            unrestored: if rollout.is_rollback { bundle.unrestored.len() as u64 } else { 0 },
+            reached: match rollout.approval_scope {
+                Some(_) if rollout.state != State::Done && !rollout.is_rollback => {
+                    let is_tested = !rollout.without_exempt(&rollout.moved.0).is_disjoint(&rollout.passed.0);
+                    Bits(if is_tested { &rollout.moved.0 | &rollout.passed.0 } else { rollout.moved.0.clone() })
+                }
+                _ => Bits::default(),
+            },
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Adds the bundle's rollout to its history, before another one replaces it.
+    pub(in crate::state::delivery) fn archive_rollout(&self, bundle: &mut Bundle) {
+        let Some(last) = bundle.rollout.clone().filter(|last| !last.entered.is_empty()) else { return };
+        let ended = if last.ended_unix_millis > 0 { last.ended_unix_millis } else { self.header.at_unix_millis() };
+        bundle.history.push_back(self.view().rollout_record(bundle, &last, ended));
+        while bundle.history.len() > limits::RELEASES_KEPT {
+            bundle.history.pop_front();
+        }
+    }
+}
+
+fn status_name(Observed(sync, health, _): Observed) -> String {
+    if sync == Sync::Applied { health.to_string() } else { sync.to_string() }
+}
+
+impl Bundle {
+    /// The bundle's status in a cluster, with the first problem from the last report. The result is stored in history.
+    #[must_use]
+    pub fn status_message(&self, cluster: u32, report: Option<&Report>) -> String {
+        let status = self.observed_status(cluster);
+        let report = report.filter(|report| !self.is_stale_report(cluster, report.generation));
+        match report.and_then(|report| report.problems.first()) {
+            Some(ObjectProblem { object: Some(object), message, .. }) => {
+                format!("{}: {object} {message}", status_name(status))
+            }
+            Some(problem) => format!("{}: {}", status_name(status), problem.message),
+            None => status_name(status),
+        }
+    }
+
+    /// Adds a release unless it is the current one. Removing a bundle adds the empty release.
+    pub(in crate::state::delivery) fn record_release(&mut self, release: Digest, commit: &str, at_unix_millis: u64) {
+        if self.release == release {
+            return;
+        }
+        self.release = release;
+        self.releases.push_back(Release {
+            release,
+            commit: commit.into(),
+            variants: BTreeSet::new(),
+            clusters: BTreeMap::new(),
+            took_over: BTreeMap::new(),
+            at_unix_millis,
+        });
+        let is_rolling_back = self.is_rolling_back();
+        while self.releases.len() > limits::RELEASES_KEPT {
+            let Some(oldest) = self.releases.pop_front() else { return };
+            let is_kept = |variant: &Digest| self.releases.iter().any(|release| release.variants.contains(variant));
+            self.rejected.retain(|variant| !oldest.variants.contains(variant) || is_kept(variant));
+            // Carry transfers forward, so that the guard keeps holding a rollback's deletions however many commits
+            // follow.
+            for (variant, clusters) in oldest.took_over.into_iter().filter(|_| is_rolling_back) {
+                clusters.0.iter().for_each(|cluster| self.record_takeover(variant, cluster));
+            }
+        }
+    }
+
+    /// Records that the bundle takes, or may have taken, objects over from another bundle in a cluster.
+    pub(in crate::state::delivery) fn record_takeover(&mut self, variant: Digest, cluster: u32) {
+        if let Some(newest) = self.releases.back_mut() {
+            newest.took_over.entry(variant).or_default().0.insert(cluster);
+        }
+    }
+
+    /// The variants with which the bundle took objects over in a cluster, within the retained releases.
+    pub(crate) fn took_over_with(&self, cluster: u32) -> impl Iterator<Item = Digest> {
+        let all = self.releases.iter().flat_map(|release| &release.took_over);
+        all.filter(move |(_, clusters)| clusters.contains(cluster)).map(|(variant, _)| *variant)
+    }
+
+    /// Records that a pair failed or was aborted in a cluster. Keeps the newest `RELEASES_KEPT` pairs per cluster.
+    pub(in crate::state::delivery) fn reject_in(&mut self, cluster: u32, pair: u32) {
+        self.rejected_in.insert((cluster, pair));
+        let pairs = || self.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
+        if pairs().count() > limits::RELEASES_KEPT
+            && let Some(oldest) = pairs().find(|(_, one)| *one != pair).copied()
+        {
+            self.rejected_in.remove(&oldest);
+        }
+    }
+
+    /// The first commit of the newest release that has this variant.
+    #[must_use]
+    pub(in crate::state::delivery) fn introducing_commit(&self, variant: &Digest) -> Option<&str> {
+        Some(&self.releases.iter().rev().find(|release| release.variants.contains(variant))?.commit)
+    }
+}

@@ -1,0 +1,19 @@
+//! How a goal reaches the clusters: waves, approvals, soaks, verdicts and rollbacks.
+//!
+//! Example: `supersede` begins a [`rollout`] for a new goal. Its first wave waits for `approvals`, and is then assigned.
+//! The spokes' `verdicts` run the `soaks`. If the wave fails, `rollback` restores the earlier content and `history` keeps
+//! the record. `actions` has the operator's commands. The planner chooses each step; these modules only store it.
+
+mod actions;
+pub(in crate::state) mod approvals;
+pub(in crate::state) mod history;
+pub(in crate::state) mod metric_gate;
+mod observers;
+pub(in crate::state) mod prepull;
+pub(in crate::state) mod relapses;
+mod rollback;
+pub(in crate::state) mod rollback_target;
+pub mod rollout;
+pub(in crate::state) mod soaks;
+pub(in crate::state) mod supersede;
+pub(in crate::state) mod verdicts;

@@ -1,0 +1,48 @@
+//! Takes a cluster out of its rollouts while its spoke runs with `--observe`, and back in afterwards.
+//!
+//! **Invariant:** an observing cluster is not among a rollout's updated clusters, so it neither fails nor proves a release.
+
+use std::sync::Arc;
+
+use crate::state::Bundle;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::State;
+
+impl DeliveryHandler<'_> {
+    /// Call it after a spoke has entered or left observe mode.
+    pub(in crate::state) fn follow_observe_mode(&mut self, number: u32, observing: bool) {
+        for (name, bundle) in self.delivery.bundles.clone().iter().filter(|(_, bundle)| bundle.is_deployed_to(number)) {
+            let mut bundle = Bundle::clone(bundle);
+            match observing {
+                true => bundle.leave_rollout(number),
+                false => bundle.join_rollout(number, self.header.clock_millis()),
+            }
+            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
+}
+
+impl Bundle {
+    /// A failure from before stays.
+    fn leave_rollout(&mut self, cluster: u32) {
+        self.unproven.0.remove(cluster);
+        let Some(rollout) = self.rollout.as_mut().map(Arc::make_mut) else { return };
+        for clusters in [&mut rollout.moved, &mut rollout.blocked, &mut rollout.retried] {
+            clusters.0.remove(cluster);
+        }
+        rollout.unhealthy.remove(&cluster);
+        rollout.healthy_since.remove(&cluster);
+    }
+
+    /// The spoke starts to apply the goal that it already has, so its deadline starts.
+    fn join_rollout(&mut self, cluster: u32, now_millis: u64) {
+        let has_goal = self.has_goal(cluster);
+        let rollout = self.rollout.as_mut().filter(|rollout| has_goal && !matches!(rollout.state, State::Aborted(_)));
+        if let Some(rollout) = rollout.map(Arc::make_mut) {
+            rollout.record_assigned(&[cluster].into(), now_millis);
+            // Its previous assignment never ran there, so a rollback treats it as a new cluster.
+            rollout.previous_pairs.insert(cluster, None);
+            self.update_rollout_health(cluster, now_millis);
+        }
+    }
+}

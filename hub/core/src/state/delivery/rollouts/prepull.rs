@@ -1,0 +1,115 @@
+//! The replicated progress of the clusters that pull a rollout's images ahead. The leader asks, and logs only changes.
+//!
+//! **Invariant:** a record is about the cluster's current goal. It is dropped when that changes or is assigned.
+
+use std::sync::Arc;
+
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::source::catalog::spec::Offline;
+use hub_desired::waves::WaveGroup;
+use imbl::OrdMap;
+use proto_model::prepull::{Problem, Progress};
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::Rollout;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Prepulls {
+    pub progress: OrdMap<u32, Progress>,
+    /// Clusters that were found to have all images when they were due for their update.
+    pub ready: Bits,
+    /// Clusters that were due for a whole deadline without having them.
+    pub late: Bits,
+}
+
+/// One cluster's part of [`Prepulls`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PrepullRecord {
+    pub progress: Progress,
+    pub is_ready: bool,
+    pub is_late: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PrepullUpdate {
+    pub cluster: u32,
+    pub rollout: u64,
+    pub goal: Option<Pair>,
+    /// `None` drops the record.
+    pub record: Option<PrepullRecord>,
+}
+
+impl Prepulls {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.progress.is_empty()
+    }
+
+    #[must_use]
+    pub fn get(&self, cluster: u32) -> Option<PrepullRecord> {
+        let progress = self.progress.get(&cluster)?.clone();
+        Some(PrepullRecord { progress, is_ready: self.ready.contains(cluster), is_late: self.late.contains(cluster) })
+    }
+
+    #[must_use]
+    pub fn problem(&self, cluster: u32) -> Option<&Problem> {
+        self.progress.get(&cluster)?.problem.as_ref()
+    }
+
+    pub(in crate::state::delivery) fn forget(&mut self, clusters: impl IntoIterator<Item = u32>) {
+        if self.is_empty() {
+            return;
+        }
+        for cluster in clusters {
+            self.progress.remove(&cluster);
+            self.ready.0.remove(cluster);
+            self.late.0.remove(cluster);
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Ignores updates about another rollout or goal.
+    pub(in crate::state) fn record_prepulls(&mut self, name: &str, updates: &[PrepullUpdate]) {
+        let Some(known) = self.delivery.bundles.get(name) else { return };
+        let Some(mut rollout) = known.rollout.as_deref().cloned() else { return };
+        let mut bundle = (**known).clone();
+        for PrepullUpdate { cluster, rollout: number, goal, record } in updates {
+            if *number != rollout.number || *goal != self.delivery.goal(&bundle, *cluster) {
+                continue;
+            }
+            let prepulls = &mut rollout.prepulls;
+            prepulls.forget([*cluster]);
+            if let Some(record) = record.as_ref().filter(|_| !bundle.has_goal(*cluster)) {
+                prepulls.progress.insert(*cluster, record.progress.clone());
+                prepulls.ready.0.extend(record.is_ready.then_some(*cluster));
+                prepulls.late.0.extend(record.is_late.then_some(*cluster));
+            }
+        }
+        bundle.rollout = Some(Arc::new(rollout));
+        self.start_next_rollout(&mut bundle);
+        self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+    }
+}
+
+impl Rollout {
+    /// Whether a group's clusters need their images before they are updated.
+    #[must_use]
+    pub(crate) fn prepulls_in(&self, group: &WaveGroup) -> bool {
+        !self.skips_gates() && self.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.prepull)
+    }
+
+    /// The late clusters that their wave does not wait for. There are none while they outnumber the updated ones: after
+    /// an outage of the registry, most of the fleet would otherwise update without soaks and failure budgets.
+    #[must_use]
+    pub(crate) fn left_to_pull(&self) -> RoaringBitmap {
+        let late = &self.prepulls.late.0 - &self.prepulls.ready.0;
+        let goes_on = self.policy.offline != Offline::Wait && late.len() <= self.moved.0.len() && !self.skips_gates();
+        if goes_on { late } else { RoaringBitmap::new() }
+    }
+}

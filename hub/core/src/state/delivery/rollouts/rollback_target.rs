@@ -1,0 +1,261 @@
+//! Finds the revision that an operator wants to roll back to, and the pairs that restore it.
+//!
+//! Example: the target is commit A. Store `a` gets the pair that it had then. Store `b` joined later, and gets the pair
+//! that its peers had. Store `c` joined later too and has no peers, so it is *stranded* and keeps what it has.
+//!
+//! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
+
+use std::collections::BTreeSet;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::state::delivery::DeliveryView;
+use crate::state::delivery::releases::peers::Peers;
+use crate::state::delivery::releases::revisions::Goal;
+use crate::state::rollout::State;
+use crate::state::{Bundle, Delivery, Revision};
+
+/// The content that a rollback would deploy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RollbackTarget {
+    /// The revision, or the release if it has none.
+    pub id: Digest,
+    pub release: Digest,
+    /// Empty if unknown.
+    pub commit: String,
+    /// The new goal, by cluster.
+    pub pairs: Vec<(u32, Pair)>,
+    /// Clusters that keep what they have, because the target has nothing for them.
+    pub stranded: RoaringBitmap,
+    /// Clusters that keep what they have, because the target neither ran there nor passed their wave. Those with a newer
+    /// revision are also in `stranded`.
+    pub unreached: RoaringBitmap,
+}
+
+impl Delivery {
+    fn have_same_goal(&self, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
+        let pairs = |revision: &Revision| {
+            self.goal_at(bundle, &revision.id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair))
+        };
+        one.id == other.id || one.release == other.release && pairs(one).eq(pairs(other))
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn find_rollback_target(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
+        if bundle.rollout.is_none() {
+            return Err(
+                "the bundle has no rollout policy, so it cannot be rolled back; revert the commit instead".into()
+            );
+        }
+        let text = text.trim().to_ascii_lowercase();
+        let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
+        // The old name hands nothing over while it is pinned or busy.
+        if let Some((old, _)) = self
+            .delivery
+            .renamed_from(bundle)
+            .find(|(_, old)| text.is_empty() && found.is_none() || old.queued.is_some())
+        {
+            return Err(format!(
+                "clusters still run this bundle as {old}; roll that back with `drover rollback {old}`"
+            ));
+        }
+        found.map_or_else(|| self.delivery.find_old_release(bundle, &text), |revision| Ok(revision.id))
+    }
+
+    fn previous_revision<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
+        let revisions = &bundle.revisions;
+        if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback)
+            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
+        {
+            return Some(target);
+        }
+        // Git still asks for what a rollback has undone, so the command repeats that rollback instead of going further back.
+        if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused())
+            && let Some(rollback) = bundle.history.back().filter(|last| last.is_rollback)
+            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
+        {
+            return Some(target);
+        }
+        let current = bundle.current_revision().or(revisions.newest())?;
+        // Without a completed rollout, one that was superseded before anything failed is the best there is.
+        let tried = bundle.history.iter().rev().filter(|record| {
+            record.moved > 0 && record.failed.is_empty() && matches!(record.state, State::Running | State::Paused(_))
+        });
+        let tried = tried.filter_map(|record| revisions.get(record.revision.as_ref()?));
+        let tried = tried.filter(|revision| {
+            let is_rejected = |(cluster, (pair, _)): (u32, (Pair, &str))| {
+                let rejected = bundle.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
+                rejected.into_iter().any(|(_, number)| self.delivery.pairs.pair(*number) == Some(pair))
+            };
+            !self.delivery.goal_at(bundle, &revision.id).into_iter().flatten().any(is_rejected)
+        });
+        // A revision is no way back if it differs only in clusters that have come or gone, or that are still behind it.
+        let clusters = bundle.rollback_clusters();
+        let undoes_something = |target: &&Revision| {
+            self.delivery.goal_at(bundle, &target.id).into_iter().flatten().any(|(cluster, (pair, _))| {
+                let is_served = self
+                    .membership
+                    .by_number(cluster)
+                    .is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
+                let goes_back = match self.delivery.assigned(bundle, cluster) {
+                    Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &target.commit),
+                    None => !bundle.goal.contains_key(&cluster),
+                };
+                is_served && clusters.contains(cluster) && goes_back
+            })
+        };
+        revisions.completed().chain(tried).filter(|other| other.id != current.id).find(undoes_something)
+    }
+
+    fn find_revision<'a>(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
+        let revisions = &bundle.revisions;
+        let matches = |digest: &Digest| digest.to_string().starts_with(text);
+        // Leave out the removal of the bundle, and a goal that is only queued: no cluster has run it.
+        let rollouts = bundle.history.iter().map(|record| (record.revision, &record.commit, record.release));
+        let rollouts: Vec<_> =
+            rollouts.chain(bundle.rollout.iter().map(|one| (one.revision, &one.commit, one.release))).collect();
+        // A later stage passes over commits that nobody approved.
+        let has_started = |id: Option<Digest>| {
+            bundle.promoted_from().is_none()
+                || bundle.history.iter().any(|record| record.revision == id && record.moved > 0)
+                || bundle.rollout.iter().any(|one| one.revision == id && !one.moved.is_empty())
+        };
+        let has_run = |revision: &&Revision| {
+            let is_used = rollouts.iter().any(|(id, ..)| *id == Some(revision.id)) && has_started(Some(revision.id))
+                || revisions.completed().any(|completed| completed.id == revision.id);
+            is_used && revision.release != Digest::default()
+        };
+        // A cluster that joins starts a rollout of the same revision, under a later commit and maybe another digest.
+        let names = |revision: &'a Revision| {
+            let own = rollouts.iter().filter(move |(id, ..)| *id == Some(revision.id));
+            own.map(|(_, commit, release)| (*commit, *release)).chain([(&revision.commit, revision.release)])
+        };
+        let commits_of = |revision| names(revision).map(|(commit, _)| commit).filter(|commit| commit.starts_with(text));
+        let releases_of = |revision| names(revision).map(|(_, release)| release).filter(matches);
+        let candidates = || revisions.iter().rev().filter(has_run);
+        let commits: BTreeSet<&String> = candidates().flat_map(commits_of).collect();
+        let releases: BTreeSet<Digest> = candidates().flat_map(releases_of).collect();
+        if commits.len() + releases.len() > 1 {
+            return Err(format!("{text} matches several releases or commits; give more characters"));
+        }
+        // One commit has several revisions if a cluster's labels changed while it was the head.
+        let is_named =
+            |revision: &&'a Revision| commits_of(*revision).next().is_some() || revision.id.to_string() == text;
+        if let Some(found) = candidates().find(is_named) {
+            return Ok(Some(found));
+        }
+        let same: Vec<&Revision> = candidates().filter(|revision| releases_of(*revision).next().is_some()).collect();
+        let Some(newest) = same.first() else { return Ok(None) };
+        let previous = self.previous_revision(bundle).filter(|previous| same.iter().any(|one| one.id == previous.id));
+        if previous.is_some() || same.iter().all(|other| self.delivery.have_same_goal(bundle, newest, other)) {
+            return Ok(previous.or(Some(newest)));
+        }
+        let commits: Vec<String> = same.iter().map(|revision| format!("{:.8}", revision.commit)).collect();
+        Err(format!(
+            "release {} was deployed with different variables by the commits {}; name one of them",
+            newest.release.short(),
+            commits.join(", ")
+        ))
+    }
+
+    pub(in crate::state) fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+        let Some(revision) = bundle.revisions.get(to) else {
+            let release = bundle.retained_release(to)?;
+            let pairs = self.delivery.rollback_pairs(bundle, release);
+            let stranded = RoaringBitmap::new();
+            return Some(RollbackTarget {
+                id: *to,
+                release: *to,
+                commit: release.commit.clone(),
+                pairs,
+                stranded,
+                unreached: RoaringBitmap::new(),
+            });
+        };
+        let goal = self.delivery.goal_at(bundle, to)?;
+        let earlier = goal.iter().filter(|_| !bundle.has_late_checks).map(|(cluster, (pair, _))| (*cluster, *pair));
+        let peers = Peers::new(self.delivery, bundle.wanted().0, earlier);
+        let cleared = self.cleared_for(bundle, revision, &goal);
+        let mut unreached = RoaringBitmap::new();
+        let mut pairs = Vec::new();
+        let mut stranded = RoaringBitmap::new();
+        for cluster in &bundle.rollback_clusters() {
+            let Some((_, known)) = self.membership.by_number(cluster).filter(|(_, known)| known.leaving.is_none())
+            else {
+                continue;
+            };
+            let wanted = self.delivery.pair_of(bundle.wanted().0.get(&cluster).copied());
+            let assigned = self.delivery.assigned(bundle, cluster);
+            let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| peers.earlier_pair(wanted?));
+            let restored = restored.filter(|_| !known.is_undeclared());
+            if restored.is_some()
+                && restored != assigned
+                && cleared.as_ref().is_some_and(|cleared| !cleared.contains(cluster))
+            {
+                unreached.insert(cluster);
+                stranded.extend(
+                    (assigned.is_some() && !bundle.is_older_than(cluster, &revision.commit)).then_some(cluster),
+                );
+                let kept = assigned.or_else(|| self.delivery.pair_of(bundle.proven.get(&cluster).copied()));
+                pairs.extend(kept.map(|pair| (cluster, pair)));
+                continue;
+            }
+            if restored.is_none() && wanted.is_some() && assigned.is_some() && !known.is_undeclared() {
+                stranded.insert(cluster);
+            }
+            pairs.extend(restored.or(assigned).map(|pair| (cluster, pair)));
+        }
+        Some(RollbackTarget {
+            id: *to,
+            release: revision.release,
+            commit: revision.commit.clone(),
+            pairs,
+            stranded,
+            unreached,
+        })
+    }
+
+    /// The clusters in which the content of `target` has run or has passed their wave; `None` if that is all of them.
+    fn cleared_for(&self, bundle: &Bundle, target: &Revision, goal: &Goal<'_>) -> Option<RoaringBitmap> {
+        let current = bundle.rollout.as_ref().map(|rollout| self.rollout_record(bundle, rollout, 0));
+        let rollouts_of = |id: Digest| {
+            bundle
+                .history
+                .iter()
+                .chain(&current)
+                .filter(move |record| record.revision == Some(id) && !record.is_rollback)
+        };
+        let has_completed = |id: Digest| {
+            bundle.revisions.completed().any(|revision| revision.id == id)
+                || rollouts_of(id).any(|record| record.state == State::Done && record.moved > 0)
+        };
+        if !self.header.supports(Feature::Guarantees) || has_completed(target.id) {
+            return None;
+        }
+        let mut cleared = RoaringBitmap::new();
+        for revision in bundle.revisions.iter() {
+            let is_complete = has_completed(revision.id);
+            let reached = rollouts_of(revision.id).fold(RoaringBitmap::new(), |all, record| all | &record.reached.0);
+            for (cluster, (pair, _)) in self.delivery.goal_at(bundle, &revision.id).into_iter().flatten() {
+                let is_same = goal.get(&cluster).is_some_and(|(wanted, _)| *wanted == pair);
+                cleared.extend((is_same && (is_complete || reached.contains(cluster))).then_some(cluster));
+            }
+        }
+        Some(cleared)
+    }
+}
+
+impl Bundle {
+    /// The clusters that a rollback may change: those that have or should have the bundle, and those that the current
+    /// rollout removed it from. Where Git removed it earlier, the source may no longer be allowed to deploy.
+    #[must_use]
+    pub(crate) fn rollback_clusters(&self) -> RoaringBitmap {
+        let updated = self.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
+        let all = self.wanted().0.keys().chain(self.assigned.keys()).chain(updated).copied();
+        all.filter(|cluster| !self.is_in_other_stage(*cluster)).collect()
+    }
+}

@@ -1,0 +1,588 @@
+//! Decides what a new goal does to the current rollout: continue it, supersede it, or queue behind it. Also
+//! tracks which content is proven.
+//!
+//! Example: release 2 is being rolled out through the waves `canary` and `prod`, and a commit arrives.
+//!
+//! | the rollout is in | the commit | result |
+//! |---|---|---|
+//! | `prod` | only adds a cluster | the rollout continues, with that cluster |
+//! | `canary` | has release 3 | release 3 supersedes it, and starts in `canary` |
+//! | `prod` | has release 3 | release 3 is queued until release 2 has finished, or is stuck |
+//!
+//! **Invariant:** content from a rollout that did not complete stays unproven, whichever rollout follows
+//! ([`Bundle::unproven`]).
+//!
+//! **Invariant:** content that no cluster has run starts at the first wave.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::{OnFailure, RolloutPolicySpec};
+use proto_model::{Digest, Health, Sync};
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::state::command::RolloutAction;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::{Attribution, Rollout, State, Step};
+use crate::state::{ApprovalScope, Bundle, Column, Delivery, Relapses, stored_text};
+
+/// A goal from Git that waits for the current rollout to end.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QueuedGoal {
+    /// As in [`Bundle::goal`].
+    pub goal: Column<u32>,
+    pub guard: Guard,
+    pub policy: Option<Arc<RolloutPolicySpec>>,
+    /// The commit that requested it; empty if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub commit: String,
+}
+
+impl Delivery {
+    /// Adds new clusters to the current goal while the goal from Git is queued. A new cluster gets the current pair of
+    /// the clusters that share its queued pair. A cluster with its own variables waits, because it is unknown here
+    /// whether the older content works with them.
+    fn add_new_clusters(&self, bundle: &mut Bundle) {
+        let Some(next) = bundle.queued.clone().filter(|_| !bundle.has_late_checks) else { return };
+        let mut current_pairs: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+        for (cluster, wanted) in &next.goal {
+            current_pairs.entry(*wanted).or_default().extend(bundle.goal.get(cluster));
+        }
+        let new = next
+            .goal
+            .iter()
+            .filter(|(cluster, pair)| !bundle.goal.contains_key(cluster) && !self.is_withheld(Some(*pair)));
+        let same = |pair: &u32| current_pairs.get(pair).filter(|old| old.len() == 1)?.first().copied();
+        let new: Vec<(u32, u32)> = new.filter_map(|(cluster, pair)| Some((*cluster, same(pair)?))).collect();
+        bundle.goal.extend(new);
+        let goal = self.goal_digest(bundle);
+        if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.goal != goal) {
+            Arc::make_mut(rollout).goal = goal;
+        }
+    }
+
+    /// Whether a commit other than the failed one waits for a rollback to end.
+    pub(crate) fn has_waiting_fix(&self, bundle: &Bundle) -> bool {
+        let is_queued = || bundle.queued.as_ref().is_some_and(|next| !self.is_rejected(bundle, &next.goal));
+        bundle.is_rolling_back() && bundle.pinned.is_none() && (is_queued() || self.next_candidate(bundle).is_some())
+    }
+
+    /// Whether offline clusters still run rolled-back content while Git offers no fix. The rollback stays active so
+    /// that they are rolled back when they reconnect.
+    fn rollback_awaits_offline_clusters(&self, bundle: &Bundle, rollout: &Rollout) -> bool {
+        let is_rejected = |next: &Arc<QueuedGoal>| self.is_rejected(bundle, &next.goal);
+        let has_goal = rollout.deferred.0.iter().any(|cluster| bundle.assigned.contains_key(&cluster));
+        let is_unfinished = has_goal || bundle.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
+        rollout.is_rollback && is_unfinished && bundle.queued.as_ref().is_some_and(is_rejected)
+    }
+
+    #[must_use]
+    pub fn goal_digest(&self, bundle: &Bundle) -> Digest {
+        digest_of(bundle.goal.iter().map(|(cluster, pair)| (*cluster, self.pairs.pair(*pair))))
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn action_digest(&self, bundle: &Bundle, action: &RolloutAction) -> Digest {
+        match action {
+            RolloutAction::RollBack { to } => {
+                let pairs = self.rollback_target(bundle, to).map(|target| target.pairs).unwrap_or_default();
+                digest_of(pairs.into_iter().map(|(cluster, pair)| (cluster, Some(pair))))
+            }
+            _ => bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default(),
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Handles a commit that changed a bundle's goal: continues the current rollout, queues the goal, or starts a new
+    /// rollout.
+    pub(in crate::state::delivery) fn handle_new_goal(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
+        let Some(known) = self.delivery.bundles.get(name) else { return };
+        let mut bundle = (**known).clone();
+        self.record_revision(&mut bundle, before, commit);
+        bundle.follow_new_goal_after_recovery(before);
+        self.identify_adopted(&mut bundle);
+        let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
+        let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
+        let can_continue = |before: &Bundle, rollout: &Rollout| {
+            let is_same = |cluster: u32| before.goal.get(&cluster) == bundle.goal.get(&cluster);
+            let is_compatible = before.pinned.is_none() && !rollout.is_rollback && rollout.moved.0.iter().all(is_same);
+            let is_compatible =
+                is_compatible && (!must_finish || changed(self.delivery, before, &bundle).next().is_none());
+            is_compatible
+                && self.skips_no_wave(before, rollout, &bundle)
+                && !self.delivery.is_rejected(&bundle, &bundle.goal)
+        };
+        let is_stuck = |before: &Bundle| {
+            // The clusters may be past the goal of a recovered rollout.
+            let is_recovered = before.stale && !before.is_rolling_back() && self.header.supports(Feature::Guarantees);
+            is_recovered || before.is_held_up() || before.goal.values().any(|pair| self.delivery.is_pending(Some(pair)))
+        };
+        match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
+            Some((before, rollout)) if can_continue(before, rollout) => {
+                self.continue_rollout(&mut bundle, before, rollout, commit);
+            }
+            Some((before, rollout))
+                if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
+            {
+                let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
+                let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
+                let policy = std::mem::replace(&mut bundle.policy, before.policy.clone());
+                bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into() }));
+                // Not during an automatic rollback, whose goal can include failed content for clusters with nothing to
+                // return to.
+                if before.pinned.is_some() && !before.is_pinned_to_unproven() || !rollout.is_rollback {
+                    self.delivery.add_new_clusters(&mut bundle);
+                }
+            }
+            superseded => {
+                if let Some((before, rollout)) = superseded.filter(|(_, one)| matches!(one.state, State::Failed(_))) {
+                    self.delivery.reject(&mut bundle, &before.goal, rollout);
+                }
+                self.begin_rollout(&mut bundle, commit);
+            }
+        }
+        self.delivery.update_exemptions(&mut bundle);
+        bundle.update_metric_gates();
+        bundle.drop_unused_revisions();
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    }
+
+    /// Gives the rollout the new goal. No updated cluster's goal changed, so the timers and counts stay valid.
+    fn continue_rollout(&self, bundle: &mut Bundle, before: &Bundle, rollout: &Rollout, commit: &str) {
+        let release = self.delivery.release_of(bundle);
+        let revision = bundle.revisions.newest().map(|newest| newest.id);
+        let mut next = Rollout { goal: self.delivery.goal_digest(bundle), release, revision, ..rollout.clone() };
+        next.skipped = self.still_skipped(bundle, rollout);
+        next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
+        bundle.adopt_unproven_clusters(&mut next, self.header.clock_millis());
+        let is_changed = changed(self.delivery, before, bundle).next().is_some();
+        if is_changed || release != rollout.release {
+            next.commit = commit.into();
+        }
+        if is_changed {
+            // The approvals that gate the remaining clusters, and an expedite, were given for different content.
+            let has_passed = |wave: &u32| next.current.as_ref().is_some_and(|group| *wave < group.wave);
+            next.approved.retain(|wave, _| next.approval_scope.is_none() && has_passed(wave));
+            next.expedited = None;
+        }
+        bundle.rollout = Some(Arc::new(next));
+        bundle.queued = None;
+    }
+
+    /// Whether the new goal brings nothing new to clusters whose wave has passed, or that a wave with `take` would
+    /// have chosen.
+    fn skips_no_wave(&self, before: &Bundle, rollout: &Rollout, now: &Bundle) -> bool {
+        let mut changed = changed(self.delivery, before, now).peekable();
+        if changed.peek().is_none() {
+            return true;
+        }
+        if !self.header.supports(Feature::Guarantees) {
+            return self.delivery.skips_no_wave_by_variant(before, rollout, changed);
+        }
+        let begun = rollout.current.as_ref().map_or(0, |group| group.wave as usize + 1);
+        let has_chosen = rollout.policy.waves.iter().take(begun).any(|wave| wave.take.is_some());
+        let is_ahead = changed.all(|(cluster, _)| !rollout.passed.contains(cluster));
+        !rollout.moved.is_empty() && !has_chosen && is_ahead
+    }
+
+    /// Starts rolling out the bundle's goal from the first wave of its policy.
+    fn begin_rollout(&self, bundle: &mut Bundle, commit: &str) {
+        bundle.record_unproven();
+        self.drop_unproven_variants(bundle);
+        let number = bundle.rollout.as_ref().map_or(0, |rollout| rollout.number) + 1;
+        let release = self.delivery.release_of(bundle);
+        let revision = bundle.revisions.newest().map(|newest| newest.id);
+        let has_unproven = bundle.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
+        // Otherwise a reverted rollout would run through its empty waves, and be recorded as done.
+        let replaces_last = self.header.supports(Feature::Guarantees)
+            && bundle.rollout.as_ref().is_some_and(|last| match last.is_rollback {
+                // The rollback has not taken the content out, but only a retry lifts its block.
+                true => self.delivery.is_rejected(bundle, &bundle.goal),
+                false => last.state != State::Done && last.revision != revision,
+            });
+        let policy = bundle.policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
+        let rollout = policy.map(|policy| {
+            let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
+            rollout.revision = revision;
+            rollout.commit = commit.into();
+            // Clusters that were skipped for this release stay skipped.
+            let last = bundle.rollout.as_ref().filter(|last| last.release == release && !last.is_rollback);
+            rollout.skipped = last.map(|last| self.still_skipped(bundle, last)).unwrap_or_default();
+            // An unfinished rollout proved nothing, so a rollback must return to what the clusters ran before it.
+            let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
+            rollout.previous_pairs = unfinished.map(|last| last.previous_pairs.clone()).unwrap_or_default();
+            bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
+            if self.delivery.is_rejected(bundle, &bundle.goal) {
+                let reason = stored_text::REPEATS_FAILED_CONTENT.to_owned();
+                rollout.state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
+            }
+            rollout
+        });
+        let is_blocked = rollout.as_ref().is_some_and(|rollout| rollout.state != State::Running);
+        // If every cluster is already at the goal, keep the last rollout for its status.
+        if let Some(rollout) = rollout {
+            self.archive_rollout(bundle);
+            if bundle.rollout.is_none() {
+                self.prove_assigned(bundle);
+            }
+            bundle.rollout = Some(Arc::new(rollout));
+            self.delivery.update_exemptions(bundle);
+        } else {
+            bundle.rollout.take_if(|_| bundle.policy.is_none());
+            revision.into_iter().for_each(|id| bundle.mark_completed(id));
+        }
+        if !is_blocked {
+            bundle.unrestored.clear();
+        }
+        bundle.queued = None;
+    }
+
+    /// From level 10, a skip ends when the cluster's variables change, as it does with new content.
+    fn still_skipped(&self, bundle: &Bundle, last: &Rollout) -> Bits {
+        let revision = last.revision.filter(|_| self.header.supports(Feature::Guarantees) && !last.skipped.is_empty());
+        let Some(goal) = revision.and_then(|id| self.delivery.goal_at(bundle, &id)) else {
+            return last.skipped.clone();
+        };
+        let is_same = |cluster: &u32| goal.get(cluster).map(|(pair, _)| *pair) == self.delivery.goal(bundle, *cluster);
+        Bits(last.skipped.0.iter().filter(is_same).collect())
+    }
+
+    /// Starts a stage's rollout again if it ended with every changing cluster skipped. A cluster that merely caught up
+    /// would prove the commit without a soak.
+    pub(super) fn restart_untried(&self, bundle: &mut Bundle) {
+        let Some(last) = bundle.rollout.clone().filter(|last| last.approval_scope.is_some()) else { return };
+        let is_untried =
+            last.state == State::Done && !last.is_rollback && last.without_exempt(&last.moved.0).is_empty();
+        if is_untried && bundle.stage.is_some() && bundle.queued.is_none() {
+            self.begin_rollout(bundle, &last.commit);
+        }
+    }
+
+    /// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.
+    fn prove_assigned(&self, bundle: &mut Bundle) {
+        if !self.header.supports(Feature::Guarantees) {
+            bundle.proven = bundle.assigned.clone();
+            return;
+        }
+        let trusted = bundle.assigned.iter().filter(|(cluster, _)| !bundle.unproven.contains(**cluster));
+        let trusted: Column<u32> = trusted.map(|(cluster, pair)| (*cluster, *pair)).collect();
+        // A renamed bundle keeps the proofs that it has inherited.
+        if trusted.iter().any(|(cluster, pair)| bundle.proven.get(cluster) != Some(pair)) {
+            bundle.proven = trusted;
+        }
+    }
+
+    /// A rollout of the bundle's goal.
+    pub(in crate::state::delivery) fn new_rollout(
+        &self,
+        bundle: &Bundle,
+        number: u64,
+        policy: RolloutPolicySpec,
+    ) -> Rollout {
+        let relapses = self.header.supports(Feature::Relapses).then(Relapses::default);
+        let approval_scope = self.header.supports(Feature::Guarantees).then(ApprovalScope::default);
+        Rollout {
+            relapses,
+            approval_scope,
+            ..Rollout::new(number, self.delivery.goal_digest(bundle), self.delivery.release_of(bundle), policy)
+        }
+    }
+
+    /// Drops variants from `proven` that no cluster ran successfully, so that new clusters do not get them. This
+    /// happens when a rollout completes while all its clusters are offline.
+    fn drop_unproven_variants(&self, bundle: &mut Bundle) {
+        let Some(last) = bundle.rollout.as_ref().filter(|last| last.state == State::Done && !last.is_rollback) else {
+            return;
+        };
+        // The proofs of an inherited rollout are from the bundle's former name.
+        if last.approval_scope.is_some() && last.entered.is_empty() {
+            return;
+        }
+        let variant = |pair: &u32| self.delivery.pairs.pair(*pair).map(|pair| pair.variant);
+        let has_goal = |(cluster, pair): &(&u32, &u32)| bundle.assigned.get(cluster) == Some(*pair);
+        let is_healthy = |(cluster, _): &(&u32, &u32)| {
+            !last.unhealthy.contains_key(cluster) && !self.membership.is_observing(**cluster)
+        };
+        let tried = bundle.proven.iter().filter(has_goal).filter(is_healthy);
+        let tried: BTreeSet<Digest> = tried.filter_map(|(_, pair)| variant(pair)).collect();
+        let proven = bundle.proven.iter().filter(|(_, pair)| variant(pair).is_some_and(|one| tried.contains(&one)));
+        bundle.proven = proven.map(|(cluster, pair)| (*cluster, *pair)).collect();
+        // The same holds for variables.
+        let has_evidence =
+            last.without_exempt(&last.moved.0).iter().any(|cluster| !last.unhealthy.contains_key(&cluster));
+        if last.approval_scope.is_some() && !has_evidence {
+            for cluster in last.without_exempt(&bundle.missed.0) {
+                bundle.proven.remove(&cluster);
+            }
+        }
+    }
+
+    /// Starts an automatic rollback or the queued goal, if either is due. Call it after the entry's moves, which were
+    /// planned for the previous goal.
+    pub(in crate::state::delivery) fn start_next_rollout(&self, bundle: &mut Bundle) {
+        if let Some(stage) = self.stage_with_progress(bundle) {
+            bundle.stage = Some(stage);
+        }
+        let failed = bundle.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_)));
+        if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback) {
+            self.roll_back_failed(bundle);
+        }
+        let allows_next = |rollout: &Arc<Rollout>| {
+            (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_held_up())
+                && !self.delivery.rollback_awaits_offline_clusters(bundle, rollout)
+        };
+        let is_over = bundle.rollout.as_ref().is_none_or(allows_next) && bundle.pinned.is_none();
+        if is_over {
+            self.start_queued(bundle);
+        }
+    }
+
+    /// Replaces the current rollout with one of the queued goal, if there is one.
+    pub(in crate::state::delivery) fn start_queued(&self, bundle: &mut Bundle) {
+        if let Some(next) = bundle.queued.take() {
+            let failed = bundle.rollout.clone().filter(|rollout| matches!(rollout.state, State::Failed(_)));
+            if let Some(rollout) = failed {
+                let failed_goal = bundle.goal.clone();
+                self.delivery.reject(bundle, &failed_goal, &rollout);
+            }
+            let QueuedGoal { goal, guard, policy, commit } = Arc::unwrap_or_clone(next);
+            (bundle.goal, bundle.goal_guard, bundle.policy) = (goal, guard, policy);
+            bundle.held.clear();
+            self.begin_rollout(bundle, &commit);
+        }
+    }
+}
+
+/// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out, and so are
+/// withheld goals, unless they are pending, and the first values of a joining cluster.
+fn changed<'a>(delivery: &'a Delivery, before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
+    let is_changed = move |(cluster, pair): &(&u32, &u32)| {
+        let old = before.goal.get(cluster);
+        let lacks_value = |pair: Option<&u32>| delivery.is_withheld(pair) && !delivery.is_pending(pair);
+        let is_joining = || lacks_value(old) && !before.assigned.contains_key(cluster);
+        old.is_some_and(|old| old != *pair) && !lacks_value(Some(*pair)) && !is_joining()
+    };
+    now.goal.iter().filter(is_changed).map(|(cluster, pair)| (*cluster, *pair))
+}
+
+/// Equal for the same content in the same clusters.
+fn digest_of(goal: impl Iterator<Item = (u32, Option<Pair>)>) -> Digest {
+    let mut parts = Vec::with_capacity(goal.size_hint().0 * 68);
+    for (cluster, pair) in goal {
+        parts.extend(cluster.to_be_bytes());
+        parts.extend(pair.iter().flat_map(|pair| pair.variant.0.iter().chain(&pair.variables.0)));
+    }
+    Digest::of(&parts)
+}
+
+impl Bundle {
+    /// Updates `proven` after rollout steps were applied.
+    pub(in crate::state::delivery) fn update_proven(&mut self, steps: &[Step]) {
+        if steps.contains(&Step::End) {
+            self.mark_goal_proven();
+        }
+        if self.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) {
+            let failed = steps.iter().filter_map(|step| if let Step::Fail(one) = step { Some(one) } else { None });
+            failed.for_each(|one| self.unmark_proven(&one.0));
+        }
+    }
+
+    /// Marks the goal of a completed rollout as proven. Skipped clusters do not count as having missed it.
+    fn mark_goal_proven(&mut self) {
+        let Some(rollout) = self.rollout.clone() else { return };
+        if rollout.is_rollback && self.pinned.is_none() {
+            // An automatic rollback proves nothing for the clusters that it did not update.
+            let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *self.goal.get(&cluster)?)));
+            // From level 9, a cluster can return to content that was only Healthy there.
+            let (proven, unproven): (Vec<_>, Vec<_>) =
+                back.partition(|(cluster, _)| self.revisions.is_empty() || self.proven.contains_key(cluster));
+            self.proven.extend(proven);
+            self.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
+        } else {
+            let earlier = std::mem::replace(&mut self.proven, self.goal.clone());
+            let is_completed = self.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
+            if rollout.is_rollback && rollout.approval_scope.is_some() && !is_completed {
+                // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
+                self.unproven.0 |= earlier.changed_keys(&self.goal).collect::<RoaringBitmap>() & &rollout.moved.0;
+            }
+        }
+        let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);
+        if let Some(id) = self.current_revision().map(|revision| revision.id)
+            && has_succeeded
+            && !rollout.is_rollback
+        {
+            self.mark_completed(id);
+        }
+        let open: RoaringBitmap = self.unproven.0.iter().filter(|cluster| !self.has_goal(*cluster)).collect();
+        if rollout.is_rollback {
+            // The rollback did not wait for clusters that kept their content.
+            for cluster in &self.unproven.0 - open {
+                self.proven.remove(&cluster);
+            }
+        } else {
+            self.unproven.0 = open;
+        }
+        for (cluster, pair) in &self.rejected_in {
+            if self.proven.get(cluster) == Some(pair) {
+                self.proven.remove(cluster);
+            }
+        }
+        self.unmark_proven(&rollout.failed.0);
+        let missed = self.assigned.keys().copied().filter(|cluster| !self.has_goal(*cluster));
+        let missed: RoaringBitmap = missed.filter(|cluster| self.goal.contains_key(cluster)).collect();
+        self.missed = Bits(missed - &rollout.skipped.0);
+    }
+
+    /// Failed content is not proven, even in a cluster that caught up after the last wave.
+    fn unmark_proven(&mut self, clusters: &RoaringBitmap) {
+        for cluster in clusters {
+            if self.proven.get(&cluster) == self.assigned.get(&cluster) {
+                self.proven.remove(&cluster);
+            }
+        }
+    }
+
+    /// Records the unproven clusters before a rollout is cut short. Its content is proven only in healthy clusters of
+    /// the groups that it has passed.
+    pub(super) fn record_unproven(&mut self) {
+        let unfinished = self.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
+        let Some(last) = unfinished.cloned() else { return };
+        let unhealthy: RoaringBitmap = last.unhealthy.keys().copied().collect();
+        self.unproven.0 -= &last.moved.0;
+        self.unproven.0 |= (&last.moved.0 - &last.passed.0) | unhealthy;
+    }
+
+    /// Makes a rollout also wait for clusters that already have its goal from an unfinished rollout.
+    pub(in crate::state::delivery) fn adopt_unproven_clusters(&self, rollout: &mut Rollout, now_millis: u64) {
+        let has_goal = self.unproven.0.iter().filter(|cluster| self.has_goal(*cluster));
+        let has_goal = has_goal.collect::<RoaringBitmap>() - &rollout.moved.0;
+        let last = self.rollout.as_ref().filter(|last| !last.is_rollback);
+        let since = |cluster: u32| last.and_then(|last| last.unhealthy.get(&cluster).copied()).unwrap_or(now_millis);
+        let (healthy, unhealthy): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| self.is_passing(*cluster));
+        rollout.unhealthy.extend(unhealthy.into_iter().map(|cluster| (cluster, since(cluster))));
+        rollout.healthy_since.extend(healthy.into_iter().map(|cluster| (cluster, now_millis)));
+        if !has_goal.is_disjoint(&rollout.members.0) {
+            // They soak as long as the other clusters of the group.
+            rollout.soak_start = now_millis;
+        }
+        if let Some(relapses) = &mut rollout.relapses {
+            let crashing = &(&has_goal & &self.crashing.0) & &self.installed.0;
+            crashing.iter().for_each(|cluster| relapses.record_crashing(cluster, true, now_millis));
+        }
+        if rollout.approval_scope.is_some() {
+            // What these clusters ran before is forgotten, so an automatic rollback gives them the proven revision.
+            for cluster in &has_goal & &self.discovered.0 {
+                rollout.previous_pairs.get_or_insert(cluster, None);
+            }
+        }
+        rollout.soaks.judged.0.extend(has_goal.iter().filter(|cluster| self.verdicts.of(*cluster).is_some()));
+        rollout.moved.0 |= has_goal;
+    }
+
+    /// Whether the rollout cannot progress until an operator acts, a freeze ends, an image is fixed or a cluster returns.
+    pub(in crate::state::delivery) fn is_held_up(&self) -> bool {
+        let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
+        if self.may_be_rolled_back() || self.awaits_only_absent_clusters() || self.awaits_evidence() {
+            return true;
+        }
+        let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
+        let mut open = left.iter().filter(|cluster| !self.has_goal(*cluster)).peekable();
+        let is_idle = rollout.state == State::Running && rollout.in_flight() == 0 && open.peek().is_some();
+        // A stage keeps its commit and approvals through a freeze.
+        let is_frozen = |cluster: u32| self.stage.is_none() && self.is_frozen(cluster);
+        let lacks_image = |cluster: u32| rollout.prepulls.problem(cluster).is_some();
+        is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster) || lacks_image(cluster))
+    }
+
+    /// Whether no cluster has tried the goal, and all that could are offline or suspended. From level 10.
+    pub(in crate::state::delivery) fn awaits_only_absent_clusters(&self) -> bool {
+        let Some(rollout) = self.rollout.as_ref().filter(|rollout| rollout.approval_scope.is_some()) else {
+            return false;
+        };
+        let is_idle = rollout.state == State::Running && !rollout.is_awaiting_approval() && rollout.moved.is_empty();
+        is_idle
+            && !rollout.members.0.is_disjoint(&rollout.deferred.0)
+            && (&rollout.members.0 - &rollout.deferred.0).iter().all(|cluster| self.has_goal(cluster))
+    }
+
+    /// Clusters that reported their current assignment as Applied and Healthy.
+    #[must_use]
+    pub fn settled(&self) -> RoaringBitmap {
+        self.confirmed_with_sync(Sync::Applied) & &*self.with_health(Health::Healthy)
+    }
+
+    /// Clusters that reported that their current assignment cannot be applied.
+    #[must_use]
+    pub fn apply_failed(&self) -> RoaringBitmap {
+        self.confirmed_with_sync(Sync::Failed)
+    }
+
+    pub(super) fn confirmed_with_sync(&self, sync: Sync) -> RoaringBitmap {
+        let mut clusters = self.with_sync(sync).into_owned();
+        if !clusters.is_empty() {
+            clusters -= self.unconfirmed.keys().copied().collect::<RoaringBitmap>();
+        }
+        clusters
+    }
+
+    /// Whether connectivity or time can still affect the rollout. This continues after the last wave, for clusters that
+    /// missed their wave or wait for a maintenance window.
+    #[must_use]
+    pub fn rollout_needs_monitoring(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| {
+            let has_ended = rollout.state == State::Done && rollout.unhealthy.is_empty() && rollout.deferred.is_empty();
+            !has_ended || !self.is_at_goal()
+        })
+    }
+
+    /// Whether the goal is a rollback target instead of the goal from Git.
+    pub fn is_rolling_back(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback)
+    }
+
+    /// The goal, guard and policy from Git, whether active or queued. In a later stage, those that were promoted last.
+    #[must_use]
+    pub fn wanted(&self) -> (&Column<u32>, &Guard, Option<&Arc<RolloutPolicySpec>>) {
+        match &self.queued {
+            Some(next) => (&next.goal, &next.guard, next.policy.as_ref()),
+            None => (&self.goal, &self.goal_guard, self.policy.as_ref()),
+        }
+    }
+}
+
+impl Rollout {
+    /// Whether the rollout is neither done nor aborted.
+    #[must_use]
+    pub fn is_in_progress(&self) -> bool {
+        matches!(self.state, State::Running | State::Failed(_) | State::Paused(_))
+    }
+
+    /// Whether fleet time must advance for this rollout. That includes clusters that catch up after the last wave.
+    #[must_use]
+    pub(crate) fn needs_clock(&self) -> bool {
+        self.is_in_progress() || self.in_flight() > 0
+    }
+
+    /// Whether a newer goal supersedes this rollout immediately, because it is still in its first wave or is not
+    /// progressing.
+    #[must_use]
+    fn can_be_superseded(&self) -> bool {
+        let first = self.entered.first().map(|(group, _)| group.wave);
+        let is_first = self.entered.iter().all(|(group, _)| Some(group.wave) == first) || self.moved.is_empty();
+        !self.is_rollback && (self.state != State::Running || is_first || self.is_awaiting_approval())
+    }
+
+    /// Whether a queued goal may start. Never while paused, because the operator wants no changes.
+    fn allows_queued_goal(&self) -> bool {
+        let is_stuck =
+            matches!(self.state, State::Failed(_)) || self.state == State::Running && self.is_awaiting_approval();
+        !self.is_in_progress() || !self.is_rollback && is_stuck
+    }
+}

@@ -1,0 +1,207 @@
+//! `Fleet::apply`: passes each command of a log entry to the parts that it concerns.
+//!
+//! A part that is called later sees what the earlier ones have stored. For example, `sources` takes the staged goals
+//! of a `Publish` and accepts the new head, and `delivery` then finds that head among the source's commits.
+//!
+//! **Invariant:** an entry takes effect completely or not at all. Nothing is planned here; the leader plans before it
+//! proposes the entry.
+
+use std::collections::BTreeSet;
+
+use hub_desired::feature::Feature;
+use proto_model::Digest;
+
+use super::Fleet;
+use crate::state::command::{Command, Entry, FreezeCommand, Publish, RestoreFinding, ResyncedCluster};
+use crate::state::{Cluster, CommandOutput, Refused, SessionId, stored_text};
+
+impl Fleet {
+    /// Applies one entry atomically. Every replica gets the same result, including a refusal.
+    pub fn apply(&mut self, entry: &Entry) -> Result<Vec<CommandOutput>, Refused> {
+        if entry.parent != self.revision() {
+            return Err(Refused::StaleParent { made_from: entry.parent, now: self.revision() });
+        }
+        // Work on a clone, which only copies reference counts, so that a refusal leaves no changes behind.
+        let mut next = self.clone();
+        next.header.advance_wall_clock(entry.at_unix_millis);
+        let mut answers = Vec::with_capacity(entry.commands.len());
+        let mut moved = BTreeSet::new();
+        next.delivery_handler().prepare_transfers(&entry.commands);
+        for command in &entry.commands {
+            answers.push(next.apply_command(command, &mut moved)?);
+        }
+        next.delivery_handler().advance_stages();
+        next.follow_freezes(self, &mut moved);
+        next.membership_handler().raise_generations(moved);
+        next.header.raise_revision();
+        *self = next;
+        Ok(answers)
+    }
+
+    /// Applies a command to this scratch copy and returns whether it succeeded.
+    pub(crate) fn try_command(&mut self, command: &Command) -> bool {
+        self.apply_command(command, &mut BTreeSet::new()).is_ok()
+    }
+
+    /// Clusters whose assignments change are added to `moved`.
+    fn apply_command(&mut self, command: &Command, moved: &mut BTreeSet<u32>) -> Result<CommandOutput, Refused> {
+        let id = |incarnation: &u64, session: &u64| SessionId { incarnation: *incarnation, number: *session };
+        match command {
+            Command::Source { source, url, reference, path, verified } => {
+                self.source_handler().set_source(source, url, reference, path)?;
+                self.source_handler().set_verified(source, *verified);
+            }
+            Command::Forget { source } => self.source_handler().forget_source(source)?,
+            Command::Rewind { source, commit } => self.source_handler().hold_rewind(source, commit)?,
+            Command::Skipped { source, head, commits } => {
+                self.source_handler().record_skipped(source, head, commits)?
+            }
+            Command::LiveFields { bundle, fields } => self.source_handler().set_live_fields(bundle, fields),
+            Command::Rendered { renderings } => self.source_handler().add_renderings(renderings),
+            Command::Collect { renderings } => self.source_handler().remove_renderings(renderings),
+            Command::Heads(part) => self.source_handler().stage_heads(part),
+            Command::Goal(part) => self.source_handler().stage_goal(part),
+            Command::Publish(publish) => self.publish(publish)?,
+            Command::Fill { bundle, pairs } => self.delivery_handler().fill(bundle, pairs),
+            Command::Backfill(command) => self.delivery_handler().backfill(command),
+            Command::Move(moves) => self.delivery_handler().apply_moves(moves, moved)?,
+            Command::Observe(observations) => self.delivery_handler().observe(observations, moved)?,
+            Command::MetricGate(result) => self.delivery_handler().record_gate_result(result),
+            Command::Prepull { bundle, updates } => self.delivery_handler().record_prepulls(bundle, updates),
+            Command::Declare { source, declared, undeclared } => {
+                self.membership_handler().declare(source, declared, undeclared)?;
+            }
+            Command::Token(token) => self.membership_handler().add_token(token)?,
+            Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
+            Command::Enrol { cluster, token, key } => self.membership_handler().enrol(cluster, token, *key)?,
+            Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
+                self.membership.check_incarnation(cluster, *incarnation)?;
+                self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
+            }
+            Command::Quarantine { cluster, reason, incarnation } => {
+                self.membership.check_incarnation(cluster, *incarnation)?;
+                self.membership_handler().quarantine(cluster, *reason)?;
+            }
+            Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
+                self.membership_handler().set_spoke_rules(cluster, id(incarnation, session), *apply_rules)?;
+            }
+            Command::AgeRecipients { cluster, incarnation, session, recipients } => {
+                self.membership_handler().set_age_recipients(cluster, id(incarnation, session), recipients)?;
+            }
+            Command::Profile { cluster, incarnation, session, profile } => {
+                self.membership_handler().set_profile(cluster, id(incarnation, session), profile)?;
+            }
+            Command::Observing { cluster, incarnation, session, observing } => {
+                self.set_observing(cluster, id(incarnation, session), *observing)?;
+            }
+            Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
+            Command::RoleBinding { name, spec } => self.access_handler().set_role_binding(name, spec.as_ref())?,
+            Command::JoinReplica { token, replica } => self.access_handler().join_replica(token, *replica)?,
+            Command::Ca(event) => self.access_handler().record_ca_event(event)?,
+            Command::Freeze(command) => self.apply_freeze_command(command)?,
+            Command::Lapse(lapsed) => self.hold_handler().expire_suspensions(lapsed),
+            Command::Recount(reported) => self.resync(reported, moved)?,
+            Command::Restore(finding) => self.record_finding(finding, moved)?,
+            Command::Notify(command) => self.outbox.apply(&self.header, command)?,
+            Command::Level(level) => self.raise_level(*level)?,
+            Command::Pass(millis) => self.header.advance_fleet_time(*millis),
+            Command::Operator(request) => return self.apply_operator_request(request, moved),
+        }
+        Ok(CommandOutput::Done)
+    }
+
+    fn publish(&mut self, publish: &Publish) -> Result<(), Refused> {
+        let accepted = self.source_handler().accept_publish(publish)?;
+        self.delivery_handler().publish(publish, &accepted)
+    }
+
+    fn set_observing(&mut self, cluster: &str, session: SessionId, observing: bool) -> Result<(), Refused> {
+        if let Some(number) = self.membership_handler().set_observing(cluster, session, observing)? {
+            self.delivery_handler().follow_observe_mode(number, observing);
+        }
+        Ok(())
+    }
+
+    /// Completes a removal once the spoke has no bundles left.
+    fn finish_cluster_removal(&mut self, name: &str) -> Result<(), Refused> {
+        let cluster = self.clusters().get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
+        if cluster.leaving.is_none() || !self.delivery.bundles_in(cluster).is_empty() {
+            return Err(Refused::Invalid(format!("cluster {name} is not being removed, or still has bundles")));
+        }
+        self.forget_cluster(&cluster.clone(), name);
+        self.audit.append(&self.header, stored_text::HUB, stored_text::cluster_left(name), "");
+        Ok(())
+    }
+
+    pub(super) fn forget_cluster(&mut self, cluster: &Cluster, name: &str) {
+        self.delivery_handler().forget_cluster(cluster.number);
+        self.hold_handler().forget_cluster(name);
+        self.membership_handler().forget_cluster(cluster, name);
+    }
+
+    fn apply_freeze_command(&mut self, command: &FreezeCommand) -> Result<(), Refused> {
+        self.require(Feature::Freezes)?;
+        match command {
+            FreezeCommand::Declare { id, name, spec } => self.hold_handler().declare_freeze(id, name, spec),
+            FreezeCommand::Remove { id } => self.hold_handler().remove_freeze(id),
+            FreezeCommand::Enter { id, phase } => self.hold_handler().enter_phase(id, *phase),
+            FreezeCommand::Unpark => self.delivery_handler().unpark_thawed(),
+        }
+        Ok(())
+    }
+
+    /// Call it after the commands of an entry. `before` is the state before them.
+    fn follow_freezes(&mut self, before: &Self, moved: &mut BTreeSet<u32>) {
+        if !self.holds.has_active_freeze() && !before.delivery.has_frozen_clusters() {
+            return;
+        }
+        self.hold_handler().update_freeze_members(&before.membership);
+        let reassigned = self.delivery_view().reassigned_while_parked(&before.delivery);
+        self.membership_handler().raise_generations(reassigned);
+        self.delivery_handler().update_frozen(&before.delivery, &before.holds, moved);
+    }
+
+    /// Adopts the assignments that a spoke reported after a hub recovery.
+    fn resync(&mut self, reported: &ResyncedCluster, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        let cluster = self.membership.resyncing_cluster(reported)?.clone();
+        self.delivery_handler().apply_resync(&cluster, reported);
+        if reported.is_last {
+            self.membership_handler().finish_resync(reported);
+            moved.insert(cluster.number);
+        }
+        Ok(())
+    }
+
+    fn record_finding(&mut self, finding: &RestoreFinding, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        match finding {
+            RestoreFinding::LostBodies(missing) => {
+                self.mark_lost(missing);
+                self.delivery_handler().forget_lost();
+                Ok(())
+            }
+            RestoreFinding::StrayObjects { cluster, generation, bundle, objects } => {
+                self.delivery_handler().record_stray_objects(cluster, *generation, bundle, objects, moved)
+            }
+            RestoreFinding::StrayBundle { cluster, generation, bundle, objects } => {
+                self.delivery_handler().record_stray_bundle(cluster, *generation, bundle, *objects)
+            }
+            RestoreFinding::RefusedRenewal { cluster, expired_unix_millis } => {
+                self.membership_handler().record_refused_renewal(cluster, *expired_unix_millis)
+            }
+        }
+    }
+
+    pub(super) fn mark_lost(&mut self, missing: &BTreeSet<Digest>) {
+        if !missing.is_empty() {
+            self.source_handler().remove_lost_renderings(missing);
+            self.delivery_handler().mark_lost(missing);
+        }
+    }
+
+    fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
+        let previous = self.level();
+        self.header.raise_level(level)?;
+        self.delivery_handler().upgrade_bundles(previous);
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+//! Questions that concern several parts of the state, and shortcuts for the most common ones about a single part.
+//!
+//! Ask the others of their part, as in `fleet.delivery().is_rejected(bundle, goal)`.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use proto_model::delta::Strays;
+use proto_model::{Digest, Fence};
+use roaring::RoaringBitmap;
+
+use super::Fleet;
+use crate::state::backfill::BackfillRequest;
+use crate::state::command::{RestoreFinding, RolloutAction};
+use crate::state::rollout::Rollout;
+use crate::state::{
+    Bundle, Cluster, Deployed, HeldDeletion, Refused, RollbackTarget, RolloutRecord, Source, Suspension, Suspensions,
+};
+
+impl Fleet {
+    /// Whether every replica has a feature.
+    #[must_use]
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.header.supports(feature)
+    }
+
+    /// Older replicas cannot decode the commands of a feature, so check this before proposing one.
+    pub fn require(&self, feature: Feature) -> Result<(), Refused> {
+        self.header.require(feature)
+    }
+
+    /// The fence of a cluster's current assignments.
+    #[must_use]
+    pub fn fence(&self, cluster: &Cluster) -> Fence {
+        self.header.fence(cluster)
+    }
+
+    #[must_use]
+    pub fn was_recovered(&self) -> bool {
+        self.header.was_recovered()
+    }
+
+    /// Whether a source has been published since the last recovery, if there was one.
+    #[must_use]
+    pub fn is_published(&self, source: &Source) -> bool {
+        self.header.is_published(source)
+    }
+
+    /// Whether the hub knows a cluster's assignments: it has resynchronized since the last recovery, if there was one.
+    #[must_use]
+    pub fn is_resynced(&self, cluster: &Cluster) -> bool {
+        self.header.is_resynced(cluster)
+    }
+
+    #[must_use]
+    pub fn by_number(&self, number: u32) -> Option<(&str, &Cluster)> {
+        self.membership.by_number(number)
+    }
+
+    #[must_use]
+    pub fn goal(&self, bundle: &Bundle, number: u32) -> Option<Pair> {
+        self.delivery.goal(bundle, number)
+    }
+
+    #[must_use]
+    pub fn assigned(&self, bundle: &Bundle, number: u32) -> Option<Pair> {
+        self.delivery.assigned(bundle, number)
+    }
+
+    #[must_use]
+    pub fn pair_of(&self, number: Option<u32>) -> Option<Pair> {
+        self.delivery.pair_of(number)
+    }
+
+    /// The scope and suspension that cover a bundle in a cluster: its own or the whole cluster's, whichever lasts
+    /// longer.
+    #[must_use]
+    pub fn suspension(&self, cluster: &str, bundle: &str) -> Option<(&str, &Suspension)> {
+        self.holds.suspension(cluster, bundle)
+    }
+
+    /// Orders two commits of a bundle's source. One that the source no longer remembers counts as the oldest.
+    pub fn commit_order(&self, bundle: &str, left: &str, right: &str) -> Ordering {
+        self.sources.commit_order(bundle, left, right)
+    }
+
+    /// A request stays as long as a commit has no content for one of its newcomers.
+    #[must_use]
+    pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
+        self.delivery_view().backfill_requests(source)
+    }
+
+    /// Builds the history record of a rollout. Pass 0 as the end time if it is still in progress.
+    #[must_use]
+    pub fn rollout_record(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> RolloutRecord {
+        self.delivery_view().rollout_record(bundle, rollout, ended_unix_millis)
+    }
+
+    /// Resolves a prefix of a commit, release digest or revision id to the `to` of a rollback. An empty text selects the
+    /// last completed revision before what the clusters run, or the target of the current rollback.
+    ///
+    /// # Errors
+    /// Nothing matches, several revisions do, or the target cannot be restored. The text is meant for the operator.
+    pub fn find_rollback_target(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
+        self.delivery_view().find_rollback_target(bundle, text)
+    }
+
+    /// The target of a rollback to a revision, or to a release without one. `None` if it is not retained.
+    #[must_use]
+    pub fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+        self.delivery_view().rollback_target(bundle, to)
+    }
+
+    /// The digest that ties an operator's action to the state that was reviewed: the rollout's goal or, for a rollback,
+    /// the pairs that clusters would get. The check that those pairs have all their variables ran earlier, possibly on
+    /// a replica that is behind.
+    #[must_use]
+    pub fn action_digest(&self, bundle: &Bundle, action: &RolloutAction) -> Digest {
+        self.delivery_view().action_digest(bundle, action)
+    }
+
+    /// The clusters that have applied their current assignment.
+    pub fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
+        self.delivery_view().applied_clusters(bundle)
+    }
+
+    /// The last content that a cluster reported as Applied.
+    #[must_use]
+    pub fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
+        self.delivery_view().applied_content(bundle, cluster)
+    }
+
+    /// Those of `missing` that the hub can do without. A cluster's assignment is not among them, because only a resync says
+    /// which objects it has.
+    #[must_use]
+    pub fn dispensable_bodies(&self, missing: &[Digest]) -> BTreeSet<Digest> {
+        self.delivery_view().dispensable_bodies(missing)
+    }
+
+    /// Whether a cluster reported that its assignment is applied and works. Reports from before a recovery do not count.
+    #[must_use]
+    pub fn is_healthy(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
+        self.delivery_view().is_healthy(bundle, cluster)
+    }
+
+    /// What to record for a spoke's message; `None` if it is outdated, known, or has to wait.
+    #[must_use]
+    pub fn finding_of(&self, cluster: &str, strays: &Strays) -> Option<RestoreFinding> {
+        self.delivery_view().finding_of(cluster, strays)
+    }
+
+    /// The variants that garbage collection must keep: those of assignments, goals, recent releases, staged parts and
+    /// the render cache.
+    #[must_use]
+    pub fn variants(&self) -> BTreeSet<Digest> {
+        self.delivery_view().variants()
+    }
+
+    /// The clusters that the end of the CA's overlap cuts off, or has cut off, sorted by name.
+    #[must_use]
+    pub fn clusters_on_old_ca(&self) -> Vec<&str> {
+        self.access.clusters_on_old_ca(&self.membership)
+    }
+
+    /// Enrolled clusters that have not resynchronized yet.
+    pub fn unsynced(&self) -> impl Iterator<Item = &str> {
+        let clusters = self.clusters().iter().filter(|(_, one)| one.key.is_some() && !self.header.is_resynced(one));
+        clusters.map(|(name, _)| &**name)
+    }
+
+    /// The suspensions to send to a spoke. `None` until a recovered hub is resumed: it may have forgotten some, and the
+    /// spoke must keep honouring them.
+    #[must_use]
+    pub fn suspensions_to_send(&self, cluster: &str) -> Option<Suspensions> {
+        self.recovery().is_none().then(|| self.holds.suspensions_of(cluster))
+    }
+
+    /// The bodies that garbage collection must keep, excluding the objects listed in variants.
+    #[must_use]
+    pub fn referenced(&self) -> BTreeSet<Digest> {
+        let mut out = self.delivery_view().variants();
+        for head in self.sources().values().filter_map(|source| source.head.as_ref()) {
+            out.extend([head.catalog, head.defects]);
+        }
+        let is_unreported = |pair: &Pair| self.lost().get(pair) == Some(&None);
+        out.extend(self.pairs().iter().filter(|pair| !is_unreported(pair)).map(|pair| pair.variables));
+        out.extend(self.lost().values().flatten());
+        out.extend(self.delivery.revision_variables());
+        let staged = self.staged().into_iter().flat_map(|staged| &staged.parts);
+        out.extend(staged.flat_map(|part| &part.pairs).map(|pair| pair.variables));
+        out
+    }
+}
+
+/// The deletions of a bundle that await approval, by cluster.
+#[must_use]
+pub fn held(fleet: &Fleet, bundle: &Bundle) -> Vec<(u32, HeldDeletion)> {
+    bundle.held_deletions(&fleet.delivery)
+}

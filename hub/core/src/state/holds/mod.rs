@@ -1,0 +1,51 @@
+//! Suspensions and freezes: the holds that operators and Git place on clusters. `planner::decision` has all reasons to
+//! hold a cluster; most are derived, and not stored.
+//!
+//! | | `drover suspend store-7 web` | a freeze of `region=eu` |
+//! |---|---|---|
+//! | covers | one bundle in one cluster | the matching clusters, and those that come to match |
+//! | new assignments | none | only rollbacks, and releases that an admin expedites |
+//! | drift correction | stops | goes on |
+
+pub(super) mod freezes;
+pub(super) mod suspensions;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use crate::state::audit::AuditLog;
+use crate::state::header::Header;
+use crate::state::stored_form::StoredFleet;
+use crate::state::{Delivery, Freeze, Membership, Suspensions};
+
+/// Suspensions and freezes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HubHolds {
+    /// Active suspensions, by cluster.
+    suspensions: OrdMap<String, Suspensions>,
+    /// An operator's freezes by name, and those from Git by name and version. From level 9.
+    freezes: OrdMap<String, Arc<Freeze>>,
+}
+
+pub(super) struct HoldHandler<'a> {
+    pub(super) holds: &'a mut HubHolds,
+    pub(super) audit: &'a mut AuditLog,
+    pub(super) header: &'a Header,
+    pub(super) membership: &'a Membership,
+    pub(super) delivery: &'a Delivery,
+}
+
+impl HubHolds {
+    pub(super) fn from_stored(stored: &StoredFleet) -> Self {
+        Self { suspensions: stored.suspensions.clone(), freezes: stored.freezes.clone() }
+    }
+
+    pub(super) fn suspensions(&self) -> &OrdMap<String, Suspensions> {
+        &self.suspensions
+    }
+
+    pub(super) fn freezes(&self) -> &OrdMap<String, Arc<Freeze>> {
+        &self.freezes
+    }
+}
