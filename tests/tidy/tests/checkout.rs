@@ -1,7 +1,7 @@
 //! Runs every style rule on the checkout.
 
 use anyhow::Result;
-use tests_tidy::{cycles, edges, expect_none, features, shape, tree, words};
+use tests_tidy::{cycles, edges, expect_none, features, owners, shape, tree, words};
 
 #[test]
 fn crates_use_only_lower_layers() -> Result<()> {
@@ -38,6 +38,16 @@ fn imports_in_desired_run_one_way() -> Result<()> {
         }
     }
     expect_none(&imports.cycle().into_iter().chain(imports.through_parent()).collect::<Vec<_>>())
+}
+
+#[test]
+fn only_its_owner_changes_a_part_of_the_state() -> Result<()> {
+    let violations: Vec<String> = tree::files()?
+        .iter()
+        .filter(|file| file.is_rust() && !is_test_file(&file.path))
+        .flat_map(|file| owners::violations(&file.path, file.text().unwrap_or_default()))
+        .collect();
+    expect_none(&violations)
 }
 
 #[test]
