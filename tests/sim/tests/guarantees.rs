@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use tests_sim::guarantees::Guarantee;
+use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
-use tests_sim::guarantees::git::{App, Quality};
+use tests_sim::guarantees::git::{App, Env, Quality};
 use tests_sim::guarantees::setup::{Layout, Setup};
 use tests_sim::team::{Action, Edit, Month, Place, report, shrink};
 
@@ -93,6 +94,23 @@ fn an_unchecked_store_waits_alone_and_skips_the_release_that_was_never_checked()
         let shows =
             |event: &Event| matches!(event, Event::Viewed(views) if views.messages().any(|line| line.contains(text)));
         assert!(events().any(shows), "{text}");
+    }
+}
+
+#[test]
+fn an_approval_does_not_ship_a_release_that_has_begun_to_crash_in_the_canary() {
+    let release = Action::Commit(Edit::Release(App::Web, Place::Manifest, Quality::Good));
+    let setup = Setup { web: Layout::Plain, approves_rest: true, rolls_back: true, ..Setup::default() };
+    let approve = Action::Steer(App::Web, Env::Prod, Verb::APPROVE);
+    let actions = vec![release, Action::Settle, Action::CrashWorkload("store1"), approve, Action::Settle];
+    let played = Month { setup, actions }.play();
+    assert_eq!(played.breaches, []);
+    for (store, commits) in [("store1", &[0, 1, 0, 2][..]), ("store2", &[0, 2])] {
+        let deployed = played.records.iter().filter_map(|record| match &record.event {
+            Event::Deployed(cluster, workload) if *cluster == store => Some(workload.revision.manifest.commit),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(deployed), commits, "{store}");
     }
 }
 

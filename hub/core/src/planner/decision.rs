@@ -163,6 +163,8 @@ decision_table! {
     Offline: ByPolicy, Runs, [AtOnce, Transfer, Handover, Relabel, ClusterRemoval, Prepull];
     /// The cluster's wave has not begun
     Wave: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The release has begun to fail in an earlier wave, beyond that wave's failure budget
+    Relapse: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
     /// The maintenance window is closed
     Window: Waits, Runs, [Rollback, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The nodes do not have the images yet

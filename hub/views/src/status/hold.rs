@@ -305,6 +305,7 @@ fn describe(
         Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(decision, target))
         }
+        Reason::Relapse => holds.relapse_hold(target),
         Reason::Owned => of_claim(decision, target),
         Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
         // Only the leader knows what it has loaded.

@@ -107,7 +107,7 @@ pub struct Waiting {
 pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
     let (bundle, number) = (fleet.bundles().get(name)?, fleet.clusters().get(cluster)?.number);
     let (assigned, goal) = (fleet.assigned(bundle, number), fleet.goal(bundle, number));
-    if goal.is_some_and(|pair| pair.is_withheld()) {
+    if goal.is_some_and(|pair| pair.is_withheld()) || fleet.delivery().is_stray(bundle, number) {
         return None;
     }
     let is_queued = assigned == goal;

@@ -1,4 +1,5 @@
-//! What an operator should know before approving a rollout: that Git has reverted it, or that nothing has tested it.
+//! What an operator should know before approving a rollout: that Git has reverted it, that nothing has tested it, or that
+//! it has begun to fail.
 
 use hub_core::state::command::RolloutAction;
 use hub_core::state::{Bundle, Candidate, Fleet};
@@ -35,7 +36,8 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
         return None;
     }
     let after = fleet.after_action(name, action)?;
-    approval_warning(&after, name, after.bundles().get(name)?)
+    let bundle = after.bundles().get(name)?;
+    approval_warning(&after, name, bundle).or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
 }
 
 fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
@@ -87,9 +89,15 @@ pub(super) fn is_tested_upstream(fleet: &Fleet, name: &str, bundle: &Bundle, can
     earlier.any(|earlier| earlier.revisions.completed().any(|revision| is_between(&revision.commit)))
 }
 
+pub(super) fn relapse_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
+    let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
+    let listed = list_clusters(fleet, &rollout.relapsed())?;
+    Some(format!("the release passed an earlier wave, and is now failing in {listed}"))
+}
+
 /// The notes on a bundle's current rollout.
 #[must_use]
 pub fn review_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
     let untested = untested_note(fleet, name, bundle).map(str::to_owned);
-    approval_warning(fleet, name, bundle).into_iter().chain(untested).collect()
+    approval_warning(fleet, name, bundle).into_iter().chain(relapse_note(fleet, bundle)).chain(untested).collect()
 }

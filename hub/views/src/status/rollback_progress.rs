@@ -140,6 +140,7 @@ impl Obstacle {
             | Reason::Approval
             | Reason::Impaired
             | Reason::Wave
+            | Reason::Relapse
             | Reason::Window
             | Reason::Images
             | Reason::DependencyInCluster
@@ -169,7 +170,9 @@ impl Obstacle {
 
     fn text(self) -> &'static str {
         match self {
-            Self::NothingToReturnTo => "no earlier release to return to",
+            Self::NothingToReturnTo => {
+                "no release to return to at the target; if it ran an older commit, name that with --to"
+            }
             Self::NotCleared => "keeps its release: the target neither ran there nor passed its wave",
             Self::Stopped => "skipped, or the rollback was stopped",
             Self::Guarded => "held by the deletion guard",

@@ -226,6 +226,12 @@ impl<'a> RolloutHolds<'a> {
         }
     }
 
+    /// It depends on other clusters' reports, so the index has none.
+    pub(super) fn relapse_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let note = super::review::relapse_note(self.fleet, target.bundle).filter(|_| !self.is_steady)?;
+        Some(hold(HoldKind::Wave, None, format!("{note}; the rollout waits for a recovery, or fails at its deadline")))
+    }
+
     /// Set while all slots of the cluster's wave are in use.
     pub(super) fn slot_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let rollout = target.bundle.rollout.as_ref().filter(|_| self.has_gates && !self.is_steady)?;

@@ -40,6 +40,8 @@ pub enum SiteChange {
     /// The Deployment of `web`, by hand.
     PausedWorkload,
     ResumedWorkload,
+    /// The Deployment of `web` failed, whatever its tags.
+    CrashedWorkload,
 }
 
 /// An application's Deployment, as stored in a cluster.

@@ -106,6 +106,8 @@ pub(super) enum Condition {
     Suspended(Cluster),
     SuspendedOnSite(Cluster),
     WorkloadPaused(Cluster),
+    /// Lasts only a moment.
+    Crashed(Cluster),
     Undeclared(Cluster),
     /// Lasts only a moment, like `Relabelled`.
     Joined(Cluster),
@@ -243,7 +245,8 @@ impl Past {
 
     /// Whether a cluster of the bundle was unhealthy or unreachable since `from`, so that a rollout may have failed.
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
-        let is_lost = |cluster| self.was(Condition::Offline(cluster), from);
+        let is_lost =
+            |cluster| self.was(Condition::Offline(cluster), from) || self.was(Condition::Crashed(cluster), from);
         self.runs_of(bundle).any(|run| run.until >= from && (!run.is_healthy() || is_lost(run.cluster)))
             || self.members(bundle).any(is_lost)
     }

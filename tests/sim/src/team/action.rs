@@ -23,6 +23,8 @@ pub enum Action {
     /// Runs `kubectl rollout pause` for the Deployment of `web`.
     PauseWorkload(Cluster),
     ResumeWorkload(Cluster),
+    /// Lets the Deployment of `web` fail until its next revision.
+    CrashWorkload(Cluster),
     /// Keeps the hub from finishing any further check of this cluster's late values.
     DelayLateChecks(Cluster),
     FinishLateChecks,

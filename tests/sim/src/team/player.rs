@@ -86,6 +86,7 @@ impl Player {
             Action::ResumeOnSite(cluster) => self.world.resume_on_site(cluster)?,
             Action::PauseWorkload(cluster) => self.world.set_paused(cluster, true)?,
             Action::ResumeWorkload(cluster) => self.world.set_paused(cluster, false)?,
+            Action::CrashWorkload(cluster) => self.world.crash_workload(cluster)?,
             Action::DelayLateChecks(cluster) => self.world.delay_late_checks(Some(cluster))?,
             Action::FinishLateChecks => self.world.delay_late_checks(None)?,
             Action::Steer(app, env, verb) => {

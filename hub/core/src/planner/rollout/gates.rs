@@ -1,5 +1,6 @@
 //! The reasons that a rollout's state and position add to a bundle's holds.
 
+use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::{GroupMembers, WaveGroup};
 use roaring::RoaringBitmap;
 
@@ -35,7 +36,19 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Impaired, all_if(connectivity.is_impaired));
     holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
     holds.set(Reason::Wave, off_goal - in_groups(&has_begun));
+    holds.set(Reason::Relapse, all_if(may_fail_by_relapse(rollout, groups)));
     holds
         .set(Reason::Window, if rollout.expedited.is_none() { off_goal & window_closed } else { RoaringBitmap::new() });
     holds.set(Reason::Images, in_groups(&|group| rollout.prepulls_in(group)) - &rollout.prepulls.ready.0);
+}
+
+/// Whether the rollout stops unless a relapsed cluster recovers. Going on would ship a release that is known to crash.
+fn may_fail_by_relapse(rollout: &Rollout, groups: &GroupMembers) -> bool {
+    let relapsed = rollout.relapsed();
+    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !rollout.skips_gates();
+    if relapsed.is_empty() || !is_strict || rollout.state != State::Running {
+        return false;
+    }
+    let lost = (&rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0) | relapsed;
+    groups.values().any(|members| members.intersection_len(&lost) > rollout.policy.failure_budget.of(members.len()))
 }

@@ -1,6 +1,7 @@
 //! The rotation of the hub's certificate authority: its keys, its deadline, and who still depends on the old CA.
 //!
 //! A rotation starts an overlap, in which both CAs are trusted, and ends by dropping the old CA. Only one runs at a time.
+//! A rotated CA's key is in the log only encrypted, under a key that is not in the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -60,6 +60,7 @@ fn case(reason: Reason) -> Case {
         Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
         Reason::Offline => case(|hub| release(hub.offline(&["a"])), GOES_ON, HoldKind::Offline),
         Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
+        Reason::Relapse => case(approve_while_the_canary_fails, ["two", "one", "one"], HoldKind::Wave),
         Reason::Window => case(|hub| release(hub.waves(WINDOW, "", "")), WAITS, HoldKind::Window),
         Reason::Images => case(|hub| release(hub.waves(r#", "prepull": true"#, "", "")), WAITS, HoldKind::Images),
         Reason::Dependency => case(|hub| approve_only_web(depend(hub, Until::Current)), WAITS, HoldKind::Dependency),
@@ -150,6 +151,11 @@ fn observe_a(hub: &mut Hub) -> &mut Hub {
 
 fn before_approval(hub: &mut Hub, action: RolloutAction) -> &mut Hub {
     release(hub.waves(APPROVAL, "", "")).act(action).act(RolloutAction::Approve { wave: 0 })
+}
+
+fn approve_while_the_canary_fails(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves("", APPROVAL, "")).judge("a", Verdict::Passing).judge("a", Verdict::Failing);
+    hub.act(RolloutAction::Approve { wave: 1 })
 }
 
 fn abort_in_freeze(hub: &mut Hub) -> &mut Hub {

@@ -136,7 +136,7 @@ fn cluster_that_joined_later_follows_its_peers_or_is_named() {
         hub.overrides.insert("c", own);
         hub.publish(3).settle().roll_back().settle().assert_runs(["one/1.0", "one/1.0", restored]);
         match own == restored {
-            true => hub.assert_state(RolloutState::Failed, "not rolled back: c (no earlier release to return to)"),
+            true => hub.assert_state(RolloutState::Failed, "not rolled back: c (no release to return to at the target"),
             false => hub.assert_state(RolloutState::RolledBack, "rolled back by ann"),
         }
     }

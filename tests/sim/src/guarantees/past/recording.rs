@@ -119,6 +119,7 @@ impl Past {
             }
             SiteChange::PausedWorkload => self.begin(Condition::WorkloadPaused(cluster), OPEN),
             SiteChange::ResumedWorkload => self.end(Condition::WorkloadPaused(cluster)),
+            SiteChange::CrashedWorkload => self.begin(Condition::Crashed(cluster), self.now),
             SiteChange::Disconnected => self.begin(Condition::Offline(cluster), OPEN),
             SiteChange::Reconnected => self.end(Condition::Offline(cluster)),
             SiteChange::SuspendedOnSite => self.begin(Condition::SuspendedOnSite(cluster), OPEN),

@@ -84,11 +84,7 @@ impl World {
     }
 
     pub(crate) fn set_paused(&mut self, cluster: Cluster, is_paused: bool) -> Option<()> {
-        let identity = Identity {
-            kind: GroupKind::of("apps/v1", "Deployment"),
-            namespace: "default".into(),
-            name: App::Web.name().into(),
-        };
+        let identity = web_deployment();
         let now = self.unix_millis();
         let state = &mut self.sites.get_mut(cluster)?.state;
         state.object(&identity).filter(|deployment| (deployment["spec"]["paused"] == true) != is_paused)?;
@@ -100,6 +96,19 @@ impl World {
             cluster,
             if is_paused { SiteChange::PausedWorkload } else { SiteChange::ResumedWorkload },
         ));
+        self.after_change(cluster);
+        Some(())
+    }
+
+    pub(crate) fn crash_workload(&mut self, cluster: Cluster) -> Option<()> {
+        let now = self.unix_millis();
+        let state = &mut self.sites.get_mut(cluster)?.state;
+        state.set_script(web_deployment(), Some(spoke_memory::Script::Fail));
+        // The simulated controller acts only on a new generation.
+        let restart = |deployment: &mut serde_json::Value| deployment["spec"]["minReadySeconds"] = 1.into();
+        state.edit(&web_deployment(), "kubelet", restart, now).ok()?;
+        self.script.changed_at = self.now;
+        self.record(Event::Site(cluster, SiteChange::CrashedWorkload));
         self.after_change(cluster);
         Some(())
     }
@@ -131,4 +140,8 @@ impl World {
         self.record(event);
         Some(())
     }
+}
+
+fn web_deployment() -> Identity {
+    Identity { kind: GroupKind::of("apps/v1", "Deployment"), namespace: "default".into(), name: App::Web.name().into() }
 }

@@ -67,6 +67,13 @@ impl Soaks {
 }
 
 impl Rollout {
+    /// The clusters of finished waves in which the release has stopped working, and whose deadline is still running.
+    #[must_use]
+    pub fn relapsed(&self) -> RoaringBitmap {
+        let failing = self.soaks.failing_since.keys().copied().filter(|cluster| self.unhealthy.contains_key(cluster));
+        (failing.collect::<RoaringBitmap>() & &self.passed.0) - &self.blocked.0 - &self.failed.0 - &self.skipped.0
+    }
+
     /// Call it after each report of an updated cluster.
     pub(in crate::state::delivery) fn record_verdict(
         &mut self,
