@@ -63,7 +63,13 @@ impl<'a> Backends<'a> {
         let note = |(namespace, service): &(&str, Json)| {
             let spec = &service["spec"];
             let selector = self.selector(spec)?;
-            self.templates.iter().find(|template| may_equal(template.namespace, namespace))?;
+            let has_pods = |backends: &Self| backends.templates.iter().any(|one| may_equal(one.namespace, namespace));
+            let place = match has_pods(self) {
+                true => "this bundle",
+                // Monitoring charts add headless Services for Pods that the cluster came with.
+                false if spec["clusterIP"] == "None" => return None,
+                false => others.clone().any(has_pods).then_some("this source")?,
+            };
             let selected: Vec<_> =
                 self.templates.iter().filter(|template| template.matches(namespace, &selector)).collect();
             let is_operated = |backends: &Self| backends.operated.iter().any(|own| may_equal(own, namespace));
@@ -76,7 +82,7 @@ impl<'a> Backends<'a> {
                 return None;
             } else {
                 let pairs: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
-                format!("selects {}, which matches no Pod template of this bundle; check the labels", pairs.join(","))
+                format!("selects {}, which matches no Pod template of {place}; check the labels", pairs.join(","))
             };
             let is_served = others.clone().flat_map(|other| &other.templates).any(|template| {
                 template.matches(namespace, &selector)
@@ -204,6 +210,17 @@ mod tests {
         ] {
             let found = notes(&spec, &Json::Null, &Json::Null);
             assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{spec}: {found}");
+        }
+    }
+
+    #[test]
+    fn service_without_pods_in_its_bundle_is_compared_with_the_others() {
+        for (app, expected) in [("web", 0), ("wbe", 1)] {
+            let (mut own, mut other) = (Backends::default(), Backends::default());
+            own.add("shop", json!({"apiVersion": "v1", "kind": "Service", "spec": {"selector": {"app": app}}}));
+            assert_eq!(own.notes(&[&other].into_iter()).len(), 0, "its Pods are not in Git");
+            other.add("shop", workload("web", Json::Null));
+            assert_eq!(own.notes(&[&other].into_iter()).len(), expected);
         }
     }
 

@@ -93,6 +93,13 @@ impl Pod {
         matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
     }
 
+    /// Whether the kubelet evicted it for its own storage limits, and not for pressure on the node. Only the message
+    /// tells them apart.
+    pub(crate) fn has_exceeded_its_limits(&self) -> bool {
+        const MESSAGES: [&str; 3] = ["exceeds the limit", "exceeds the total limit", "exceeded its local ephemeral"];
+        self.status.reason == "Evicted" && MESSAGES.iter().any(|text| self.status.message.contains(text))
+    }
+
     pub(crate) fn is_terminating(&self) -> bool {
         self.metadata.deletion_timestamp.0.is_some()
     }

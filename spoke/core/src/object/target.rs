@@ -55,6 +55,8 @@ pub struct Target {
     pub is_strict: bool,
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
+    /// Whether it sets them to 0.
+    pub has_no_replicas: bool,
     pub has_upgrade_path: bool,
     /// Whether the manifest sets `spec.paused`.
     pub is_paused: bool,
@@ -220,6 +222,7 @@ impl Target {
             marks: proto_model::decrypted::paths(&[manifest]),
             has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
+            has_no_replicas: manifest["spec"]["replicas"] == 0,
             policy,
             is_paused: manifest["spec"]["paused"] == true,
             allows_empty: object::annotation(manifest, proto_model::annotations::ALLOW_EMPTY) == Some("true"),

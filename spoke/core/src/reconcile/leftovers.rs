@@ -112,9 +112,12 @@ impl Bundle {
         match outcome {
             _ if !self.users.is_searching => return None,
             Outcome::Pods(page) => {
+                let workloads = self.objects.values().filter_map(ObjectState::workload);
+                let updating = workloads.filter(|workload| workload.pods.outdated > 0 || !workload.is_observed);
+                let updating: Vec<_> = updating.map(|workload| &workload.labels).collect();
                 for (identity, user) in search.objects.iter_mut().filter(|(_, user)| user.is_none()) {
                     let mut running = page.pods.iter().filter(|pod| !pod.has_ended() && !pod.is_terminating());
-                    *user = running.find(|pod| pod.needs(identity)).map(|pod| format!("Pod {}", pod.name()));
+                    *user = running.find(|pod| pod.needs(identity, &updating)).map(|pod| format!("Pod {}", pod.name()));
                 }
                 if page.next.is_some() {
                     return Some(search.page(page.next));

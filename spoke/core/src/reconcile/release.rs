@@ -183,7 +183,7 @@ impl Bundle {
 
     /// Notes what the release has changed and what has run. Call it after the health of the workloads was updated.
     pub(super) fn observe_release(&mut self, now: u64) {
-        let Release { has_passed, needs_baseline, .. } = self.release.state;
+        let Release { has_passed, needs_baseline, rollback, .. } = self.release.state;
         let is_judging = self.is_judging();
         let (mut is_disrupted, mut is_down) = (false, false);
         for object in self.objects.values_mut().filter(|object| object.target.is_some()) {
@@ -195,7 +195,12 @@ impl Bundle {
             if object.workload().is_some() && (is_judging || object.readiness.loss.is_some()) {
                 object.readiness.loss = (!needs_baseline && object.has_lost_its_nodes()).then_some(Loss::Nodes);
             }
-            object.readiness.has_run |= has_passed || object.is_healthy();
+            object.readiness.is_stopped_by_hand = is_judging
+                && rollback.is_none()
+                && object.baseline.is_changed
+                && object.has_new_template()
+                && object.is_scaled_to_zero_by_hand();
+            object.readiness.has_run |= has_passed || object.is_healthy() && !object.readiness.is_stopped_by_hand;
             is_disrupted |= is_interrupted(object);
             is_down |= matches!(object.standing(), Standing::Waits | Standing::Fails);
         }

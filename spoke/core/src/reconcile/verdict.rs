@@ -125,6 +125,10 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
     };
     Some(match obstacle {
         Obstacle::Paused => message.to_owned(),
+        Obstacle::ScaledToZero => {
+            "is scaled to zero in the cluster, not in Git, so no Pod runs the change; scale it up, or set replicas: 0"
+                .into()
+        }
         Obstacle::AlreadyBroken => {
             format!("was already broken before the release ({message}); repair it in the cluster or in Git")
         }
@@ -199,6 +203,9 @@ fn is_delegated(object: &ObjectState) -> bool {
 /// Where Git itself means that nothing tries a change.
 fn untried_by_design(identity: &Identity, object: &ObjectState, restarts_nothing: bool) -> Option<&'static str> {
     if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() || is_delegated(object) {
+        return None;
+    }
+    if object.readiness.is_stopped_by_hand {
         return None;
     }
     let is_configuration = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");

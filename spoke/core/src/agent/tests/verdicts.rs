@@ -215,6 +215,62 @@ fn pause_proves_nothing_unless_it_is_in_git() {
 }
 
 #[test]
+fn scaling_to_zero_proves_nothing_unless_it_is_in_git() {
+    let mut shop = soaking();
+    shop.pods("web", &[crashing()]).after(20).is(Failing, "CrashLoopBackOff");
+    shop.pods("web", &[]).after(900).is(NoEvidence, "scaled to zero in the cluster");
+    shop.release(&[deployment("web", 3), service("web")]).pods("web", &[]).after(60).is(NoEvidence, "scaled to zero");
+    shop.pods("web", &[ready()]).after(20).is(Passing, "").end_rollout().pods("web", &[]).after(20).is(Passing, "");
+
+    let mut stopped = deployment("web", 2);
+    stopped["spec"]["replicas"] = 0.into();
+    Shop::new(&[deployment("web", 1)]).release(&[stopped]).pods("web", &[]).after(20).is(Passing, "has no Pods");
+}
+
+#[test]
+fn repeated_evictions_for_the_pods_own_limits_count_like_restarts() {
+    for (message, evictions, verdict) in [
+        ("Usage of EmptyDir volume \"tmp\" exceeds the limit \"1Mi\". ", 1, Passing),
+        ("Usage of EmptyDir volume \"tmp\" exceeds the limit \"1Mi\". ", 2, Failing),
+        ("Pod ephemeral local storage usage exceeds the total limit of containers 1Mi. ", 3, Failing),
+        ("Container app exceeded its local ephemeral storage limit \"1Mi\". ", 3, Failing),
+        ("The node was low on resource: memory. Container app was using 9Mi, request is 0. ", 3, Passing),
+    ] {
+        let mut shop = soaking();
+        let mut evicted = shop.pods("web", &[ready()]).world.object_mut("web-0").manifest.clone();
+        evicted["status"] = json!({"phase": "Failed", "reason": "Evicted", "message": message});
+        for number in 1..=evictions {
+            evicted["metadata"]["name"] = format!("web-{number}").into();
+            shop.world.put(evicted.clone());
+        }
+        shop.after(40).is(verdict, if verdict == Failing { "limit" } else { "" });
+    }
+}
+
+#[test]
+fn service_must_not_move_to_a_workload_without_pods() {
+    let mut green = deployment("green", 1);
+    green["spec"]["replicas"] = 0.into();
+    let mut shop = Shop::new(&[deployment("web", 1), service("web")]);
+    shop.release(&[deployment("web", 1), green, service("green")]).pods("green", &[]).endpoints(None);
+    shop.after(60).is(Pending, "has lost all its endpoints");
+}
+
+#[test]
+fn optional_reference_postpones_the_deletion_until_its_pod_is_replaced() {
+    let mut shop = Shop::new(&[deployment("web", 1), config("settings", "1")]);
+    let volume = json!({"configMap": {"name": "settings", "optional": true}});
+    shop.world.object_mut("web-0").manifest["spec"]["volumes"] = json!([volume]);
+    let mut next = deployment("web", 2);
+    next["spec"]["paused"] = true.into();
+    shop.assign(&[next], permit(1), None).edit("web", |web| {
+        (web["status"]["observedGeneration"], web["status"]["updatedReplicas"]) = (2.into(), 0.into());
+    });
+    assert!(shop.after(900).has("settings"));
+    assert!(!shop.pods("web", &[ready()]).after(5).has("settings"));
+}
+
+#[test]
 fn each_kind_of_required_reference_postpones_the_deletion() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key", "namespace": "shop"}});
     for (spec, stays) in [

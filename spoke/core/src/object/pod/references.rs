@@ -1,5 +1,7 @@
 //! The ConfigMaps, Secrets, claims and service account that a Pod needs in order to restart or be replaced.
 
+use std::collections::BTreeMap;
+
 use proto_model::{GroupKind, Identity};
 use serde::Deserialize;
 
@@ -48,15 +50,22 @@ impl Pod {
         ["ConfigMap", "Secret", "PersistentVolumeClaim", "ServiceAccount"].iter().any(|name| kind.is("", name))
     }
 
-    /// `object` is in the Pod's namespace. Removing the target of an optional reference is a way to configure a Pod.
-    pub(crate) fn needs(&self, object: &Identity) -> bool {
+    /// `object` is in the Pod's namespace. Removing the target of an optional reference is a way to configure a Pod, so
+    /// such a reference counts only while one of the `updating` workloads has yet to replace this Pod.
+    pub(crate) fn needs(&self, object: &Identity, updating: &[&BTreeMap<String, String>]) -> bool {
+        let selects = |labels: &&BTreeMap<String, String>| {
+            labels.iter().all(|(key, value)| self.metadata.labels.get(key) == Some(value))
+        };
+        let counts_optional = updating.iter().any(selects);
         let spec = &self.spec;
         let projected = spec.volumes.iter().filter_map(|volume| volume.projected.as_ref()?.sources.as_ref()).flatten();
         let volumes = spec.volumes.iter().chain(projected);
         let environment = spec.init_containers.iter().chain(&spec.containers).flat_map(|container| {
             container.env.iter().filter_map(|variable| variable.value_from.as_deref()).chain(&container.env_from)
         });
-        let is_required = |reference: &Reference| *reference.name == object.name && reference.optional != Some(true);
+        let is_required = |reference: &Reference| {
+            *reference.name == object.name && (counts_optional || reference.optional != Some(true))
+        };
         match object.kind.kind.as_str() {
             "ConfigMap" => volumes
                 .flat_map(|volume| &volume.config_map)

@@ -147,8 +147,20 @@ fn must_have_endpoints(bundle: &Bundle, identity: &Identity, object: &ObjectStat
     }
     let is_updated =
         |workload: &&Workload| workload.is_observed && (workload.pods.outdated == 0 || workload.keeps_old_pods);
-    selected.iter().all(is_updated)
-        && selected.iter().any(|workload| workload.pods.desired > 0 && workload.pods.ready > 0)
+    let has_pods = selected.iter().any(|workload| workload.pods.desired > 0 && workload.pods.ready > 0);
+    selected.iter().all(is_updated) && (has_pods || has_moved_to_idle_workloads(bundle, identity, object))
+}
+
+/// Whether a changed Service selects only workloads that had no Pods and get none. Git has then scaled nothing down.
+fn has_moved_to_idle_workloads(bundle: &Bundle, identity: &Identity, object: &ObjectState) -> bool {
+    let Some(service) = service_of(object).filter(|_| object.baseline.is_changed) else { return false };
+    let mut neighbours = bundle.targets().filter(|(other, _)| other.namespace == identity.namespace);
+    neighbours.all(|(_, other)| match other.workload() {
+        Some(workload) if !workload.is_job() && service.selects(&workload.template.labels) => {
+            workload.pods.desired == 0 && other.baseline.workload.as_ref().is_none_or(|before| !before.had_pods)
+        }
+        _ => true,
+    })
 }
 
 fn find_loss(bundle: &Bundle, identity: &Identity, served: Option<&BTreeSet<String>>) -> Option<Loss> {

@@ -29,6 +29,8 @@ pub(in crate::reconcile) struct Readiness {
     /// Set for a Service whose endpoints are being read.
     pub(crate) endpoints: Option<Box<EndpointCheck>>,
     pub(crate) loss: Option<Loss>,
+    /// Someone has scaled it to zero while its new template is being judged.
+    pub(crate) is_stopped_by_hand: bool,
     /// It has been Healthy with its desired content.
     pub(crate) has_run: bool,
     /// The message for a failed Job or hook Pod once it has been deleted.

@@ -34,6 +34,7 @@ pub(crate) enum Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     Paused,
+    ScaledToZero,
     /// A node is NotReady, or none has room for a template that had room before.
     Node,
     AlreadyBroken,
@@ -90,6 +91,18 @@ impl ObjectState {
             && self.workload().is_some_and(|workload| workload.is_paused && is_unfinished(workload))
     }
 
+    /// Zero replicas are intended if Git, an autoscaler or another controller has set them.
+    pub(crate) fn is_scaled_to_zero_by_hand(&self) -> bool {
+        let is_wanted = self
+            .target
+            .as_ref()
+            .is_some_and(|target| !target.has_no_replicas && !target.policy.create_only && target.delegation.is_none());
+        let is_scalable = |workload: &Workload| workload.controller != Controller::DaemonSet && !workload.is_job();
+        is_wanted
+            && self.workload().is_some_and(|workload| is_scalable(workload) && workload.pods.desired == 0)
+            && self.live().is_some_and(|live| !live.scaled)
+    }
+
     /// Also true for a workload whose earlier template is unknown.
     pub(crate) fn has_new_template(&self) -> bool {
         let before = self.baseline.workload.as_ref().map(|before| before.subject);
@@ -110,6 +123,9 @@ impl ObjectState {
 
     /// For an object that has been applied.
     pub(crate) fn standing(&self) -> Standing {
+        if self.readiness.is_stopped_by_hand {
+            return Standing::Untried(Obstacle::ScaledToZero);
+        }
         let (health, _) = self.health();
         if health == Health::Healthy {
             let is_unchecked = self.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);

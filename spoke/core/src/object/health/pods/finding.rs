@@ -133,6 +133,16 @@ impl Inspector<'_> {
         )
     }
 
+    /// A replacement for an evicted Pod is a restart by other means.
+    pub(super) fn eviction_loop(&self, evictions: u32) -> Finding {
+        let cause = Cause::CrashLoop { is_out_of_memory: false };
+        Finding {
+            exits: evictions,
+            since: self.pod.metadata.creation_timestamp.0,
+            ..self.finding(cause, None, "evicted like others before it", self.pod.status.message.trim())
+        }
+    }
+
     /// The finding of a Pod whose own status is no longer updated.
     pub(super) fn on_lost_node(&self) -> Finding {
         self.worded(Cause::NodeNotReady, None, &format!("node {} is NotReady", self.pod.spec.node_name))

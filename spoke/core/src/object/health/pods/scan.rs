@@ -16,6 +16,8 @@ pub(crate) struct PodScan {
     /// With its Pod's creation time.
     worst: Option<(Finding, Option<u64>)>,
     stuck: StuckSearch,
+    /// The current revision's Pods that were evicted for exceeding their own limits.
+    evictions: u32,
     pub(crate) facts: PodFacts,
     pub(crate) nodes: Arc<UnusableNodes>,
     /// The Pods are new, so that all their restarts are the release's.
@@ -48,6 +50,7 @@ impl PodScan {
             reported,
             worst: None,
             stuck: StuckSearch::default(),
+            evictions: 0,
             facts: PodFacts::default(),
             nodes: Arc::default(),
             is_soaking: false,
@@ -73,6 +76,13 @@ impl PodScan {
             self.facts.has_lost_node |= is_updated && pod.status.phase == "Running";
             self.stuck.add_unreachable(pod);
             return self.keep_worst(pod, Finding { is_outdated: !is_updated, ..inspector.on_lost_node() });
+        }
+        if self.is_soaking && is_updated && !workload.is_job() && pod.has_exceeded_its_limits() {
+            self.evictions += 1;
+            // More evictions than replicas mean that a replacement went the same way.
+            if i64::from(self.evictions) > workload.pods.desired {
+                return self.keep_worst(pod, inspector.eviction_loop(self.evictions));
+            }
         }
         let finding =
             inspector.inspect().or_else(|| inspector.slow_crash_loop().filter(|_| self.is_soaking && is_updated));
