@@ -221,6 +221,8 @@ fn broken_canary_fires_alerts_and_fails_the_commit_in_gitea_and_in_wait() -> Res
     ] {
         prometheus.wait_series(&format!("ALERTS{{{labels}}}"))?;
     }
+    add_replica_that_never_starts(&hub)?;
+    prometheus.wait_series(r#"ALERTS{alertname="DroverHubReplicaNotVoting", reason="unreachable"}"#)?;
     check_metrics_exist(&prometheus)?;
     let description = wait_status(&gitea, &broken, "failure")?;
     ensure!(description.contains("a was Degraded"), "{description}");
@@ -231,6 +233,13 @@ fn broken_canary_fires_alerts_and_fails_the_commit_in_gitea_and_in_wait() -> Res
     hub.fleet.kill_hub();
     prometheus.wait_series(r#"ALERTS{alertname="DroverHubDown", job="drover-hub"}"#)?;
     prometheus.wait_series(r#"ALERTS{alertname="DroverSpokeDisconnected"}"#)
+}
+
+fn add_replica_that_never_starts(hub: &Hub) -> Result<()> {
+    let mut join = hub.fleet.command("drover-hub");
+    join.args(["join", "--advertise", "127.0.0.1:0", "--dir"]).arg(hub.fleet.dir().join("learner"));
+    join.env("DROVER_REPLICA_TOKEN", hub.fleet.drover(&["hub", "add"])?.trim());
+    tests_tools::fleet::run(join).map(drop)
 }
 
 /// Checks that the programs export every metric that the rules and the dashboard use, and that the queries run.

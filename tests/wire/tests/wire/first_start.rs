@@ -35,7 +35,7 @@ fn interrupted_init_is_never_taken_for_a_hub_or_for_foreign_files() -> Result<()
     Ok(())
 }
 
-/// `make test` leaves out most writes to files that exist already, which are redb's own transactions.
+/// `make test-system` leaves out most writes to files that exist already, which are redb's own transactions.
 #[test]
 fn hub_starts_and_records_history_after_a_kill_at_any_write() -> Result<()> {
     let stride = if std::env::var_os("DROVER_TEST_FULL").is_some() { 1 } else { 4 };
