@@ -99,9 +99,11 @@ endif
 build-tests:
 	$(CARGO) build --workspace --all-targets
 
-# The tests that need an API server, a browser or many processes. `make test` has all others, so each is in one tier.
+# The tests that need an API server, a browser or many processes, and the simulator's long runs. `make test` has all
+# others, so each is in one tier.
 SYSTEM_TESTS = package(tests-cluster) or package(tests-tools) and kind(test) \
   or package(tests-wire) and kind(test) and not test(/^(guarantees|up)::/) \
+  or package(tests-sim) and test(/^(cut_offs|planted|promotion)::/) \
   or test(a_registry_serves_each_architecture) or test(the_ledger_loads_from_secrets)
 SELECTED = $(if $(ONLY),and ($(ONLY)))
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.

@@ -81,5 +81,5 @@ fn describe_changes(status: &FleetStatus) -> String {
         };
         let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
     }
-    text + "Soaks start again. Pins, aborts, pauses and approvals made since the backup are lost."
+    text + "Soaks start again. Pins, aborts, pauses and approvals made since the backup are lost; earlier ones still apply."
 }

@@ -1,4 +1,4 @@
-//! Computes an earlier commit of one bundle for the clusters that are new to it (`state::backfill` in `hub-core`).
+//! Computes an earlier commit of one bundle for the clusters that are new to it (`backfill` in the state of `hub-core`).
 //!
 //! Files, defaults, overrides and variable sets come from that commit. Only the clusters are those of today: their labels,
 //! their reports and the variables of their `Cluster`.

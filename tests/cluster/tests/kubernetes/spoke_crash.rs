@@ -1,7 +1,7 @@
 //! Kills the spoke at each write of a change, either before the write reaches the API server or before its response
 //! arrives. After a restart the spoke must converge with no leftover or duplicate objects.
 //!
-//! `make test` samples every 13th write. `make test-full` tests every write, both before and after it; `DROVER_FROM`
+//! `make test-system` samples every 13th write. `make test-full` tests every write, both before and after it; `DROVER_FROM`
 //! sets the first one. A first install has one object per stage. `DROVER_OBJECTS=60` pads it with ConfigMaps, each of
 //! which adds two runs.
 
