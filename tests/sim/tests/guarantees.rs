@@ -105,13 +105,13 @@ fn an_approval_does_not_ship_a_release_that_has_begun_to_crash_in_the_canary() {
     let actions = vec![release, Action::Settle, Action::CrashWorkload("store1"), approve, Action::Settle];
     let played = Month { setup, actions }.play();
     assert_eq!(played.breaches, []);
-    for (store, commits) in [("store1", &[0, 1, 0, 2][..]), ("store2", &[0, 2])] {
-        let deployed = played.records.iter().filter_map(|record| match &record.event {
-            Event::Deployed(cluster, workload) if *cluster == store => Some(workload.revision.manifest.commit),
-            _ => None,
-        });
-        assert_eq!(Vec::from_iter(deployed), commits, "{store}");
-    }
+    let deployed = played.records.iter().filter_map(|record| match &record.event {
+        Event::Deployed(store @ ("store1" | "store2"), workload) => Some((*store, workload.revision.manifest.commit)),
+        _ => None,
+    });
+    // The canary is rolled back, and the other store gets the release only after the team's retry.
+    let expected = [("store1", 1), ("store1", 0), ("store1", 1), ("store2", 1)];
+    assert_eq!(Vec::from_iter(deployed.skip_while(|(_, commit)| *commit == 0)), expected);
 }
 
 #[test]

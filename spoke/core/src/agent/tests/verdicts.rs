@@ -145,10 +145,15 @@ fn service_must_keep_its_endpoints_unless_that_is_declared() {
         (declared, 1, None, Passing, ""),
     ] {
         let mut shop = Shop::new(&[deployment("web", 1), service("web")]);
-        shop.release(&[deployment("web", 2), front.clone()]).pods("web", &vec![ready(); pods]);
+        let web = |version| {
+            let mut web = deployment("web", version);
+            web["spec"]["replicas"] = pods.into();
+            web
+        };
+        shop.release(&[web(2), front.clone()]).pods("web", &vec![ready(); pods]);
         assert_eq!(shop.world.report(SHOP).is_passing(), verdict == Passing, "a wave without a soak would end here");
         shop.after(1).endpoints(port).after(20).is(verdict, text).end_rollout();
-        shop.release(&[deployment("web", 3), front]).pods("web", &vec![ready(); pods]).after(20).is(verdict, text);
+        shop.release(&[web(3), front]).pods("web", &vec![ready(); pods]).after(20).is(verdict, text);
     }
 }
 
