@@ -41,7 +41,7 @@ fn freeze_ignored_on_reconnect() {
 
 #[test]
 fn fence_skipped() {
-    assert_detected(53, Bug::FenceSkipped, "ledger_first");
+    assert_detected(55, Bug::FenceSkipped, "ledger_first");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn applied_before_apply() {
 
 #[test]
 fn delete_by_name() {
-    assert_detected(8, Bug::DeleteByName, "deletes");
+    assert_detected(13, Bug::DeleteByName, "deletes");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn double_owner() {
 
 #[test]
 fn retarget_lost() {
-    assert_detected(70, Bug::RetargetLost, "liveness");
+    assert_detected(82, Bug::RetargetLost, "liveness");
 }
 
 #[test]
@@ -91,12 +91,12 @@ fn log_tail_lost() {
 
 #[test]
 fn hand_over_deletes() {
-    assert_detected(3, Bug::HandOverDeletes, "deletes");
+    assert_detected(4, Bug::HandOverDeletes, "deletes");
 }
 
 #[test]
 fn foreign_adopted() {
-    assert_detected(1, Bug::ForeignAdopted, "one_owner");
+    assert_detected(4, Bug::ForeignAdopted, "one_owner");
 }
 
 #[test]
@@ -111,32 +111,32 @@ fn suspended_written() {
 
 #[test]
 fn suspended_moved() {
-    assert_detected(8, Bug::SuspendedMoved, "suspended");
+    assert_detected(10, Bug::SuspendedMoved, "suspended");
 }
 
 #[test]
 fn keep_ignored() {
-    assert_detected(6, Bug::KeepIgnored, "deletes");
+    assert_detected(15, Bug::KeepIgnored, "deletes");
 }
 
 #[test]
 fn epoch_kept() {
-    assert_detected(2, Bug::EpochKept, "one_content");
+    assert_detected(12, Bug::EpochKept, "one_content");
 }
 
 #[test]
 fn recount_skipped() {
-    assert_detected(93, Bug::RecountSkipped, "recovery");
+    assert_detected(197, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
 fn late_entry() {
-    assert_detected(786, Bug::LateEntry, "pacing");
+    assert_detected(914, Bug::LateEntry, "pacing");
 }
 
 #[test]
 fn session_ignored() {
-    assert_detected(106, Bug::SessionIgnored, "liveness");
+    assert_detected(139, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn slots_ignored() {
 
 #[test]
 fn budget_ignored() {
-    assert_detected(41, Bug::BudgetIgnored, "budget");
+    assert_detected(51, Bug::BudgetIgnored, "budget");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn render_gap_hidden() {
 
 #[test]
 fn transfers_forgotten() {
-    assert_detected(251, Bug::TransfersForgotten, "guard");
+    assert_detected(362, Bug::TransfersForgotten, "guard");
 }
 
 #[test]

@@ -15,23 +15,41 @@ fn pipelines_keep_all_invariants_under_faults() {
     assert!(failed.is_empty(), "{}\n{failed:#?}", run(failed[0].0, true).trace);
 }
 
-#[test]
-fn production_advances_with_a_commit_every_ten_minutes_and_a_one_hour_soak() {
-    // Six hours have room for five whole soaks in a row.
-    for (soaks, releases_min) in [([60, 0, 0], 5), ([0, 60, 0], 5), ([0, 0, 60], 5), ([60, 60, 60], 4)] {
-        let mut world = World::with_pipeline(1, &soaks);
-        let mut releases: Vec<String> = Vec::new();
-        for step in 1..=36 {
-            let head = world.release();
-            world.run_until(step * 600_000);
-            assert_eq!(world.violation(), None, "{soaks:?}");
-            let fleet = world.fleet().unwrap();
-            let commit = |name: &str| fleet.delivery().assigned_commit(&fleet.bundles()[name], 0).map(str::to_owned);
-            assert!(soaks[0] > 0 || commit("main/b0") == Some(head), "{soaks:?}: dev missed commit {step}");
-            releases.extend(commit("main/b2"));
-            assert!(step > 6 || soaks[..2] == [0, 0] || releases.is_empty(), "{soaks:?}: promoted during the soak");
-        }
-        releases.dedup();
-        assert!(releases.len() >= releases_min && releases.is_sorted(), "{soaks:?}: {releases:?}");
+/// Commits every ten minutes for six hours, which have room for five soaks of an hour in a row. `soaks` has the minutes
+/// of each stage.
+fn assert_production_advances(soaks: [u64; 3], releases_min: usize) {
+    let mut world = World::with_pipeline(1, &soaks);
+    let mut releases: Vec<String> = Vec::new();
+    for step in 1..=36 {
+        let head = world.release();
+        world.run_until(step * 600_000);
+        assert_eq!(world.violation(), None);
+        let fleet = world.fleet().unwrap();
+        let commit = |name: &str| fleet.delivery().assigned_commit(&fleet.bundles()[name], 0).map(str::to_owned);
+        assert!(soaks[0] > 0 || commit("main/b0") == Some(head), "dev missed commit {step}");
+        releases.extend(commit("main/b2"));
+        assert!(step > 6 || soaks[..2] == [0, 0] || releases.is_empty(), "promoted during the soak");
     }
+    releases.dedup();
+    assert!(releases.len() >= releases_min && releases.is_sorted(), "{releases:?}");
+}
+
+#[test]
+fn production_advances_with_frequent_commits_and_a_soak_in_the_first_stage() {
+    assert_production_advances([60, 0, 0], 5);
+}
+
+#[test]
+fn production_advances_with_frequent_commits_and_a_soak_in_the_second_stage() {
+    assert_production_advances([0, 60, 0], 5);
+}
+
+#[test]
+fn production_advances_with_frequent_commits_and_a_soak_in_the_last_stage() {
+    assert_production_advances([0, 0, 60], 5);
+}
+
+#[test]
+fn production_advances_with_frequent_commits_and_a_soak_in_every_stage() {
+    assert_production_advances([60, 60, 60], 4);
 }
