@@ -1,4 +1,4 @@
-//! What a bundle asks of one cluster, in the form in which the log stores it.
+//! The desired state of one bundle in one cluster, as stored in the log.
 //!
 //! The log stores every goal as a [`Pair`], with fixed variants for the cases that have no content. [`Goal`] is the
 //! only place that reads those variants. For a bundle `web` that needs the variable `region`:

@@ -1,4 +1,4 @@
-//! What the hub tells people: status views, notifications and dry runs of a rollout.
+//! Builds status views, notifications and rollout dry runs from the replicated state.
 //!
 //! This is the last of the hub's three I/O-free crates. It reads the `Fleet` and asks the planner of `hub-core` for its
 //! reasons, so a view cannot disagree with a decision. No rollout depends on anything here.

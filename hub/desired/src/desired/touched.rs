@@ -31,7 +31,7 @@ pub struct CommitInputs {
     defective: BTreeMap<String, Digest>,
 }
 
-/// What the hub knows about its clusters, by name, besides their declarations.
+/// Looks up, by cluster name, the data that the hub stores besides the declarations.
 pub trait KnownClusters {
     fn has_joined(&self, cluster: &str) -> bool;
     /// The labels that the cluster got from its join token.

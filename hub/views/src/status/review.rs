@@ -1,5 +1,4 @@
-//! What an operator should know before approving a rollout: that Git has reverted it, that nothing has tested it, or that
-//! it has begun to fail.
+//! Warnings shown before a rollout is approved: it was reverted in Git, is untested, or has begun to fail.
 
 use hub_core::state::command::RolloutAction;
 use hub_core::state::{Bundle, Candidate, Fleet};

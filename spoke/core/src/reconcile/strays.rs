@@ -169,7 +169,7 @@ pub(super) fn admit(bundles: &mut Bundles, ledger: &Ledger, name: &str, now: u64
     bundle.objects.len() > before
 }
 
-/// What the hub should know.
+/// Returns the lists of stray objects to report to the hub.
 pub(super) fn lists(bundles: &Bundles, ledger: &Ledger) -> StrayLists {
     let is_wanted = |identity: &Identity| {
         bundles.values().any(|bundle| bundle.objects.get(identity).is_some_and(|object| object.target.is_some()))

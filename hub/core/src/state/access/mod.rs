@@ -1,4 +1,4 @@
-//! Who may use the hub: credentials, role bindings, the CA and the tokens of new replicas. `crate::access` authorizes
+//! Stores credentials, role bindings, the CA and the join tokens of new replicas. `crate::access` authorizes
 //! callers with them.
 //!
 //! Example: an admin rotates the CA. `ca` stores the new keys, and notes the enrolled clusters and the operator

@@ -1,4 +1,4 @@
-//! What the hub finds after it, or a cluster, has come back from an older state.
+//! Log commands for recovery after the hub or a cluster is restored from an older state.
 
 use std::collections::BTreeSet;
 

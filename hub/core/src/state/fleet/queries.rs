@@ -146,7 +146,7 @@ impl Fleet {
         self.delivery_view().is_healthy(bundle, cluster)
     }
 
-    /// What to record for a spoke's message; `None` if it is outdated, known, or has to wait.
+    /// Converts a spoke's message for the log. Returns `None` if it is outdated, already recorded, or has to wait.
     #[must_use]
     pub fn finding_of(&self, cluster: &str, strays: &Strays) -> Option<RestoreFinding> {
         self.delivery_view().finding_of(cluster, strays)

@@ -56,7 +56,7 @@ pub(super) struct ParsedDocument {
     pub(super) findings: Vec<Finding>,
     /// `None` if the document has a defect.
     pub(super) item: Option<Item>,
-    /// What can be read of a Freeze with a defect.
+    /// The readable fields of an invalid Freeze.
     pub(super) partial_freeze: Option<Box<super::spec::FreezeSpec>>,
     /// Set for a Bundle with `folders`. Its item is validated only for each folder.
     pub(super) template: Option<Arc<Node>>,

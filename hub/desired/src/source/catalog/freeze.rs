@@ -143,7 +143,7 @@ pub(super) fn readable_part(node: &Node) -> Option<FreezeSpec> {
 const WITHOUT_VALID_VERSION: &str =
     "holds its clusters without the fields that are invalid, or extends a valid version that the hub has read,";
 
-/// What stays in force for an invalid Freeze, with a note that says so. `None` if that is its last valid version.
+/// Returns the Freeze to enforce in place of an invalid one, with a note. `None` if its last valid version applies.
 pub(super) fn stand_in(partial: Declared<FreezeSpec>, last: &Catalog) -> Option<(Declared<FreezeSpec>, Defect)> {
     let note = |effect: &str| {
         partial.defect("spec", format!("Freeze {} {effect} until this document is fixed", partial.name)).as_note()

@@ -50,7 +50,7 @@ impl Bundle {
 }
 
 impl DeliveryView<'_> {
-    /// What keeps an operator's command from changing a cluster's permit.
+    /// Returns the reason, if any, why an operator's command cannot change a cluster's permit.
     pub(in crate::state::delivery) fn obstacle_to_new_permit(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! What each cluster is told to run now, what it may delete, and what it reports.
+//! Stores each cluster's current assignments, deletion permits and reports.
 //!
 //! Example: `moves` assigns `store-7` its goal, with a permit to delete one object. The store is offline when a freeze
 //! starts, so `parking` keeps the assignment from being sent. After the freeze the spoke applies it, `reports` stores

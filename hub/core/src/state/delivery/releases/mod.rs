@@ -1,4 +1,4 @@
-//! What Git wants each cluster to run: goals, their revisions, and their promotion from stage to stage.
+//! Stores each cluster's desired state from Git: goals, their revisions, and their promotion between stages.
 //!
 //! Example: a commit changes `web-dev` and `web-prod`, which is promoted from it. `publish` gives `web-dev` its new goal,
 //! and `revisions` records the way back. `promotion` keeps the goal of `web-prod` as a candidate until `web-dev` has
