@@ -1,7 +1,7 @@
 //! Runs `drover plan` and `drover render` on temporary repositories.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::{Value as Json, json};
 
@@ -41,11 +41,15 @@ impl Repo {
         fs::write(self.0.path().join(path), documents.join("\n---\n")).unwrap();
     }
 
-    fn run(&self, program: &str, arguments: &str) -> String {
+    fn output(&self, program: &str, arguments: &str) -> Output {
         let mut command = Command::new(program);
         // Inside a Git hook these would point at the developer's repository.
         command.env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE").env_remove("GIT_WORK_TREE");
-        let output = command.current_dir(self.0.path()).args(arguments.split(' ')).output().unwrap();
+        command.current_dir(self.0.path()).args(arguments.split(' ')).output().unwrap()
+    }
+
+    fn run(&self, program: &str, arguments: &str) -> String {
+        let output = self.output(program, arguments);
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
@@ -87,7 +91,7 @@ fn lint_notes_the_cluster_variable_in_a_bundle_that_does_not_list_it() {
 }
 
 #[test]
-fn plan_names_a_policy_that_a_renamed_file_takes_away() {
+fn plan_rejects_a_policy_in_an_ignored_file_and_names_a_deleted_one() {
     let repo = Repo::new(1, &[config_map("settings", json!({}))]);
     let spec = json!({"waves": [{"approval": "required"}]});
     let policy = json!({"apiVersion": "drover.dev/v1alpha1", "kind": "RolloutPolicy", "metadata": {"name": "default"}, "spec": spec});
@@ -96,11 +100,37 @@ fn plan_names_a_policy_that_a_renamed_file_takes_away() {
     repo.run("git", "add .");
     repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm policy");
     assert!(repo.plan("markdown").contains("no changes"));
-    repo.run("git", "mv policy.drover.yaml policy.drover.yml");
+    repo.run("git", "mv policy.drover.yaml policy.yaml");
+    let output = repo.output(env!("CARGO_BIN_EXE_drover"), "plan --against main");
+    let plan = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        plan.contains("RolloutPolicy default keeps its last valid version") && plan.contains("policy.yaml"),
+        "{plan}"
+    );
+    assert_eq!(output.status.code(), Some(1));
+    repo.run("git", "rm -qf policy.yaml");
     for format in ["text", "markdown"] {
         let plan = repo.plan(format);
         assert!(plan.contains("approvals of main/default no longer apply") && !plan.contains("no changes"), "{plan}");
     }
+}
+
+#[test]
+fn lint_and_plan_name_a_cluster_without_a_maintenance_window() {
+    const NOTE: &str = "no maintenance window and are updated at any time: c0;";
+    let repo = Repo::new(1, &[config_map("settings", json!({}))]);
+    let spec = json!({"waves": [{"windows": "cluster"}]});
+    let policy = json!({"apiVersion": "drover.dev/v1alpha1", "kind": "RolloutPolicy", "metadata": {"name": "default"}, "spec": spec});
+    repo.write("policy.drover.yaml", &[policy]);
+    let lint = repo.run(env!("CARGO_BIN_EXE_drover"), "lint .");
+    for output in [lint, repo.plan("text"), repo.plan("markdown"), repo.plan("json")] {
+        assert!(output.contains(NOTE), "{output}");
+    }
+    repo.run("git", "add .");
+    repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm policy");
+    assert!(!repo.plan("text").contains(NOTE));
+    repo.set(&[config_map("settings", json!({"mode": "b"}))]);
+    assert!(repo.plan("text").contains(NOTE));
 }
 
 #[test]

@@ -22,7 +22,9 @@ mod index;
 mod inputs;
 pub mod rollout;
 mod rollout_gate;
+mod succession;
 mod wave_index;
+mod withdrawn;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,6 +47,7 @@ pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::check_rollback;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
+pub(crate) use withdrawn::has_moved_objects;
 
 /// The planner's output for one revision of `Fleet`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -107,6 +110,7 @@ fn bundle_plans<'a, 'b>(
     let mut seen = BTreeSet::new();
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
     index.update(fleet, facts);
+    let withdrawals = withdrawn::with_moved_objects(fleet, facts);
     while let Some(name) = names.pop() {
         let can_move = |bundle: &crate::state::Bundle| {
             !bundle.stale || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
@@ -116,7 +120,12 @@ fn bundle_plans<'a, 'b>(
         let members = index.members(name, bundle, &mut cache);
         // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.
         let is_active = |rollout: &Arc<Rollout>| rollout.needs_clock() || !rollout.deferred.is_empty();
-        if members.off_goal.is_empty() && bundle.held.is_empty() && !bundle.rollout.as_ref().is_some_and(is_active) {
+        let has_observers = || !index.clusters.observing.is_disjoint(&members.deployed);
+        if members.off_goal.is_empty()
+            && bundle.held.is_empty()
+            && !bundle.rollout.as_ref().is_some_and(is_active)
+            && !has_observers()
+        {
             continue;
         }
         let subject = Subject { fleet, name, bundle, members: &members, clusters: &index.clusters };
@@ -124,6 +133,7 @@ fn bundle_plans<'a, 'b>(
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
         decision.holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
         let mut plan = BundlePlan::new(name, bundle, members, decision);
+        withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);
         plan.find_removals(&mut cache);
         plan.guard(fleet, facts, hub, &index.clusters.undeclared);
         names.extend(plan.removals.values().flat_map(|removals| &removals.pending_owners).cloned());
@@ -148,6 +158,7 @@ fn schedule_moves(
             let again_at_millis = rollout_gate::evaluate_plan(fleet, observed.0, observed.1, plan);
             again.extend(again_at_millis.map(|at| (plan.name.to_owned(), at)));
             plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan);
+            succession::make_way(fleet, guard_context, observed.0, plan);
         }
         // A cluster that cannot move must not use up a slot, so evaluate again without it.
         if !handover::align_transfers(plans) {

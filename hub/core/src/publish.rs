@@ -170,6 +170,7 @@ impl BundleUpdate {
                 stage: desired.stage.clone(),
                 is_held: false,
                 has_late_checks: false,
+                image_policies: BTreeSet::new(),
                 replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, &pairs))

@@ -75,7 +75,7 @@ pub use input::{
 pub use inputs::Inputs;
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
 pub use late_values::{listed_name, sampled_note};
-pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
+pub use meta::{Contents, ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
 pub use previous_plan::PreviousPlan;
 pub use recipe::{Recipe, RecipeOptions};

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use proto_model::variant::{APPLY_RULES, BASELINE_APPLY_RULES};
 
 /// The highest fleet level that this version supports.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 
 macro_rules! features {
     ($($name:ident { level: $level:literal, $(rules: $rules:expr,)? text: $text:literal $(, fields: $fields:expr)? })+) => {
@@ -164,6 +164,7 @@ features! {
         level: 10, rules: proto_model::verdict::APPLY_RULES,
         text: "objects that a cluster's backup brought back, refused renewals, and the repair of a restored hub"
     }
+    TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
 }
 
 impl Feature {

@@ -18,7 +18,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-pub use lint::lint_policy;
+pub use lint::{lint_policy, missing_windows};
 
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::RolloutPolicySpec;

@@ -1,17 +1,18 @@
 //! Commit metadata, ancestry checks and ref resolution.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
 use gix::ObjectId;
 use gix::revision::walk::Sorting;
 use gix::traverse::commit::simple::CommitTimeOrder;
+use hub_desired::image_updates::message::images_in;
 use tokio::task::spawn_blocking;
 
 use crate::error::{ReadError, explain, printable};
 use crate::{limits, mirror};
 
-/// Maximum length of a commit's author and subject.
+/// Maximum length of a commit's author and subject, and of a name in its trailers.
 const TEXT_CHARS_MAX: usize = 200;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub struct CommitInfo {
     /// Commit time, in Unix seconds.
     pub time: i64,
     pub subject: String,
+    /// The ImagePolicies in its trailers; empty unless the hub wrote it.
+    pub image_policies: BTreeSet<String>,
 }
 
 /// Whether a commit descends from another.
@@ -67,14 +70,21 @@ pub async fn commits_between(dir: &Path, old: &str, new: &str, max: usize) -> Re
     .await
 }
 
-/// Reads a commit's author, time and subject from the mirror.
+/// Reads a commit's author, time, subject and trailers from the mirror.
 pub(crate) fn info_of(repository: &gix::Repository, commit: &str) -> Result<CommitInfo, ReadError> {
     let found =
         repository.find_commit(parse(commit)?).map_err(|_| ReadError::NoCommit { commit: commit.to_owned() })?;
     let read = || -> gix::Result<CommitInfo> {
         let author = found.author()?.name.to_string();
         let subject = found.message()?.summary().to_string();
-        Ok(CommitInfo { author: shortened(&author), time: found.time()?.seconds, subject: shortened(&subject) })
+        let images = images_in(&String::from_utf8_lossy(found.message_raw_sloppy()));
+        let policies = images.keys().take(limits::IMAGE_POLICIES_PER_SOURCE_MAX);
+        Ok(CommitInfo {
+            author: shortened(&author),
+            time: found.time()?.seconds,
+            subject: shortened(&subject),
+            image_policies: policies.map(|policy| shortened(policy)).collect(),
+        })
     };
     read().map_err(|error| corrupt(commit, &error))
 }

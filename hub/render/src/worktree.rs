@@ -37,7 +37,7 @@ use hub_desired::source::catalog::{Catalog, Defect, Guard, Parsed, full_name};
 use hub_desired::source::selector::Index;
 use hub_desired::source::tree::Snapshot;
 use hub_desired::source::yaml::unknown;
-use hub_desired::waves::{Candidate, lint_policy};
+use hub_desired::waves::{Candidate, lint_policy, missing_windows};
 use proto_model::bind::{BindError, bind, stamp};
 use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
@@ -310,6 +310,7 @@ impl Worktree {
         self.duplicate_owner_notes(&mut defects);
         self.shared_crd_notes(&mut defects);
         self.rollout_notes(&mut defects);
+        defects.extend(self.goals.bundles.keys().flat_map(|bundle| self.window_notes(bundle)));
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
@@ -402,6 +403,20 @@ impl Worktree {
                     .map(|(path, message)| policy.defect(&path, format!("bundle {own}: {message}")).as_note()),
             );
         }
+    }
+
+    /// Notes on the clusters of a bundle that lack the maintenance window which its policy relies on.
+    fn window_notes(&self, bundle: &str) -> Vec<Defect> {
+        let Some((item, goal)) = self.catalog.bundles.get(bundle).zip(self.goals.bundles.get(bundle)) else {
+            return Vec::new();
+        };
+        if self.policy_of(bundle).is_none_or(|policy| !policy.spec.has_cluster_windows()) {
+            return Vec::new();
+        }
+        let targeted = goal.clusters();
+        let clusters = self.clusters.iter().filter(|cluster| targeted.contains(cluster.number));
+        let clusters = clusters.map(|cluster| (cluster.name.as_str(), &cluster.labels));
+        missing_windows(&self.catalog, self.root_catalog(), item, clusters)
     }
 
     /// The metadata of all renderings, by the bundle's full name.

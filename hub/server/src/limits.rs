@@ -137,6 +137,8 @@ pub const COMMIT_NOTES_BYTES_MAX: usize = 128 * 1024;
 pub const PUSH_COMMITS_MAX: usize = 100;
 /// The time for finding the bundles that those commits touch, by which the head's deployment is delayed.
 pub const PUSH_COMPARE_SECS_MAX: u64 = 5;
+/// The names of ImagePolicies in one command of a publish, whose other content takes up to half of a log entry.
+pub const ENTRY_IMAGE_POLICIES_BYTES_MAX: usize = 8 * 1024;
 pub const EVENT_SEARCH_BYTES_MAX: usize = 256;
 
 /// Marked lines in the status of one policy. The others are only counted.

@@ -47,7 +47,7 @@ pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use live_fields::{LiveField, ReceivedFields};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
-pub use review::{action_warning, approval_warning, review_notes};
+pub use review::{action_warning, approval_warning, linked_rollback_note, review_notes};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};

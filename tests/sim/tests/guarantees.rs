@@ -1,5 +1,6 @@
 //! Plays generated months, and checks them against the guarantees.
 #![allow(clippy::print_stdout, reason = "the sweep prints its counts and histories")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 
@@ -14,15 +15,25 @@ fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-fn month(seed: u64) -> Month {
-    let mut month = if seed.is_multiple_of(2) { Month::generate(seed) } else { Month::with_troubled_sites(seed) };
-    month.setup.has_late_values = seed % 5 == 4;
-    month.setup.needs_two_people = seed % 3 == 2;
-    month
+#[cfg(debug_assertions)]
+fn switch_off_row() -> bool {
+    use hub_core::planner::decision::{Reason, testing};
+
+    let Ok(name) = std::env::var("DROVER_SIM_WITHOUT") else { return false };
+    let row = Reason::ALL.iter().map(|(reason, _)| *reason).find(|reason| format!("{reason:?}") == name);
+    assert!(row.is_some(), "the decision table has no row {name}");
+    testing::SWITCHED_OFF.set(row);
+    true
+}
+
+#[cfg(not(debug_assertions))]
+fn switch_off_row() -> bool {
+    assert!(std::env::var_os("DROVER_SIM_WITHOUT").is_none(), "DROVER_SIM_WITHOUT needs debug assertions");
+    false
 }
 
 fn print_shrunk(seed: u64, rule: &str) {
-    let month = shrink(month(seed), |month| month.play().breaches.iter().any(|breach| breach.rule == rule));
+    let month = shrink(Month::generate(seed), |month| month.play().breaches.iter().any(|breach| breach.rule == rule));
     let played = month.play();
     for breach in played.breaches.iter().filter(|breach| breach.rule == rule) {
         println!("\nseed {seed}: {}", report(&month, &played.records, breach));
@@ -30,7 +41,8 @@ fn print_shrunk(seed: u64, rule: &str) {
 }
 
 /// `DROVER_SIM_FIRST` and `DROVER_SIM_SEEDS` choose the seeds, or `DROVER_SIM_SEED` a single one. `DROVER_SIM_SHRINK`
-/// is the number of histories to print for each broken rule.
+/// is the number of histories to print for each broken rule. `DROVER_SIM_WITHOUT` names a row of the decision table to
+/// switch off; the sweep then ends with the first month that notices.
 #[test]
 fn generated_months_keep_the_guarantees() {
     let only = env_number("DROVER_SIM_SEED");
@@ -38,9 +50,14 @@ fn generated_months_keep_the_guarantees() {
     let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(tests_tools::quick_or_full(20, 60));
     let mut by_guarantee: BTreeMap<Guarantee, u64> = BTreeMap::new();
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    let mut any_breach: BTreeMap<&str, u64> = BTreeMap::new();
 
+    let lacks_row = switch_off_row();
     for seed in first..first + count {
-        let breaches = month(seed).play().breaches;
+        if lacks_row && !by_rule.is_empty() {
+            break;
+        }
+        let breaches = Month::generate(seed).play().breaches;
         for guarantee in Guarantee::ALL {
             let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
@@ -50,11 +67,14 @@ fn generated_months_keep_the_guarantees() {
             println!("seed {seed}: {}: {}", breach.rule, breach.message);
             by_rule.entry(breach.rule).or_default().push(seed);
         }
+        breaches.iter().for_each(|breach| *any_breach.entry(breach.rule).or_default() += 1);
     }
     for (guarantee, histories) in by_guarantee {
         println!("guarantee {} ({guarantee:?}): violated in {histories} of {count} histories", guarantee as u8);
     }
-    by_rule.iter().for_each(|(rule, seeds)| println!("rule {rule}: the first breach in {} histories", seeds.len()));
+    for (rule, histories) in any_breach {
+        println!("rule {rule}: broken in {histories} histories, first in {}", by_rule.get(rule).map_or(0, Vec::len));
+    }
     for (rule, seeds) in &by_rule {
         seeds
             .iter()
@@ -64,16 +84,17 @@ fn generated_months_keep_the_guarantees() {
     assert!(by_rule.is_empty(), "a guarantee is violated; set DROVER_SIM_SEED to replay one seed");
 }
 
-/// Each combines a transfer, a rename, a restore or an empty stage with a rollback or a new cluster. A change to the
-/// generator gives these seeds other histories.
+/// Each line is a history that once broke a rule, as the sweep prints it. `DROVER_SIM_MONTHS` names another such file.
 #[test]
-fn rare_months_keep_the_guarantees() {
-    for seed in [
-        526, 1944, 1988, 3228, 4013, 4062, 5038, 5039, 5040, 5092, 5094, 5192, 5870, 6313, 7564, 7587, 7667, 7947,
-        8111, 8347, 8542, 9607,
-    ] {
-        assert_eq!(Month::generate(seed).play().breaches, [], "seed {seed}");
+fn saved_months_keep_the_guarantees() {
+    let other = std::env::var("DROVER_SIM_MONTHS").ok().map(|path| &*std::fs::read_to_string(path).unwrap().leak());
+    let mut reports = Vec::new();
+    for line in other.unwrap_or(include_str!("saved-months.jsonl")).lines() {
+        let month: Month = serde_json::from_str(line).unwrap();
+        let played = month.play();
+        reports.extend(played.breaches.first().map(|breach| report(&month, &played.records, breach)));
     }
+    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
 }
 
 #[test]

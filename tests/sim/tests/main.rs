@@ -2,6 +2,7 @@
 
 mod cut_offs;
 mod guarantees;
+mod histories;
 mod liveness;
 mod planner;
 mod planted;

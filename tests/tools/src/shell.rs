@@ -9,7 +9,8 @@ use crate::process;
 use crate::tools::{self, Program};
 
 const SCRIPTS: [&str; 4] = [".ci/run", "deploy/publish.sh", "tests/tools/node.sh", "tests/tools/run-test.sh"];
-const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yaml", ".github/workflows/release.yaml"];
+const WORKFLOWS: [&str; 3] =
+    [".github/workflows/ci.yaml", ".github/workflows/nightly.yaml", ".github/workflows/release.yaml"];
 
 /// Runs ShellCheck and actionlint. Findings go to standard output.
 pub fn lint() -> Result<()> {

@@ -216,6 +216,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
             .map(|plan::Withheld { bundle, clusters, reason }| document::HeldClusters { bundle, clusters, reason })
             .collect(),
         defects: plan.defects.iter().map(defect).collect(),
+        notes: plan.notes.iter().map(defect).collect(),
         clusters_added: plan.clusters_added,
         clusters_removed: plan.clusters_removed,
         live: None,

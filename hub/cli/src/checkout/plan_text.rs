@@ -23,8 +23,9 @@ const CLUSTERS_SHOWN: usize = 5;
 pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     let paint = |tone: Tone, text: &str| tone.paint(text, display.has_colour).to_string();
     let mut out = String::new();
-    for defect in &plan.defects {
-        let message = format!("{}: {}", paint(Tone::Bad, "defect"), printable::line(&defect.message));
+    for defect in plan.defects.iter().chain(&plan.notes) {
+        let label = if defect.note { paint(Tone::Faint, "note") } else { paint(Tone::Bad, "defect") };
+        let message = format!("{label}: {}", printable::line(&defect.message));
         out += &(defect_line(&defect.file, defect.line, &message) + "\n");
     }
     for held in &plan.held {

@@ -302,7 +302,7 @@ pub struct ExplainBundle {
     /// What the verdict does not cover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verdict_notes: Vec<String>,
-    /// Notes from rendering, such as Helm tests that were skipped.
+    /// Notes on the bundle, such as skipped Helm tests or a missing maintenance window.
     pub notes: Vec<SourceDefect>,
 }
 

@@ -26,6 +26,9 @@ pub struct Arguments {
 /// The name under which the hub records its own actions.
 pub(super) const HUB_OPERATOR: &str = "drover-hub";
 
+/// The label of a note that is a warning.
+const WARNING: &str = "warning: ";
+
 /// Fetches a bundle's current rollout.
 pub(crate) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout, Error> {
     fetch(client, bundle).await.map(Rollout::from)
@@ -90,14 +93,23 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 }
 
 fn reason(rollout: &Rollout) -> String {
-    let note = further_notes(rollout).next().map(|note| format!("note: {note}"));
+    let label = |note: &String| if note.starts_with(WARNING) { note.clone() } else { format!("note: {note}") };
+    let note = further_notes(rollout).next().map(label);
     rollout.message.iter().cloned().chain(note).collect::<Vec<_>>().join("; ")
 }
 
-/// The notes that the hub's message does not quote. Each begins with its cluster.
+/// The notes that the hub's message does not quote. Most begin with their cluster.
 fn further_notes(rollout: &Rollout) -> impl Iterator<Item = &String> {
     let message = rollout.message.as_deref().unwrap_or_default();
     rollout.notes.iter().filter(|note| note.split_once(": ").is_none_or(|(_, text)| !message.contains(text)))
+}
+
+/// The hub's warnings and notes that the text so far lacks. That text has the hub's message only in some states.
+fn hub_notes(rollout: &Rollout, shown: &str) -> Vec<String> {
+    let warnings = rollout.notes.iter().filter_map(|note| note.strip_prefix(WARNING));
+    let warnings = warnings.filter(|warning| !shown.contains(*warning)).map(|warning| format!("Warning: {warning}."));
+    let notes = further_notes(rollout).filter(|note| !note.starts_with(WARNING)).map(|note| format!("Note: {note}."));
+    warnings.chain(notes).collect()
 }
 
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
@@ -122,7 +134,9 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
-    further_notes(rollout).for_each(|note| output::push_line(&mut text, &format!("Note: {note}.")));
+    for note in hub_notes(rollout, &text) {
+        output::push_line(&mut text, &note);
+    }
     let progress = hub_core::per_cluster::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
     // The hub's message may have shown it already.
     if rollout.unrendered_clusters > 0 && !text.contains(&progress) {
@@ -263,10 +277,8 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
         ));
     }
     if rollout.is_rollback && rollout.has_queued && rollout.pinned.is_none() {
-        notes.push(
-            "The release in Git failed and is being rolled back. A fix is deployed once the rollback has finished or is stuck."
-                .into(),
-        );
+        // The hub's message has the cause, which may be another bundle's rollback.
+        notes.push("Changes from Git wait until the rollback ends.".into());
     } else if rollout.has_queued && rollout.pinned.is_none() {
         notes.push(format!(
             "A newer change is queued behind this rollout. Start it now with `drover rollout supersede {bundle}`."

@@ -75,7 +75,7 @@ fn notices(overview: &Overview) -> Markup {
             }))
         }
         @if !rollout.awaited_clusters.is_empty() {
-            (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended, not joined or without evidence", html! {
+            (view::notice(Tone::Wait, "The wave waits for clusters that are gone, offline, suspended, not joined or without evidence", html! {
                 span.links { @for cluster in &rollout.awaited_clusters {
                     @if overview.may_operate {
                         a href=(Action::Skip.link(rollout).with("cluster", cluster)) { "Skip " (cluster) }

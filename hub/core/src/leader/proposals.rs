@@ -289,7 +289,11 @@ impl ProposalQueue {
             Command::Operator(request) => match scope_of(&request.action) {
                 Scope::Nothing => {}
                 // A rollback or a promotion changes a goal, as a publish does.
-                Scope::Bundle(bundle) => self.dirty.extend(changing(fleet).cloned().chain([bundle.to_owned()])),
+                Scope::Bundle(bundle) => {
+                    self.all_dirty |=
+                        fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty());
+                    self.dirty.extend(changing(fleet).cloned().chain([bundle.to_owned()]));
+                }
                 Scope::Fleet => self.all_dirty = true,
             },
             // A cluster that enrolls after a recovery has not resynchronized yet.
@@ -304,6 +308,7 @@ impl ProposalQueue {
                 }
             }
             Command::Prepull { bundle, .. } | Command::MetricGate(GateResult { bundle, .. }) => {
+                self.all_dirty |= fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty());
                 self.dirty.insert(bundle.clone());
             }
             Command::Level(_)
@@ -384,13 +389,18 @@ impl ProposalQueue {
             // Replan these bundles after the others: some moves may not have fitted, and if the guard holds all the
             // rest, a queued goal can start.
             let needs_replan =
-                |one: &BundleMoves| !one.steps.is_empty() || !one.fallbacks.is_empty() || !one.held.is_empty();
+                |one: &BundleMoves| !one.steps.is_empty() || one.has_side_moves() || !one.held.is_empty();
             // The end of a guard hold can free another bundle's first install.
             let was_held =
                 |moves: &BundleMoves| fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.held.is_empty());
             if clusters > 0 || moves.iter().any(|moves| needs_replan(moves) || was_held(moves)) {
                 self.replan.extend(moves.iter().map(|one| one.bundle.clone()));
             }
+            // A rollback that begins or ends here changes the goals of the bundles that follow it.
+            let has_partners = |moves: &BundleMoves| {
+                fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty())
+            };
+            self.all_dirty |= moves.iter().any(|moves| !moves.steps.is_empty() && has_partners(moves));
             self.planned.pop_front();
             out.extend(moves.into_iter().map(Command::Move));
         }
@@ -461,18 +471,21 @@ fn affected_by<'a>(fleet: &'a Fleet, publish: &'a Publish) -> impl Iterator<Item
 /// The bundles that may exchange objects with one whose goal changes.
 fn changing(fleet: &Fleet) -> impl Iterator<Item = &String> {
     let changing = fleet.bundles().iter().filter(|(_, bundle)| {
-        !bundle.declared || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
+        !bundle.declared
+            || bundle.followed_rollback().is_some()
+            || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
     });
     changing.map(|(name, _)| name)
 }
 
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
 fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
+    let may_repeat_withdrawn = planner::has_moved_objects(fleet, facts);
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
-        if !bundle.site_dependencies.is_empty() && !bundle.is_at_goal() {
+        if (may_repeat_withdrawn || !bundle.site_dependencies.is_empty()) && !bundle.is_at_goal() {
             return true;
         }
-        if index.awaits_current_dependency(name) {
+        if index.awaits_current_dependency(name) || bundle.followed_rollback().is_some() {
             return true;
         }
         let Some(rollout) = &bundle.rollout else { return false };

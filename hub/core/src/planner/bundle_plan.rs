@@ -15,10 +15,11 @@ use super::dependencies::DependencyWait;
 use super::fallback::Fallback;
 use super::holds::Decision;
 use super::index::BundleIndex;
+use super::succession::HeadStart;
 
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::state::command::BundleMoves;
-use crate::state::rollout::{State, Step};
+use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
@@ -64,6 +65,9 @@ pub(super) struct BundlePlan<'a> {
     /// Rollout steps to apply before the moves.
     pub(super) steps: Vec<Step>,
     pub(super) fallback: Fallback,
+    pub(super) head_start: HeadStart,
+    /// The bundle whose withdrawn release the goal has turned out to repeat.
+    pub(super) withdrawn_in: Option<String>,
 }
 
 impl<'a> BundlePlan<'a> {
@@ -87,6 +91,8 @@ impl<'a> BundlePlan<'a> {
             is_stalled: false,
             steps: Vec::new(),
             fallback: Fallback::default(),
+            head_start: HeadStart::default(),
+            withdrawn_in: None,
         }
     }
 
@@ -170,16 +176,20 @@ impl<'a> BundlePlan<'a> {
         let is_rollback = self.bundle.is_rolling_back();
         // A removal or a rollback brings no new revision, so an earlier wave has nothing to test.
         let may_skip_waves = self.is_stalled || route != Route::Transfer || is_rollback;
-        let can_lift = |reason: &Reason| match reason {
+        let would_never_end = |reason: &Reason| match reason {
             Reason::Wave => pull.has_waves && may_skip_waves || pull.is_stage && !self.bundle.declared,
             Reason::Window => pull.in_window || is_rollback,
             _ => false,
         };
         let reasons: Vec<Reason> = self.holds.against(route, cluster).collect();
-        if !reasons.iter().all(can_lift) {
+        if !reasons.iter().all(would_never_end) {
             return false;
         }
-        reasons.into_iter().for_each(|reason| self.holds.lift(reason, cluster));
+        let route = match route {
+            Route::Transfer if !reasons.is_empty() => Route::EarlyTransfer,
+            Route::Handover if !reasons.is_empty() => Route::EarlyHandover,
+            in_turn => in_turn,
+        };
         self.requested.entry(route).or_default().insert(cluster);
         true
     }
@@ -207,6 +217,22 @@ impl<'a> BundlePlan<'a> {
         self.fallback.awaits_other_bundle
             || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
             || self.removals.iter().any(waits)
+    }
+
+    /// The observing clusters that have a withdrawn release. They would apply it when they stop observing.
+    pub(super) fn recalls(&self) -> RoaringBitmap {
+        let is_stopped =
+            |rollout: &Rollout| matches!(rollout.state, State::Failed(_) | State::Aborted(_)) && !rollout.is_rollback;
+        if !self.bundle.rollout.as_deref().is_some_and(|rollout| rollout.turns.is_some() && is_stopped(rollout)) {
+            return RoaringBitmap::new();
+        }
+        let unapplied = (self.holds.of(Reason::Observing) & &self.members.deployed)
+            - &self.members.off_goal
+            - &self.bundle.installed.0;
+        unapplied
+            .into_iter()
+            .filter(|cluster| self.bundle.proven.get(cluster) != self.bundle.assigned.get(cluster))
+            .collect()
     }
 
     pub(super) fn moves_in(&self, cluster: u32) -> bool {
@@ -239,8 +265,15 @@ impl<'a> BundlePlan<'a> {
             .map(|((route, pair), clusters)| (*pair, self.holds.admit(*route, clusters).without(&moving)));
         let mut permits = self.fallback.permits.clone();
         permits.retain(|(cluster, ..)| !moving.clusters().contains(*cluster));
-        let mut moves =
-            BundleMoves { bundle: self.name.to_owned(), steps: self.steps.clone(), permits, ..BundleMoves::default() };
+        permits.extend(self.head_start.permits.iter().cloned());
+        let withdrawn_in = self.withdrawn_in.clone();
+        let mut moves = BundleMoves {
+            bundle: self.name.to_owned(),
+            steps: self.steps.clone(),
+            permits,
+            withdrawn_in,
+            ..BundleMoves::default()
+        };
         let mut kept = self.kept.clone();
         kept.retain(|cluster, _| clusters.contains(*cluster) && moving.clusters().contains(*cluster));
         for (cluster, removals) in self.moving_removals().filter(|(cluster, _)| clusters.contains(*cluster)) {
@@ -272,7 +305,9 @@ impl<'a> BundlePlan<'a> {
             |cluster: u32| (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64));
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
         let proven = proven.collect();
-        AdmittedMoves::new(moving.within(clusters), proven, moves)
+        let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
+        let recalls = self.holds.admit(Route::Recall, &self.recalls().into_iter().filter(is_synced).collect());
+        AdmittedMoves::new(moving.within(clusters), proven, self.head_start.clusters.clone(), recalls, moves)
     }
 }
 
@@ -281,7 +316,7 @@ pub(super) fn changes_state(fleet: &Fleet, moves: &BundleMoves) -> bool {
     let bundle = fleet.bundles().get(&moves.bundle);
     let before = bundle.into_iter().flat_map(|bundle| &bundle.held);
     let before = by_objects(before.map(|(cluster, hold)| (*cluster, hold.objects)));
-    let moves_any = !moves.clusters.0.is_empty() || !moves.fallbacks.is_empty();
+    let moves_any = !moves.clusters.0.is_empty() || moves.has_side_moves();
     moves_any || !moves.steps.is_empty() || before != moves.held
 }
 

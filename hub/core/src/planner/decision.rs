@@ -41,19 +41,39 @@ pub enum Route {
     CatchUp,
     /// The goal, together with a bundle that this one exchanges objects with.
     Transfer,
+    /// The same out of turn, where the two bundles would otherwise wait for each other forever.
+    EarlyTransfer,
     /// The bundle's removal, as another bundle takes its objects over.
     Handover,
-    /// The same, where the other bundle is a stage of the same pipeline.
+    /// The same out of turn.
+    EarlyHandover,
+    /// A hand-over where the other bundle is a stage of the same pipeline.
     Relabel,
     /// The bundle's removal from a cluster that an operator removes.
     ClusterRemoval,
     /// The goal, for a spoke that applies nothing.
     Observe,
+    /// The same, as its first assignment of a bundle that has no proven revision.
+    FirstObserve,
+    /// The bundle's removal from such a spoke, because its release was withdrawn.
+    Recall,
+    /// The queued goal, for the first wave of a rollout that waits for maintenance windows.
+    HeadStart,
     /// No assignment yet, but the goal's images.
     Prepull,
 }
 
 impl Route {
+    /// A route passes whatever its base does.
+    fn base(self) -> Self {
+        match self {
+            Self::EarlyTransfer => Self::Transfer,
+            Self::EarlyHandover => Self::Handover,
+            Self::FirstObserve => Self::Observe,
+            other => other,
+        }
+    }
+
     /// The ordinary route to a bundle's goal.
     pub(crate) fn to_goal(bundle: &Bundle) -> Self {
         match &bundle.rollout {
@@ -144,11 +164,19 @@ decision_table! {
     /// Updated and working, and then offline before the end of its soak
     Interrupted: WaitsBeyondBudget, Stops, [];
     /// The spoke runs with `--observe`
-    Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
+    Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Recall];
+    /// The spoke runs with `--observe`, and the release is still being tried in other clusters
+    Unproven: Defers, Runs, [FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, Recall];
+    /// The target of the rollback failed in the cluster, or cut it off
+    FailedHere: LeavesOut, Runs, [ClusterRemoval];
+    /// The cluster already runs a queued commit
+    Ahead: LeavesOut, Runs, [Handover, Relabel, ClusterRemoval, HeadStart];
     /// An operator skipped the cluster
     Skipped: LeavesOut, Runs, [FirstInstall, Handover, Relabel, ClusterRemoval, Observe];
-    /// The rollout failed or was aborted
-    Stopped: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
+    /// The release is withdrawn: it was aborted or rolled back, or repeats one that was or that failed
+    Withdrawn: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Recall];
+    /// The rollout has exceeded its failure budget, or a rollback was aborted
+    Stopped: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Recall];
     /// The rollout is paused
     Paused: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Prepull];
     /// The release may have been rolled back before a hub restore
@@ -156,9 +184,11 @@ decision_table! {
     /// `may.rollouts` does not offer the rollout's policy to the bundle's source
     ForbiddenPolicy: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe];
     /// The cluster's wave or an earlier one lacks the approvals of enough signed-in people
-    Approvers: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, Prepull];
+    Approvers: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, FirstObserve, Prepull];
     /// The cluster's wave or an earlier one lacks its approval
-    Approval: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, Prepull];
+    Approval: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, FirstObserve, Prepull];
+    /// The head has taken the change back, and nobody has approved it since
+    Reverted: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// A freeze covers the cluster, and the change is no step back
     Frozen: WaitsUnlessRollback, Stops, [];
     /// The hub itself may be the cause of disconnections
@@ -166,11 +196,11 @@ decision_table! {
     /// The spoke is not connected
     Offline: ByPolicy, Runs, [AtOnce, Transfer, Handover, Relabel, ClusterRemoval, Prepull];
     /// The cluster's wave has not begun
-    Wave: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
+    Wave: Waits, Runs, [FirstInstall, CatchUp, EarlyTransfer, EarlyHandover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The release has begun to fail in an earlier wave, beyond that wave's failure budget
     Relapse: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
     /// The maintenance window is closed
-    Window: Waits, Runs, [Rollback, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    Window: Waits, Runs, [Rollback, EarlyTransfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The nodes do not have the images yet
     Images: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// A dependency lacks its part of the commit
@@ -193,7 +223,7 @@ decision_table! {
 
 impl Reason {
     fn stops(self, route: Route) -> bool {
-        !self.rule().passed_by.contains(&route)
+        !self.rule().passed_by.iter().any(|passing| [route, route.base()].contains(passing))
     }
 }
 
@@ -228,14 +258,6 @@ impl Holds {
     pub(super) fn set(&mut self, reason: Reason, clusters: RoaringBitmap) {
         self.clusters.remove(&reason);
         self.add(reason, clusters);
-    }
-
-    /// Lifts a reason that would make two bundles wait for each other forever (see [`super::handover`]), or leave an
-    /// observing cluster with nothing to compare.
-    pub(super) fn lift(&mut self, reason: Reason, cluster: u32) {
-        if let Some(clusters) = self.clusters.get_mut(&reason) {
-            clusters.remove(cluster);
-        }
     }
 
     pub fn of(&self, reason: Reason) -> RoaringBitmap {
@@ -332,10 +354,22 @@ pub struct AdmittedMoves(BundleMoves);
 
 impl AdmittedMoves {
     /// `details` has the steps, permits and guard holds. Any assignments in it are dropped.
-    pub(super) fn new(goal: Admitted, proven: Vec<(Pair, Admitted)>, details: BundleMoves) -> Self {
+    pub(super) fn new(
+        goal: Admitted,
+        proven: Vec<(Pair, Admitted)>,
+        head_starts: Admitted,
+        recalls: Admitted,
+        details: BundleMoves,
+    ) -> Self {
         let fallbacks = proven.into_iter().filter(|(_, admitted)| !admitted.0.is_empty());
         let fallbacks = fallbacks.map(|(pair, admitted)| (pair, Bits(admitted.0))).collect();
-        Self(BundleMoves { clusters: Bits(goal.0), fallbacks, ..details })
+        Self(BundleMoves {
+            clusters: Bits(goal.0),
+            fallbacks,
+            head_starts: Bits(head_starts.0),
+            recalls: Bits(recalls.0),
+            ..details
+        })
     }
 }
 

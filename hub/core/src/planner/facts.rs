@@ -85,6 +85,10 @@ impl Facts for InMemoryFacts {
         Some(Arc::new(known.meta.removals(variables).ok()?))
     }
 
+    fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
+        self.variant(&pair.variant)?.contents(self.variables.get(&pair.variables)?).ok()
+    }
+
     fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
         self.variants.get(variant)?.object_set
     }

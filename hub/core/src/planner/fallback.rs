@@ -166,7 +166,7 @@ fn for_reconnected_clusters(
 }
 
 /// The other bundles that own some of the pair's objects in a cluster, or may. They release them only with their own goals.
-fn owners<'a>(
+pub(super) fn owners<'a>(
     fleet: &'a Fleet,
     facts: &'a impl Facts,
     name: &'a str,

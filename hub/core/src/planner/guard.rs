@@ -57,6 +57,11 @@ pub trait Facts {
         None
     }
 
+    /// The content of each object of a pair; `None` while a body is missing.
+    fn contents(&self, _: &Pair) -> Option<hub_desired::desired::Contents> {
+        None
+    }
+
     /// The template that the variable table of a pending goal names; `None` while the table is missing.
     fn pending_template(&self, _table: &Digest) -> Option<Digest> {
         None

@@ -11,6 +11,7 @@ use super::decision::{Holds, Reason, Route};
 use super::dependencies::{self, DependencyWait};
 use super::guard::{Claim, Facts, QueuedTransfers};
 use super::index::BundleIndex;
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 
 /// One bundle, with the indexes of all its clusters or of those in question.
@@ -74,11 +75,39 @@ impl Subject<'_> {
         }
         if let Some(rollout) = &bundle.rollout {
             hold(Reason::Skipped, &rollout.skipped.0);
+            if rollout.is_rollback {
+                hold(Reason::FailedHere, &bundle.track_record.failed_on(&bundle.goal));
+            } else if matches!(rollout.state, State::Aborted(_)) {
+                hold(Reason::Withdrawn, off_goal);
+            }
+            if let Some(turns) = &rollout.turns {
+                hold(Reason::Ahead, &turns.ahead.0);
+                if !rollout.ignores_revert() {
+                    hold(Reason::Reverted, &turns.reverted.0);
+                }
+                if !rollout.is_rollback && rollout.state != State::Done && !clusters.observing.is_empty() {
+                    hold(Reason::Unproven, &self.observers_of_tried_release(rollout));
+                }
+            }
             if bundle.may_be_rolled_back() {
                 hold(Reason::GoneBack, &(rollout.without_exempt(off_goal) | &bundle.gone_back.0));
             }
         }
         holds
+    }
+
+    /// An observing spoke applies its assignment as soon as it stops observing, so it gets a release only once that has passed
+    /// all waves. Until one has, it would have nothing to compare: it gets the first, and all while no cluster applies any.
+    fn observers_of_tried_release(&self, rollout: &Rollout) -> RoaringBitmap {
+        let observing = &self.clusters.observing;
+        // A bundle that has taken objects over, as from a renamed folder, has only its name for the first time.
+        if !self.bundle.proven.is_empty() || !self.bundle.past_transfers.is_empty() {
+            rollout.without_exempt(observing)
+        } else if self.bundle.installed.is_empty() && rollout.moved.is_empty() {
+            RoaringBitmap::new()
+        } else {
+            observing & &self.members.deployed
+        }
     }
 
     /// `queued` must be up to date.

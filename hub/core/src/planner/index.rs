@@ -18,6 +18,7 @@ use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
 
 use super::cluster_index::{ClusterIndex, set_membership};
+use super::succession::RevertFinder;
 use super::wave_index::TakeChoice;
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::state::rollout::Rollout;
@@ -40,6 +41,11 @@ pub(super) struct BundleIndex {
     pub(super) targeted: RoaringBitmap,
     pub(super) deployed: RoaringBitmap,
     pub(super) off_goal: RoaringBitmap,
+    /// The goal at the head, and the clusters for which it differs from the goal in force.
+    latest: Column<u32>,
+    pub(super) outdated: RoaringBitmap,
+    /// Those of them for which it undoes a change that they have yet to get.
+    pub(super) taken_back: RoaringBitmap,
     /// Clusters whose goal is not rendered yet.
     pub(super) pending: RoaringBitmap,
     /// Those of them that await only the check of their late values.
@@ -153,6 +159,7 @@ impl BundleIndex {
         changed.extend(self.goal.changed_keys(&bundle.goal));
         changed.extend(self.assigned.changed_keys(&bundle.assigned));
         (self.goal, self.assigned) = (bundle.goal.clone(), bundle.assigned.clone());
+        self.index_head(bundle, cache, &changed);
         for (_, clusters) in &mut self.dependencies {
             *clusters -= &changed;
         }
@@ -163,6 +170,23 @@ impl BundleIndex {
                 if self.off_goal.contains(cluster) { cache.removes_objects(bundle, cluster) } else { Some(false) };
             set_membership(&mut self.with_removals, cluster, removes == Some(true));
             set_membership(&mut self.unknown_removals, cluster, removes.is_none());
+        }
+    }
+
+    fn index_head<F: Facts>(&mut self, bundle: &Bundle, cache: &RemovalCache<'_, F>, changed: &RoaringBitmap) {
+        let latest = bundle.latest_goal();
+        let before = std::mem::replace(&mut self.latest, latest.clone());
+        if latest.ptr_eq(&bundle.goal) {
+            self.outdated.clear();
+            self.taken_back.clear();
+            return;
+        }
+        let mut finder = RevertFinder::default();
+        for cluster in before.changed_keys(latest).collect::<RoaringBitmap>() | changed {
+            let is_outdated = latest.get(&cluster) != bundle.goal.get(&cluster);
+            set_membership(&mut self.outdated, cluster, is_outdated);
+            let is_taken_back = is_outdated && finder.is_taken_back(cache.fleet(), cache.facts(), bundle, cluster);
+            set_membership(&mut self.taken_back, cluster, is_taken_back);
         }
     }
 

@@ -257,7 +257,13 @@ impl<'a> Evaluator<'a> {
         if let Some(step) = step_if_any(deferred, Step::Defer) {
             return Some(step);
         }
-        if !self.pending(members).is_empty() || self.in_flight(members) > 0 || self.awaits_approval(at, members) {
+        let is_busy =
+            !self.pending(members).is_empty() || self.in_flight(members) > 0 || self.awaits_approval(at, members);
+        let absent = if is_busy { RoaringBitmap::new() } else { self.absent_witnesses(at, members) };
+        if rollout.turns.as_ref().is_some_and(|turns| turns.awaited.0 != absent) {
+            return Some(Step::Await(Bits(absent)));
+        }
+        if is_busy || !absent.is_empty() {
             return None;
         }
         if !self.untried(at, members).is_empty() || self.lacks_evidence(at, members) {
@@ -402,12 +408,15 @@ impl<'a> Evaluator<'a> {
 }
 
 /// Whether any cluster has tried the goal. If not, the rollout must not move on merely because its first clusters are
-/// offline. A wave without a soak is not meant to prove anything, and does not wait.
+/// offline. A wave without a soak does not wait for a suspended cluster, or one that has not joined.
 pub fn is_tried(rollout: &Rollout, at: &WaveGroup, unapplied: &RoaringBitmap) -> bool {
     // Only this and earlier groups count: later ones may have the goal from a previous rollout.
     let moved = rollout.without_exempt(&rollout.moved.0) - unapplied;
     let has_moved = !moved.is_disjoint(&rollout.members.0) || !moved.is_disjoint(&rollout.passed.0);
-    has_moved || rollout.skips_gates() || wave(&rollout.policy, at).soak == DurationSpec::default()
+    has_moved
+        || rollout.has_clusters_ahead()
+        || rollout.skips_gates()
+        || wave(&rollout.policy, at).soak == DurationSpec::default()
 }
 
 fn enter((group, members): (&WaveGroup, &RoaringBitmap)) -> Step {
@@ -479,5 +488,6 @@ pub fn awaited(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGroup)
     let Some(members) = inputs.groups.get(group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
     let pending = evaluator.pending(members);
     let deferred = if pending.is_empty() { evaluator.untried(group, members) } else { RoaringBitmap::new() };
-    (pending & &inputs.connectivity.offline) | deferred
+    let absent = rollout.turns.as_ref().map(|turns| turns.awaited.0.clone()).unwrap_or_default();
+    (pending & &inputs.connectivity.offline) | deferred | absent
 }

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use hub_desired::goal::Pair;
 use hub_desired::removals::Removals;
 use proto_model::Digest;
+use roaring::RoaringBitmap;
 
 use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
+use super::succession;
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
 use crate::state::{Bundle, Fleet};
@@ -22,8 +24,10 @@ pub(super) fn evaluate_plan(
     plan: &mut BundlePlan<'_>,
 ) -> Option<u64> {
     let bundle = plan.bundle;
-    let members = &*plan.members;
     let rollout = bundle.rollout.as_deref()?;
+    let reverted = succession::reverted(fleet, plan);
+    plan.holds.set(Reason::Reverted, if rollout.ignores_revert() { RoaringBitmap::new() } else { reverted.clone() });
+    let members = &*plan.members;
     // A completed removal counts as healthy.
     let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
     let observing = plan.holds.of(Reason::Observing);
@@ -42,10 +46,11 @@ pub(super) fn evaluate_plan(
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };
-    let Evaluation { steps, start, mut holds, again_at_millis } = rollout::evaluate(rollout, &rollout_inputs);
-    // An observing cluster applies its assignment later, so only its first one may skip an approval.
-    for cluster in &(&observing - &members.deployed) {
-        [Reason::Approval, Reason::Approvers].into_iter().for_each(|reason| holds.lift(reason, cluster));
+    let Evaluation { mut steps, start, holds, again_at_millis } = rollout::evaluate(rollout, &rollout_inputs);
+    steps.extend(succession::revert_step(rollout, reverted));
+    let mut first_observed = (&observing & &members.off_goal) - &members.deployed;
+    if rollout.turns.is_some() && !bundle.proven.is_empty() {
+        first_observed.clear();
     }
     let is_taken_over = |removals: &Removals| !removals.transferred.is_empty() && removals.pending_owners.is_empty();
     let relabelled = plan
@@ -58,10 +63,11 @@ pub(super) fn evaluate_plan(
         (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
         // It is compared with what the old tool has already deployed from the same commit.
         (Route::Observe, observing & &members.off_goal),
+        (Route::FirstObserve, first_observed),
     ]);
     plan.holds = holds;
     // A rollout from before a hub recovery takes no steps.
-    plan.steps = if bundle.stale { Vec::new() } else { steps };
+    plan.steps = if bundle.stale || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
 }

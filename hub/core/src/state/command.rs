@@ -339,6 +339,9 @@ pub struct BundleHead {
     /// From level 7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_dependencies: Vec<SiteDependency>,
+    /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub image_policies: BTreeSet<String>,
     /// The name and version of its Helm chart. From level 9.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub chart: String,
@@ -489,6 +492,36 @@ pub struct BundleMoves {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "words")]
     pub messages: Vec<(u32, String)>,
+    /// Clusters of the first wave that get the queued goal while the rollout waits for windows. This and the following
+    /// fields are from level 11.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub head_starts: Bits,
+    /// Observing clusters that lose a withdrawn release before they can apply it.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub recalls: Bits,
+    /// The bundle whose withdrawn release the goal repeats, with its objects in other bundles than before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawn_in: Option<String>,
+}
+
+impl Command {
+    /// The bundles that it publishes.
+    pub fn bundle_heads_mut(&mut self) -> &mut [BundleHead] {
+        match self {
+            Self::Publish(Publish { bundles, .. }) | Self::Heads(HeadsPart { bundles, .. }) => bundles,
+            _ => &mut [],
+        }
+    }
+}
+
+impl BundleMoves {
+    /// Whether it gives a cluster something else than the goal, or withdraws the goal.
+    pub(crate) fn has_side_moves(&self) -> bool {
+        !self.fallbacks.is_empty()
+            || !self.head_starts.is_empty()
+            || !self.recalls.is_empty()
+            || self.withdrawn_in.is_some()
+    }
 }
 
 impl BundleHead {

@@ -112,6 +112,7 @@ results! {
         => "{bundle}: retrying the release in Git once the rollback has finished";
     ClustersRetried: clusters_retried(bundle, count) "{bundle}: waits anew for {count} clusters"
         => "{bundle}: set a new deadline for {count:cluster}";
+    ClustersRetried: failed_release_allowed(bundle, cluster) "{bundle}: {cluster} gets the rollback's release, although it failed there";
     ClusterSkipped: cluster_skipped(bundle, cluster) "{bundle}: leaves {cluster} out of this rollout"
         => "{bundle}: skipped {cluster} in this rollout";
     Promoted: promoted(bundle, commit) "{bundle}: promoted commit {commit}";

@@ -73,6 +73,9 @@ pub enum MetaError {
     Bind(#[from] BindError),
 }
 
+/// See [`VariantMeta::contents`].
+pub type Contents = BTreeMap<Identity, Digest>;
+
 /// The one object that the deletion guard sees in an Ansible bundle.
 #[must_use]
 pub fn playbook_identity(playbooks: &Playbooks) -> Identity {
@@ -147,6 +150,17 @@ impl VariantMeta {
         let prunes = self.objects.iter().map(|object| object.policy.prune);
         let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
         Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
+    }
+
+    /// A digest of each object together with the values that it uses. It is the same in whichever bundle the object is.
+    pub fn contents(&self, variables: &Variables) -> Result<Contents, BindError> {
+        let content = |object: &ObjectMeta| {
+            let values: Vec<_> = object.uses.iter().map(|used| variables.0.get(&*used.name)).collect();
+            // Serializing plain data to memory cannot fail.
+            let values = serde_json::to_vec(&values).unwrap_or_default();
+            Ok((object.bound(variables, &self.binds)?, Digest::of_parts([object.digest.0.as_slice(), &values])))
+        };
+        self.objects.iter().map(content).collect()
     }
 
     /// Whether `variables` has a value for every variable that the objects use.

@@ -21,6 +21,7 @@ mod folders;
 mod freeze;
 mod guard;
 mod helm_override;
+mod ignored_files;
 mod image_policies;
 mod image_spec;
 mod metric_spec;

@@ -1,10 +1,12 @@
 //! Lint warnings about a rollout policy. They never block a rollout.
 
+use std::collections::BTreeMap;
+
 use roaring::RoaringBitmap;
 
 use super::{Candidate, WaveGroup, assign_groups, wave_label};
-use crate::source::catalog::Amount;
-use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec, Window, Windows};
+use crate::source::catalog::spec::{BundleSpec, OnFailure, RolloutPolicySpec, Window, Windows};
+use crate::source::catalog::{Amount, Catalog, Declared, Defect};
 
 /// The maximum number of clusters named in one warning; the rest are only counted.
 const NAMED_MAX: usize = 5;
@@ -20,10 +22,7 @@ pub fn lint_policy<'a>(
     let groups = assign_groups(policy, clusters);
     let named = |members: &RoaringBitmap| {
         let names = clusters.iter().filter(|one| members.contains(one.number)).map(|one| one.name);
-        let names: Vec<&str> = names.collect();
-        let more = names.len().saturating_sub(NAMED_MAX);
-        let shown = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
-        if more > 0 { format!("{shown} and {more} more") } else { shown }
+        listed(&Vec::from_iter(names))
     };
     let mut found = Vec::new();
     let unmatched_wave = u32::try_from(policy.waves.len()).unwrap_or(u32::MAX);
@@ -77,6 +76,56 @@ pub fn lint_policy<'a>(
     found
 }
 
+/// Notes the clusters of a bundle that `windows: cluster` does not restrict, because they have no `maintenance`.
+/// `catalog` declares the bundle, and `root` the clusters, which are given by name and labels.
+#[must_use]
+pub fn missing_windows<'a>(
+    catalog: &Catalog,
+    root: &Catalog,
+    bundle: &Declared<BundleSpec>,
+    clusters: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
+) -> Vec<Defect> {
+    let uses_windows = |policy: &&Declared<RolloutPolicySpec>| policy.spec.has_cluster_windows();
+    let Some(policy) = catalog.policy_with(root, bundle).filter(uses_windows) else { return Vec::new() };
+    let mut by_wave: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+    for (name, labels) in clusters {
+        if root.clusters.get(name).is_none_or(|cluster| cluster.spec.maintenance.is_empty())
+            && let Some(wave) = wave_with_cluster_windows(&policy.spec, labels)
+        {
+            by_wave.entry(wave).or_default().push(name);
+        }
+    }
+    let note = |(wave, names): (u32, Vec<&str>)| {
+        let message = format!(
+            "bundle {}: {} has `windows: cluster`, but these clusters have no maintenance window and are updated at any \
+             time: {}; add `maintenance` to their Cluster declarations",
+            bundle.name,
+            wave_label(&policy.spec, &WaveGroup { wave, group: String::new() }),
+            listed(&names)
+        );
+        // A note cannot point at a file of another source.
+        if policy.source == bundle.source {
+            policy.defect(&format!("spec.waves.{wave}.windows"), message).as_note()
+        } else {
+            bundle.defect("spec.rollout", message).as_note()
+        }
+    };
+    by_wave.into_iter().map(note).collect()
+}
+
+/// The first such wave that a cluster can be in. A wave with `take` may leave it to a later one in any rollout.
+fn wave_with_cluster_windows(policy: &RolloutPolicySpec, labels: &BTreeMap<String, String>) -> Option<u32> {
+    let mut matching = (0_u32..).zip(&policy.waves).filter(|(_, wave)| wave.selector.matches(labels));
+    let (index, wave) = matching.find(|(_, wave)| wave.take.is_none() || wave.windows == Some(Windows::Cluster))?;
+    (wave.windows == Some(Windows::Cluster)).then_some(index)
+}
+
+fn listed(names: &[&str]) -> String {
+    let more = names.len().saturating_sub(NAMED_MAX);
+    let shown = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
+    if more > 0 { format!("{shown} and {more} more") } else { shown }
+}
+
 fn rollback_without_soak(policy: &RolloutPolicySpec) -> Option<&'static str> {
     let applies = policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0);
     applies.then_some(if policy.is_all_at_once() {
@@ -90,8 +139,6 @@ fn rollback_without_soak(policy: &RolloutPolicySpec) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -119,6 +166,17 @@ mod tests {
         assert!(notes(r#"[{"take": 1}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
         assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no effect"));
         assert_eq!(notes(r#"[{"take": 1, "soak": "1m"}, {}]"#), "");
+    }
+
+    #[test]
+    fn finds_the_wave_whose_windows_a_cluster_needs() {
+        let wave = |waves: &str| {
+            let policy: RolloutPolicySpec = serde_json::from_str(&format!(r#"{{"waves": {waves}}}"#)).unwrap();
+            wave_with_cluster_windows(&policy, &BTreeMap::new())
+        };
+        assert_eq!(wave(r#"[{"selector": {"matchLabels": {"tier": "lab"}}}, {"windows": "cluster"}]"#), Some(1));
+        assert_eq!(wave(r#"[{"take": 1}, {"windows": "cluster"}]"#), Some(1));
+        assert_eq!(wave(r#"[{"name": "all"}, {"windows": "cluster"}]"#), None);
     }
 
     #[test]

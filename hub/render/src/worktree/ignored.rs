@@ -6,14 +6,11 @@ use std::path::Path;
 
 use hub_desired::desired::{SourceRecipes, unread_files, unused_patterns};
 use hub_desired::source::catalog::{Catalog, Defect};
-use hub_desired::source::tree::{Snapshot, is_declaration, is_vendored};
+use hub_desired::source::tree::{Snapshot, has_data_name, is_declaration, is_prose, is_vendored};
 
 use crate::engine::manifests::is_fleet_config;
 use crate::error::at_file;
 use crate::limits;
-
-const DATA: [&str; 4] = [".yaml", ".yml", ".json", ".txt"];
-const DOCUMENTATION_AND_SCRIPTS: [&str; 4] = [".md", ".rst", ".adoc", ".sh"];
 
 pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> Vec<Defect> {
     let unlisted = unread_files(catalog, wanted, snapshot);
@@ -21,12 +18,8 @@ pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snap
     notes.extend(ended_freezes(catalog));
     for (path, file) in &snapshot.files {
         let name = path.rsplit('/').next().unwrap_or(path).to_lowercase();
-        let is_candidate = unlisted.contains_key(path)
-            || name.contains("drover")
-            || !name.contains('.')
-            || DATA.iter().any(|extension| name.contains(extension));
-        let is_prose = DOCUMENTATION_AND_SCRIPTS.iter().any(|end| name.ends_with(end));
-        if !is_candidate || is_prose || !file.mode.is_file() || snapshot.declares(path) || is_vendored(path) {
+        let is_candidate = unlisted.contains_key(path) || has_data_name(path);
+        if !is_candidate || is_prose(path) || !file.mode.is_file() || snapshot.declares(path) || is_vendored(path) {
             continue;
         }
         let Some(text) = head(&root.join(path)).filter(|text| looks_like_manifest(text)) else { continue };

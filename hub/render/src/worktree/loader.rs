@@ -1,4 +1,4 @@
-//! Finds the files that a tree needs, and parses its declarations only once meanwhile.
+//! Finds the files that a tree needs, and parses its declarations again only if ignored files matter.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,23 +15,28 @@ use crate::renderer::Renderer;
 pub struct Loader<'a> {
     role: &'a SourceRole,
     renderer: &'a Renderer,
+    last: Option<&'a Catalog>,
     parsed: Parsed,
+    /// Set until the ignored files that may declare a missing RolloutPolicy or Freeze have been searched.
+    pending_search: Option<Cache>,
     passes: RecipePasses,
 }
 
 impl<'a> Loader<'a> {
     /// `snapshot` must have the content of the declarations. `last` supplies the last valid version of invalid ones.
     #[must_use]
-    pub fn new(snapshot: &Snapshot, role: &'a SourceRole, last: Option<&Catalog>, renderer: &'a Renderer) -> Self {
-        let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
-        Self { role, renderer, parsed, passes: RecipePasses::default() }
+    pub fn new(snapshot: &Snapshot, role: &'a SourceRole, last: Option<&'a Catalog>, renderer: &'a Renderer) -> Self {
+        let mut cache = Cache::default();
+        let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut cache);
+        let pending_search = Some(cache).filter(|cache| !cache.searched_files().is_empty());
+        Self { role, renderer, last, parsed, pending_search, passes: RecipePasses::default() }
     }
 
     /// Reads a folder, with the content of every file that rendering needs.
     pub(super) fn read(
         path: &Path,
         role: &'a SourceRole,
-        last: Option<&Catalog>,
+        last: Option<&'a Catalog>,
         renderer: &'a Renderer,
     ) -> Result<(Self, Snapshot), TreeError> {
         let mut snapshot = tree::paths(path)?;
@@ -49,6 +54,14 @@ impl<'a> Loader<'a> {
 
     /// The files whose content is needed and has not been requested yet. Once there are none, call [`Self::finish`].
     pub fn needed_files(&mut self, snapshot: &Snapshot) -> BTreeSet<String> {
+        if let Some(cache) = &mut self.pending_search {
+            let unread = cache.searched_files() - &snapshot.requested;
+            if !unread.is_empty() {
+                return unread;
+            }
+            self.parsed = parse_within(snapshot, &self.role.source, self.role.may.as_ref(), self.last, cache);
+            self.pending_search = None;
+        }
         let wanted = self.passes.next(&self.parsed.catalog, snapshot, recipe_options(self.renderer));
         if !wanted.needed_files.is_empty() {
             return wanted.needed_files;

@@ -42,6 +42,8 @@ pub struct Plan {
     pub withheld: Vec<Withheld>,
     /// Only the defects that the change introduces.
     pub defects: Vec<Defect>,
+    /// Clusters without a maintenance window, if that is new or their bundle changes.
+    pub notes: Vec<Defect>,
     pub clusters_added: Vec<String>,
     /// Clusters that are no longer declared. They keep their objects.
     pub clusters_removed: Vec<String>,
@@ -136,6 +138,10 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
                 new_owners: &new_owners,
             };
             compare.run(&mut plan.changes, &mut plan.holds);
+            let is_changed = plan.changes.last().is_some_and(|change| change.bundle == *bundle);
+            let known = if is_changed { Vec::new() } else { before.window_notes(bundle) };
+            let is_new = |note: &Defect| known.iter().all(|old| old.message != note.message);
+            plan.notes.extend(after.window_notes(bundle).into_iter().filter(is_new));
             plan.withheld.extend(withheld_clusters(after, bundle));
             plan.encrypted.extend(encrypted::changes(before, after, bundle));
         }

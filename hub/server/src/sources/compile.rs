@@ -86,14 +86,23 @@ impl Compilation {
         let CompileOptions { mirror, path, .. } = &self.options;
         (self.tree, self.changes) = hub_git::read_declarations(mirror, commit, path, take(&mut self.tree)).await?;
         let mut reuses_recipes = self.changes.is_some() && !self.is_over_limit;
-        let first_pass = spawn_blocking(move || {
-            let before = Arc::clone(&self.catalog);
+        let before = Arc::clone(&self.catalog);
+        let parsing = spawn_blocking(move || {
             self.parse(fallback);
-            match self.changes.as_ref().filter(|_| reuses_recipes) {
-                Some(changes) => self.passes.switch_commit(&before, &self.catalog, changes),
-                None => self.discard_recipes(),
+            self
+        });
+        let mut this = parsing.await.map_err(|_| Panicked("parsing"))?;
+        this.load_searched_files().await?;
+        let first_pass = spawn_blocking(move || {
+            if !this.parsed_files.searched_files().is_empty() {
+                this.parse(this.fallback.clone());
+                this.unload_files();
             }
-            self.pass()
+            match this.changes.as_ref().filter(|_| reuses_recipes) {
+                Some(changes) => this.passes.switch_commit(&before, &this.catalog, changes),
+                None => this.discard_recipes(),
+            }
+            this.pass()
         });
         let (mut this, mut recipes) = first_pass.await.map_err(|_| Panicked("parsing"))?;
         // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
@@ -138,13 +147,32 @@ impl Compilation {
         self.tree.defects.iter().chain(&self.catalog_defects).cloned().collect()
     }
 
+    /// Loads the ignored files that may declare a missing RolloutPolicy or Freeze, within the limits of declarations.
+    async fn load_searched_files(&mut self) -> Result<(), SourceError> {
+        let searched = self.parsed_files.searched_files();
+        if searched.is_empty() {
+            return Ok(());
+        }
+        let (mirror, snapshot) = (&self.options.mirror, &mut self.tree.snapshot);
+        let mut sizes = sizes(mirror, snapshot, searched).await?;
+        sizes.retain(|_, size| *size <= limits::DECLARATION_BYTES_MAX as u64);
+        let (paths, _) = first_within(sizes.keys().cloned().collect(), &sizes, limits::DECLARATIONS_BYTES_MAX as u64);
+        hub_git::fill(mirror, snapshot, &paths).await?;
+        snapshot.requested.extend(paths);
+        Ok(())
+    }
+
     fn parse(&mut self, fallback: Option<Arc<Catalog>>) {
         let address = fallback.as_ref().map(Arc::as_ptr);
         // A catalog without defects takes nothing from itself.
         let has_same_fallback = address == self.fallback.as_ref().map(Arc::as_ptr)
             || address == Some(Arc::as_ptr(&self.catalog)) && self.catalog_defects.iter().all(|defect| defect.note);
         self.fallback = fallback;
-        if has_same_fallback && self.changes.as_ref().is_some_and(|changes| !changes.affects_declarations()) {
+        let reads_only_declarations = self.parsed_files.searched_files().is_empty();
+        if has_same_fallback
+            && reads_only_declarations
+            && self.changes.as_ref().is_some_and(|changes| !changes.affects_declarations())
+        {
             return;
         }
         let (source, may) = (&self.options.source, self.options.permissions.as_ref());

@@ -21,6 +21,10 @@ impl Facts for StatusStore {
         self.bodies.identities(pair)
     }
 
+    fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
+        self.bodies.contents(pair)
+    }
+
     fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
         self.bodies.object_set(variant)
     }

@@ -315,6 +315,10 @@ impl Facts for BodyCache {
         })
     }
 
+    fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
+        self.meta(&pair.variant)?.contents(&*self.variables(&pair.variables)?).ok()
+    }
+
     fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
         self.summary(variant)?.object_set
     }

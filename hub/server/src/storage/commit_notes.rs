@@ -32,6 +32,9 @@ pub struct CommitNote {
     /// The bundles of which earlier commits were dropped from the list.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cut_bundles: BTreeSet<String>,
+    /// The ImagePolicies that it updates; empty unless the hub wrote it. From level 11.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub image_policies: BTreeSet<String>,
 }
 
 /// A head and the commits that came with it.
@@ -44,8 +47,8 @@ pub(crate) struct Push {
 }
 
 impl CommitNote {
-    pub(crate) fn new(id: &str, CommitInfo { author, time, subject }: CommitInfo) -> Self {
-        Self { id: id.to_owned(), author, subject, unix_secs: time, ..Self::default() }
+    pub(crate) fn new(id: &str, CommitInfo { author, time, subject, image_policies }: CommitInfo) -> Self {
+        Self { id: id.to_owned(), author, subject, unix_secs: time, image_policies, ..Self::default() }
     }
 }
 
@@ -82,8 +85,12 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
         commits.dedup();
         used.push((name.as_str(), commits));
     }
+    let mut notes = joined(push, earlier);
+    if !fleet.supports(Feature::TrackRecords) {
+        notes.iter_mut().for_each(|note| note.image_policies.clear());
+    }
     // The previous head is kept too, because a rollout that is still queued may come to refer to it.
-    trimmed(joined(push, earlier), &Releases::from_iter(used), push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
+    trimmed(notes, &Releases::from_iter(used), push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
 }
 
 /// The distinct commits of each bundle's retained releases.
@@ -150,7 +157,8 @@ fn trimmed(mut notes: Vec<CommitNote>, releases: &Releases<'_>, recent: usize, m
     let mut bytes = 0;
     let fits = |at: &usize| {
         let (note, is_within) = (&notes[*at], bytes < limits::COMMIT_NOTES_BYTES_MAX);
-        bytes += note.bundles.iter().chain([&note.author, &note.subject]).map(String::len).sum::<usize>();
+        let names = note.bundles.iter().chain(&note.image_policies);
+        bytes += names.chain([&note.author, &note.subject]).map(String::len).sum::<usize>();
         is_within
     };
     let chosen: BTreeSet<usize> = order.into_iter().map(|(_, at)| at).take(max).take_while(fits).collect();
@@ -207,6 +215,17 @@ mod tests {
         assert_eq!(retained(&fleet, "main", &pushed, earlier.clone()), [note("4"), note("2")]);
         fleet.edit_for_test().level = Feature::CommitRanges.level();
         assert_eq!(pushed_with(&retained(&fleet, "main", &pushed, earlier), "4"), pushed.notes);
+    }
+
+    #[test]
+    fn image_policies_wait_for_their_level() {
+        let mut fleet = Fleet::new("hub");
+        let mut pushed = push("1:web", None);
+        pushed.notes[0].image_policies.insert("proxy".into());
+        fleet.edit_for_test().level = Feature::TrackRecords.level() - 1;
+        assert_eq!(retained(&fleet, "main", &pushed, Vec::new()), push("1:web", None).notes);
+        fleet.edit_for_test().level = Feature::TrackRecords.level();
+        assert_eq!(retained(&fleet, "main", &pushed, Vec::new()), pushed.notes);
     }
 
     #[test]

@@ -106,7 +106,12 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
         };
         Transition { cluster, before, after }
     };
-    clusters.into_iter().map(transition).filter(is_known).collect()
+    clusters
+        .into_iter()
+        .filter(|cluster| !super::hold::is_ahead(bundle, *cluster))
+        .map(transition)
+        .filter(is_known)
+        .collect()
 }
 
 /// A withheld goal has no objects, which must not look like their deletion.
@@ -123,7 +128,20 @@ pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTar
         after: Some(pair),
     };
     let has_joined = |cluster| fleet.by_number(cluster).is_some_and(|(_, known)| known.key.is_some());
-    target.pairs.iter().map(transition).filter(|one| one.before.is_some() || has_joined(one.cluster)).collect()
+    let restored = target.pairs.iter().filter(|(cluster, _)| !target.spared.contains(*cluster)).map(transition);
+    let mut transitions: Vec<Transition> =
+        restored.filter(|one| one.before.is_some() || has_joined(one.cluster)).collect();
+    // A bundle that began with another's objects gives them back, and is removed.
+    if !bundle.past_transfers.is_empty() {
+        let kept: BTreeSet<u32> = target.pairs.iter().map(|(cluster, _)| *cluster).collect();
+        let is_removed = |cluster: &u32| {
+            let is_in_fleet = fleet.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none());
+            is_in_fleet && !kept.contains(cluster) && !bundle.other_stages.contains(*cluster)
+        };
+        let removal = |cluster: u32| Transition { cluster, before: fleet.assigned(bundle, cluster), after: None };
+        transitions.extend(bundle.assigned.keys().copied().filter(is_removed).map(removal));
+    }
+    transitions
 }
 
 /// The transitions from the clusters' assignments to a goal that has not started.

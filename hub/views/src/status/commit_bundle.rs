@@ -241,7 +241,9 @@ impl<'a, S: StatusSource> Scope<'a, S> {
 
     /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
     fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<String> {
-        let has_fix = bundle.pinned.is_none() && bundle.is_rolling_back() && !wants_rejected_content(bundle);
+        let leader = bundle.followed_rollback().and_then(|leader| self.fleet.bundles().get(leader));
+        let leader: &Bundle = leader.map_or(bundle, |leader| &**leader);
+        let has_fix = leader.pinned.is_none() && leader.is_rolling_back() && !wants_rejected_content(leader);
         stop_with_clusters(self.fleet, self.replica, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
     }
 

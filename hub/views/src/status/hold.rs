@@ -7,7 +7,7 @@ use hub_core::planner::decision::Reason;
 use hub_core::planner::guard::{self, PossibleTransfer};
 use hub_core::planner::holds::Decision;
 use hub_core::state::command::Quarantine;
-use hub_core::state::{Cluster, Fleet, Leaving};
+use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Goal, UnrenderedGap, withheld};
 use hub_desired::source::catalog::DefectReason;
@@ -242,7 +242,7 @@ pub(super) fn of_bundle(
     view: &BundleView,
 ) -> Option<Hold> {
     let number = target.record.number;
-    let found = if target.bundle.has_goal(number) {
+    let found = if target.bundle.has_goal(number) || is_ahead(target.bundle, number) {
         at_goal(fleet, replica, holds, target, view)
     } else {
         let decision = holds.decision(replica, target.name, target.bundle);
@@ -252,6 +252,14 @@ pub(super) fn of_bundle(
     };
     found.or_else(|| of_defect(target))
 }
+
+/// Whether a cluster runs a queued commit as a head start, so that the current rollout has nothing left for it.
+pub(super) fn is_ahead(bundle: &Bundle, cluster: u32) -> bool {
+    bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_ahead(cluster))
+}
+
+const UNPROVEN: &str =
+    "the spoke runs with --observe, so it gets this release only after the release has passed all waves";
 
 pub(super) const FORBIDDEN_POLICY: &str = "this release began under a rollout policy that may.rollouts of its Source \
     does not offer; it starts again once the Bundle names a permitted one in `rollout`";
@@ -281,12 +289,17 @@ fn describe(
         | Reason::Interrupted
         | Reason::Observing
         | Reason::DependencyInCluster => of_state(target, view),
+        Reason::Unproven => of_state(target, view).or_else(|| of_unproven(decision, number)),
+        Reason::Ahead => at_goal(fleet, replica, holds, target, view),
+        Reason::FailedHere => Some(hold(HoldKind::Failed, None, failed_here_message(target))),
         Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
         Reason::ForbiddenPolicy => Some(hold(HoldKind::ForbiddenPolicy, None, FORBIDDEN_POLICY)),
         Reason::Frozen => of_freeze(fleet, target),
         // The hold of a later wave names the approval that the current one waits for.
         Reason::Approval | Reason::Approvers if decision.holds.has(Reason::Wave, number) => None,
         Reason::Skipped
+        | Reason::Withdrawn
+        | Reason::Reverted
         | Reason::Stopped
         | Reason::Paused
         | Reason::Approval
@@ -298,7 +311,8 @@ fn describe(
         | Reason::Images => {
             // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is
             // the real cause.
-            let is_handed_over = view.goal_variant.is_none() && !matches!(reason, Reason::Stopped | Reason::Paused);
+            let is_handed_over =
+                view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused);
             let transfer = || {
                 holds
                     .queued_transfer_hold(decision, number)
@@ -312,14 +326,29 @@ fn describe(
                 .or_else(|| holds.gate_hold(replica, target, reason))
         }
         Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
-            of_state(target, view).or_else(|| of_dependency(decision, target))
+            of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
         Reason::Relapse => holds.relapse_hold(target),
-        Reason::Owned => of_claim(decision, target),
+        Reason::Owned => of_claim(fleet, decision, target),
         Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
     }
+}
+
+/// `None` if the rollout has stopped, because the release then passes no further wave.
+fn of_unproven(decision: &Decision, cluster: u32) -> Option<Hold> {
+    let stops = [Reason::Withdrawn, Reason::Stopped, Reason::Paused];
+    let has_stopped = stops.into_iter().any(|reason| decision.holds.has(reason, cluster));
+    (!has_stopped).then(|| hold(HoldKind::Observing, None, UNPROVEN))
+}
+
+fn failed_here_message(target: &ClusterBundle<'_>) -> String {
+    let ClusterBundle { name, cluster, .. } = target;
+    format!(
+        "the release that the rollback restores has failed in this cluster or cut it off, so the cluster keeps what it \
+         runs; `drover rollout retry {name} --cluster {cluster}` gives it that release anyway"
+    )
 }
 
 /// A cluster that its own bundle admits can still wait for a free slot, or for the other side of a transfer.
@@ -340,7 +369,7 @@ fn when_admitted(
         .or_else(|| pinned_hold(target).filter(|_| !view.is_at_goal))
 }
 
-/// The cluster is assigned the goal in force, so it can wait only for its spoke or for a newer goal.
+/// The cluster is assigned the goal in force or a head start, so it can wait only for its spoke or for a newer goal.
 fn at_goal(
     fleet: &Fleet,
     replica: &impl StatusSource,
@@ -369,7 +398,7 @@ fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
 }
 
 /// The message names no other cluster, because the caller may be allowed to see only this one.
-fn of_dependency(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_dependency(holds: &RolloutHolds<'_>, decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
     let wait = decision.dependencies.iter().find(|wait| wait.clusters.contains(target.record.number))?;
     let bundle = &wait.bundle;
     let message = match &wait.site_label {
@@ -380,19 +409,29 @@ fn of_dependency(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold
             )
         }
         None => format!(
-            "waiting for bundle {bundle} to be updated first (dependsOn); run `drover explain {} {bundle}` to see why it is not",
-            target.cluster
+            "waiting for bundle {bundle} to be updated first (dependsOn); {}",
+            holds.dependency_step(target, bundle)
         ),
     };
     Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
 }
 
-fn of_claim(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_claim(fleet: &Fleet, decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
     let guard::Claim { object, owner, .. } =
         decision.claims.iter().find(|claim| claim.clusters.contains(target.record.number))?;
-    let next_step = match target.bundle.is_rolling_back() {
-        true => "roll that bundle back too, or push a fix",
-        false => "the cluster waits for the newer commit, which leaves it there",
+    let leader = target.bundle.followed_rollback().unwrap_or(target.name);
+    let other = fleet.bundles().get(owner);
+    let next_step = if !target.bundle.is_rolling_back() {
+        "the cluster waits for the newer commit, which leaves it there".to_owned()
+    } else if other.is_some_and(|other| other.followed_rollback() == Some(leader)) {
+        format!("that bundle goes back too; run `drover explain {} {owner}` to see how far it is", target.cluster)
+    } else if other.is_some_and(|other| other.is_held_back()) {
+        format!(
+            "that bundle's own rollback keeps it; go further back with `drover rollback {owner} --to`, or push a fix"
+        )
+    } else {
+        // A transfer from before level 11 has no record, so nothing follows by itself.
+        "roll that bundle back too, or push a fix".to_owned()
     };
     let message = format!("this older release has {object}, which now belongs to bundle {owner}; {next_step}");
     Some(Hold { bundle: Some(owner.clone()), ..hold(HoldKind::Owner, None, message) })
@@ -430,11 +469,40 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
             lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
         }
         Goal::Run(_) | Goal::Remove if fleet.delivery().is_withheld(target.bundle.goal.get(&number)) => {
-            lacks_value("the current rollout began without this cluster's values, and its update is queued")
+            lacks_value(&format!(
+                "the current rollout began without this cluster's values, and its update is queued; {}",
+                queued_update_step(target)
+            ))
         }
         Goal::Run(_) | Goal::Remove => return None,
     };
     of_cluster(target.record, target.connection).or(Some(found))
+}
+
+/// How to start an update that is queued or not promoted.
+fn queued_update_step(target: &ClusterBundle<'_>) -> String {
+    let ClusterBundle { name, bundle, .. } = *target;
+    if bundle.pinned.is_some() {
+        format!("run `drover rollback {name} --unpin` to follow Git again")
+    } else if bundle.is_held_back() || bundle.followed_rollback().is_some() {
+        "it starts after the rollback".into()
+    } else if let Some(from) = bundle.promoted_from().filter(|_| bundle.queued.is_none()) {
+        format!("it needs a promotion from {from} (see `drover get stages {name}`), or {}", hotfix_command(name))
+    } else {
+        format!("run `drover rollout supersede {name}` to start it now")
+    }
+}
+
+fn hotfix_command(name: &str) -> String {
+    format!("`drover rollout hotfix {name} --commit COMMIT --reason REASON`")
+}
+
+/// For a stage whose goal predates a hub recovery. An approval does not move it.
+pub(super) fn unpromoted_since_recovery(name: &str, from: &str) -> String {
+    format!(
+        "the hub was recovered and has promoted nothing from {from} since; a hotfix from before must be repeated with {}",
+        hotfix_command(name)
+    )
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
@@ -464,9 +532,7 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
         return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
     }
     let message = if let Some(from) = target.bundle.promoted_from().filter(|_| target.bundle.stale) {
-        format!(
-            "the hub was recovered and has promoted nothing from {from} since; the cluster keeps its current release"
-        )
+        format!("{}; the cluster keeps its current release", unpromoted_since_recovery(target.name, from))
     } else if target.bundle.stale {
         let source = target.name.split('/').next().unwrap_or_default();
         format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
@@ -594,7 +660,7 @@ fn of_incoming_transfer(
     target: &ClusterBundle<'_>,
 ) -> Option<Hold> {
     let number = target.record.number;
-    let gives = |(name, bundle): &(&String, &std::sync::Arc<hub_core::state::Bundle>)| {
+    let gives = |(name, bundle): &(&String, &std::sync::Arc<Bundle>)| {
         let is_off = !bundle.has_goal(number);
         is_off
             && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)

@@ -8,6 +8,7 @@ use proto_model::Digest;
 
 use super::StatusSource;
 use super::changes::{self, Transition};
+use super::hold::is_ahead;
 use super::rollback_progress::{RollbackCheck, Unrestored};
 
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,10 @@ pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subje
             (Vec::from_iter(base), false, check.unreached(&transitions, None))
         }
     };
+    // They are listed as unreached, and change only if an operator retries them.
+    if matches!(subject, Subject::CurrentRollout) {
+        transitions.retain(|one| !bundle.is_spared_by_rollback(one.cluster));
+    }
     let bases = if transitions.is_empty() { vec![commit] } else { bases };
     Preview { release, commit, bases, is_rollback, transitions, unreached }
 }
@@ -110,10 +115,11 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
     if goal.is_some_and(|pair| pair.is_withheld()) || fleet.delivery().is_stray(bundle, number) {
         return None;
     }
-    let is_queued = assigned == goal;
+    let is_queued = assigned == goal || is_ahead(bundle, number);
     let commit = match &bundle.rollout {
         _ if is_queued => {
-            let queued = bundle.queued.as_ref().filter(|queued| queued.goal.get(&number) != bundle.goal.get(&number));
+            let queued =
+                bundle.queued.as_ref().filter(|queued| queued.goal.get(&number) != bundle.assigned.get(&number));
             queued?.commit.as_str()
         }
         Some(rollout) => rollout.commit.as_str(),

@@ -1,10 +1,12 @@
 //! Warnings shown before a rollout is approved: it was reverted in Git, is untested, or has begun to fail.
 
 use hub_core::state::command::RolloutAction;
+use hub_core::state::rollout::Rollout;
 use hub_core::state::{Bundle, Candidate, Fleet};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::rollback_progress::{deploy_uncleared, failed_here};
 use super::rollout_stop::{active_rollout, with_more};
 
 /// Further clusters are only counted.
@@ -14,7 +16,17 @@ const NAMED_MAX: usize = 10;
 #[must_use]
 pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
-    let revert = fleet.delivery().reverting_candidate(bundle)?;
+    let Some(revert) = fleet.delivery().reverting_candidate(bundle) else {
+        // The stored set no longer changes once the rollout has been approved despite the revert.
+        let is_reverted = |cluster: u32| bundle.latest_goal().get(&cluster) != bundle.goal.get(&cluster);
+        return bundle.turns()?.reverted.0.iter().any(is_reverted).then(|| {
+            let way_out = match bundle.queued {
+                Some(_) => format!("`drover rollout supersede {name}` starts the newer commit instead"),
+                None => format!("`drover rollout abort {name}` stops it"),
+            };
+            format!("warning: the head has reverted a change of commit {:.8}; {way_out}", rollout.commit)
+        });
+    };
     let way_out = match fleet.delivery().next_candidate(bundle).filter(|next| next.number >= revert.number) {
         Some(next) => {
             format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
@@ -24,8 +36,13 @@ pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<St
     Some(format!("warning: commit {:.8} was reverted by commit {:.8}; {way_out}", rollout.commit, revert.commit()))
 }
 
-/// The [`approval_warning`] for the rollout that an action would start or approve, or the clusters that a rollback
-/// leaves alone.
+/// Whether some clusters are held because the head has taken their change back.
+pub(super) fn is_held_by_revert(rollout: &Rollout) -> bool {
+    rollout.turns.as_ref().is_some_and(|turns| !turns.reverted.is_empty()) && !rollout.ignores_revert()
+}
+
+/// The [`approval_warning`] for the rollout that an action would start or approve, or the other bundles that a rollback
+/// takes back and the clusters that it leaves alone.
 #[must_use]
 pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Option<String> {
     if let RolloutAction::RollBack { to } = action {
@@ -41,15 +58,38 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
 
 fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     let bundle = fleet.bundles().get(name)?;
-    let unreached = fleet.rollback_target(bundle, to)?.unreached;
-    let unreached = list_clusters(fleet, &unreached).map(|listed| {
-        format!("warning: not changed, because that release neither ran there nor passed their wave: {listed}")
+    let target = fleet.rollback_target(bundle, to)?;
+    let spared = list_clusters(fleet, &target.spared).map(|listed| {
+        let cluster = if target.spared.len() == 1 { listed.as_str() } else { "NAME" };
+        format!("warning: not changed in {listed}: {}", failed_here(name, cluster))
+    });
+    let unreached = list_clusters(fleet, &(&target.unreached - &target.spared)).map(|listed| {
+        format!(
+            "warning: not changed, because that release neither ran there nor passed their wave: {listed}; {}",
+            deploy_uncleared(name)
+        )
     });
     let renamed = fleet.delivery().renamed_from(bundle).filter_map(|(old_name, old)| {
         let listed = list_clusters(fleet, &old.assigned.keys().copied().collect())?;
         Some(format!("warning: still deployed as {old_name} in {listed}"))
     });
-    unreached.into_iter().chain(renamed).reduce(|all, next| format!("{all}; {next}"))
+    let linked = linked_rollback_note(fleet, name, to);
+    linked.into_iter().chain(spared).chain(unreached).chain(renamed).reduce(|all, next| format!("{all}; {next}"))
+}
+
+/// Names the other bundles that a rollback to `to` would take back too.
+#[must_use]
+pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
+    let after = fleet.after_action(name, &RolloutAction::RollBack { to: *to })?;
+    let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(name));
+    let names: Vec<&str> = following.map(|(other, _)| other.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "this also rolls back {}, because objects have moved between the bundles; that undoes every release there since \
+             the move, and objects that return to their former bundle are updated in place, not deleted or created",
+            names.join(", ")
+        )
+    })
 }
 
 fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
@@ -65,7 +105,8 @@ pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let moved = rollout.without_exempt(&rollout.moved.0);
     let is_change =
         |cluster: u32| bundle.goal.contains_key(&cluster) && (moved.contains(cluster) || !bundle.has_goal(cluster));
-    if bundle.proven.is_empty() || !moved.is_disjoint(&rollout.passed.0) {
+    // A cluster with a head start has run the change, although the rollout no longer counts it.
+    if bundle.proven.is_empty() || rollout.has_clusters_ahead() || !moved.is_disjoint(&rollout.passed.0) {
         return None;
     }
     let note = match bundle.promoted_from() {
@@ -92,6 +133,31 @@ pub(super) fn relapse_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
     let listed = list_clusters(fleet, &rollout.relapsed())?;
     Some(format!("the release passed an earlier wave, and is now failing in {listed}"))
+}
+
+/// What Git has changed since the current rollout began.
+pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
+    let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)
+    else {
+        return Vec::new();
+    };
+    let mut notes = Vec::from_iter(approval_warning(fleet, name, bundle));
+    if let Some(ahead) = bundle.turns().and_then(|turns| list_clusters(fleet, &turns.ahead.0)) {
+        notes.push(format!("a commit newer than {:.8} has a head start in {ahead}", rollout.commit));
+    }
+    let is_broken = |turns: &hub_core::state::Turns| {
+        list_clusters(fleet, &((bundle.failing() | bundle.apply_failed()) & &turns.ahead.0))
+    };
+    if let Some(broken) = bundle.turns().filter(|turns| !turns.ahead.is_empty()).and_then(is_broken) {
+        notes.push(format!(
+            "warning: that commit is failing in {broken}, and is not rolled back before its own rollout begins; revert it, or \
+             push a fix"
+        ));
+    }
+    if bundle.wanted().2.is_some_and(|policy| **policy != rollout.policy) {
+        notes.push("the rollout uses an older copy of its policy; the one in Git applies from the next rollout".into());
+    }
+    notes
 }
 
 /// The notes on a bundle's current rollout.

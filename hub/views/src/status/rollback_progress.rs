@@ -97,6 +97,8 @@ pub enum Obstacle {
     NothingToReturnTo,
     /// The target neither ran there nor passed its wave.
     NotCleared,
+    /// The target failed there, or cut it off.
+    FailedHere,
     /// An operator skipped it, or paused or aborted the rollback.
     Stopped,
     Skipped,
@@ -120,6 +122,7 @@ impl Obstacle {
             Reason::WrongBackend | Reason::SpokeTooOld => Self::Unsupported,
             Reason::Suspended | Reason::SuspendedOnSite | Reason::SuspendedAfterAssignment => Self::Suspended,
             Reason::Skipped => Self::Skipped,
+            Reason::FailedHere => Self::FailedHere,
             Reason::Stopped | Reason::Paused => Self::Stopped,
             Reason::Frozen => Self::Frozen,
             Reason::Offline | Reason::Interrupted => Self::Offline,
@@ -134,9 +137,14 @@ impl Obstacle {
             | Reason::Owned
             | Reason::Transfer
             | Reason::TransferLeftBehind => Self::Held,
-            Reason::Rendering
+            // This holds the release in Git, and not the rollback.
+            Reason::Withdrawn
+            | Reason::Rendering
             | Reason::LateCheck
             | Reason::Observing
+            | Reason::Unproven
+            | Reason::Ahead
+            | Reason::Reverted
             | Reason::ForbiddenPolicy
             | Reason::Approval
             | Reason::Approvers
@@ -157,7 +165,7 @@ impl Obstacle {
             Self::Unhealthy => "unhealthy",
             Self::NothingToReturnTo => "nothing_to_return_to",
             Self::NotCleared => "not_cleared",
-            Self::Held => "held",
+            Self::Held | Self::FailedHere => "held",
             Self::Stopped => "stopped",
             Self::Skipped => "skipped",
             Self::Unsupported => "unsupported",
@@ -183,6 +191,18 @@ impl Obstacle {
             other => other.as_str(),
         }
     }
+}
+
+/// Why a rollback spares a cluster, with the override.
+pub(super) fn failed_here(name: &str, cluster: &str) -> String {
+    format!(
+        "the target failed there or cut it off; `drover rollout retry {name} --cluster {cluster}` deploys it anyway"
+    )
+}
+
+/// A rollback asks for no approvals, so only a rollout brings its target to clusters that it was not approved for.
+pub(super) fn deploy_uncleared(name: &str) -> String {
+    format!("to deploy it there, revert to it in Git, run `drover rollback {name} --unpin`, and approve its waves")
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -236,6 +256,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let obstacle = |cluster: u32| {
             let (is_waiting, can_restore) = (bundle.awaits_restore(cluster), bundle.can_restore(cluster));
             match held(cluster) {
+                Some(Obstacle::FailedHere) => Obstacle::FailedHere,
                 _ if is_waiting && bundle.has_goal(cluster) && !bundle.discovered.contains(cluster) => {
                     Obstacle::NothingToReturnTo
                 }
@@ -260,7 +281,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let changed: RoaringBitmap = bundle
             .goal
             .changed_keys(&bundle.assigned)
-            .filter(|cluster| bundle.assigned.contains_key(cluster))
+            .filter(|cluster| bundle.assigned.contains_key(cluster) && !target.spared.contains(*cluster))
             .collect();
         let held = after.obstacles(&changed);
         // The guard's holds are those of the goal before the rollback.
@@ -269,7 +290,9 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
             .filter_map(|cluster| Some((held(cluster).filter(|obstacle| *obstacle != Obstacle::Guarded)?, cluster)));
         let stranded =
             (&target.stranded - &target.unreached).into_iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster));
-        after.list(held.chain(stranded).chain(target.unreached.iter().map(|cluster| (Obstacle::NotCleared, cluster))))
+        let unreached = (&target.unreached - &target.spared).into_iter().map(|cluster| (Obstacle::NotCleared, cluster));
+        let spared = target.spared.iter().map(|cluster| (Obstacle::FailedHere, cluster));
+        after.list(held.chain(stranded).chain(unreached).chain(spared))
     }
 
     /// The clusters that would not make their transition now. `rollout` makes them, if it has started.
@@ -319,6 +342,10 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
             .holds;
         move |number| {
             let (cluster, known) = fleet.by_number(number)?;
+            // It stays behind even when it is back online or resumed.
+            if bundle.is_spared_by_rollback(number) {
+                return Some(Obstacle::FailedHere);
+            }
             if bundle.suspended.contains(number) || fleet.suspension(cluster, name).is_some() {
                 return Some(Obstacle::Suspended);
             }
@@ -339,6 +366,8 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
                 }
                 Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
                     .map_or_else(|| obstacle.text().into(), |hold| hold.message),
+                Obstacle::FailedHere => format!("keeps its release: {}", failed_here(self.name, cluster)),
+                Obstacle::NotCleared => format!("{}; {}", obstacle.text(), deploy_uncleared(self.name)),
                 other => other.text().into(),
             };
             Some(UnrestoredCluster { cluster: cluster.into(), obstacle: *obstacle, message })

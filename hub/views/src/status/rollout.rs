@@ -129,7 +129,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let groups = self.turns.groups(self.name, bundle, rollout);
         let inputs = self.turns.inputs();
         let all = || groups.values().flatten();
-        let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at)).collect();
+        let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at) && !rollout.is_ahead(*at)).collect();
         let has_goal: RoaringBitmap = all().collect::<RoaringBitmap>() - &off_goal;
         let is_healthy =
             |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
@@ -236,6 +236,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
 
     /// A cluster's problem, from its spoke's report if there is one.
     fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
+        if super::verdicts::has_left_wave(self.bundle, cluster) {
+            return "it has left the wave".into();
+        }
         if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
             return "the spoke is not connected".into();
         }

@@ -31,6 +31,7 @@ pub(crate) fn rollback_outcome(
         return None;
     }
     let by = current.and_then(|bundle| bundle.pinned.as_ref()).map(|(_, by)| format!(" {}", attributed_to(by)));
+    let by = by.or_else(|| Some(format!(" together with {}", current?.followed_rollback()?)));
     let cause =
         by.or_else(|| recorded_stop(fleet, name, records, at.checked_sub(1)?)?.rollback_cause).unwrap_or_default();
     if unrestored == 0 {

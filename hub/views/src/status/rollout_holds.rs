@@ -19,7 +19,7 @@ use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
 use super::rollout_progress::describe_awaited;
-use super::rollout_stop::{attributed_to, pinned_name};
+use super::rollout_stop::{attributed_to, end_of_rollback, pinned_name, waits_for_fix};
 use super::{ClusterBundle, StatusSource};
 
 /// Caches wave groups and cross-bundle waits for the duration of one status request.
@@ -39,6 +39,8 @@ pub(super) struct RolloutHolds<'a> {
     has_gates: bool,
     awaited_clusters: RefCell<BTreeMap<String, Option<String>>>,
     rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
+    /// By the name of a dependency.
+    waits_for_fix: RefCell<BTreeMap<String, bool>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
     is_steady: bool,
 }
@@ -61,6 +63,7 @@ impl<'a> RolloutHolds<'a> {
             has_gates: true,
             awaited_clusters: RefCell::default(),
             rollback_causes: RefCell::default(),
+            waits_for_fix: RefCell::default(),
             is_steady: false,
         }
     }
@@ -163,7 +166,17 @@ impl<'a> RolloutHolds<'a> {
                     "an operator skipped this cluster in the current rollout; `drover rollout retry {name} --cluster {cluster}` includes it again"
                 ),
             ),
-            Reason::Stopped | Reason::Paused => stopped_hold((name, bundle), &with_readable_state(bundle, rollout))?,
+            Reason::Reverted => hold(
+                HoldKind::Approval,
+                None,
+                format!(
+                    "the head has reverted this change, so the cluster keeps what it runs; to deploy it anyway, run `drover rollout approve {name} --commit {}`",
+                    rollout.commit.get(..12).unwrap_or(&rollout.commit)
+                ),
+            ),
+            Reason::Withdrawn | Reason::Stopped | Reason::Paused => {
+                stopped_hold((name, bundle), &with_readable_state(bundle, rollout))?
+            }
             Reason::Approval | Reason::Approvers => {
                 let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
                 hold(
@@ -256,6 +269,13 @@ impl<'a> RolloutHolds<'a> {
         if target.bundle.pinned.is_some() {
             return pinned_hold(target);
         }
+        if let Some(leader) = target.bundle.followed_rollback() {
+            let message = format!(
+                "this bundle follows the rollback of {leader}, because objects moved between them; {}",
+                end_of_rollback(self.fleet, leader)
+            );
+            return Some(Hold { bundle: Some(leader.to_owned()), ..hold(HoldKind::Owner, None, message) });
+        }
         if rollout.is_rollback {
             let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
                            has finished or is stuck";
@@ -273,7 +293,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// After a rollback, explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.
     fn with_rollback_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
-        if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) {
+        if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) && target.bundle.followed_rollback().is_none() {
             let mut causes = self.rollback_causes.borrow_mut();
             let find = || super::rollback_cause(self.fleet, target.name, target.bundle);
             if let Some(cause) = causes.entry(target.name.to_owned()).or_insert_with(find) {
@@ -289,11 +309,18 @@ impl<'a> RolloutHolds<'a> {
         let bundle = self.fleet.bundles().get(other)?;
         let until = match (&bundle.pinned, &bundle.queued) {
             (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            (None, _) if bundle.followed_rollback().is_some() => {
+                let leader = bundle.followed_rollback()?;
+                format!("follows the rollback of {leader}; {}", end_of_rollback(self.fleet, leader))
+            }
             (None, Some(_)) if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) => {
                 format!("is being rolled back; push a fix or run `drover rollout retry {other}`")
             }
             (None, Some(_)) => {
                 format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
+            }
+            (None, None) if bundle.goal.get(&cluster) == bundle.latest_goal().get(&cluster) => {
+                format!("is not rendered at this commit yet; see `drover status {other}`")
             }
             (None, None) => format!("is waiting for the commit's promotion; see `drover get stages {other}`"),
         };
@@ -338,6 +365,25 @@ impl<'a> RolloutHolds<'a> {
                 format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
             }
             None => format!("run `drover explain {} {other}` to see why", target.cluster),
+        }
+    }
+
+    /// The next step for an operator when this bundle waits for the update of its dependency `other`. The dependency's own
+    /// hold would suggest an unpin that changes nothing, or a retry that ships a withdrawn release.
+    pub(super) fn dependency_step(&self, target: &ClusterBundle<'_>, other: &str) -> String {
+        let explain = || format!("run `drover explain {} {other}` to see why it is not", target.cluster);
+        let Some(bundle) = self.fleet.bundles().get(other) else { return explain() };
+        let is_withdrawn =
+            *self.waits_for_fix.borrow_mut().entry(other.to_owned()).or_insert_with(|| waits_for_fix(bundle));
+        let unpin = format!("run `drover rollback {other} --unpin`");
+        match (is_withdrawn, bundle.pinned.is_some()) {
+            (true, true) => format!("its release in Git is withdrawn: revert that in Git, or push a fix and {unpin}"),
+            (true, false) => "its release in Git is withdrawn: revert that in Git, or push a fix".into(),
+            (false, true) => format!("it is pinned: {unpin}"),
+            (false, false) if bundle.awaits_thaw(target.record.number) => format!(
+                "a freeze holds it: wait for the end, or have an admin run `drover rollout expedite {other} --through-freeze`"
+            ),
+            (false, false) => explain(),
         }
     }
 
@@ -470,13 +516,15 @@ pub(super) fn awaited_approval(rollout: &Rollout, wave: Option<u32>) -> String {
 
 fn approval_hint_for(target: &ClusterBundle<'_>, rollout: &Rollout, wave: Option<u32>) -> String {
     let (bundle, waiting) = (target.name, awaited_approval(rollout, wave));
+    let warning =
+        if super::review::is_held_by_revert(rollout) { "; warning: the head has reverted this change" } else { "" };
     match rollout
         .commit
         .get(..10)
         .filter(|commit| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit))
     {
-        Some(commit) => format!("{waiting}: `drover rollout approve {bundle} --commit {commit}`"),
-        None => format!("{waiting}: `drover rollout approve {bundle}`"),
+        Some(commit) => format!("{waiting}: `drover rollout approve {bundle} --commit {commit}`{warning}"),
+        None => format!("{waiting}: `drover rollout approve {bundle}`{warning}"),
     }
 }
 

@@ -1,9 +1,10 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
+use hub_core::planner::PlannerInputs;
 use hub_core::planner::rollout::is_tried;
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
-use hub_desired::waves::wave_label;
+use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
 use proto_model::plural::counted;
 use proto_model::{Health, Sync, time, verdict};
@@ -204,8 +205,9 @@ pub(super) fn describe_awaited(
     bundle: &Bundle,
     offline: &RoaringBitmap,
 ) -> Option<String> {
-    if let Some(undecided) = super::verdicts::describe_undecided(fleet, replica, name, bundle, offline) {
-        return Some(undecided);
+    let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided) {
+        return Some(cause);
     }
     let awaited = awaited_clusters(bundle, offline);
     let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
@@ -230,6 +232,21 @@ pub(super) fn describe_awaited(
             format!("{subject}: {}; to go on without it, {skip}", hold()?.message)
         }
     })
+}
+
+/// Continues "wave NAME" if all that is left of the wave waits for maintenance windows.
+pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, rollout: &Rollout) -> Option<String> {
+    let group = rollout.current.as_ref()?;
+    let has_windows = rollout.policy.waves.get(group.wave as usize)?.windows.is_some();
+    if !has_windows || rollout.skips_gates() || rollout.in_flight() > 0 {
+        return None;
+    }
+    let open = &rollout.members.0 - &rollout.moved.0 - &rollout.skipped.0 - &rollout.deferred.0;
+    let pending: RoaringBitmap = open.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+    let count = pending.len();
+    let closed = inputs.window_closed(&rollout.policy, &GroupMembers::from([(group.clone(), pending)]));
+    (count > 0 && closed.len() == count)
+        .then(|| format!("is waiting for a maintenance window in {}", count_clusters(count)))
 }
 
 /// A cluster whose turn has come in a wave that updates nobody.

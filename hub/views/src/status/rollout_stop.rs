@@ -71,11 +71,25 @@ pub(super) fn wants_rejected_content(bundle: &Bundle) -> bool {
     bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
 }
 
+/// Whether a bundle stays behind Git until Git changes, or an operator deploys the withdrawn release after all.
+pub(super) fn waits_for_fix(bundle: &Bundle) -> bool {
+    let has_stopped = |rollout: &Rollout| rollout.is_rollback || matches!(rollout.state, State::Aborted(_));
+    bundle.rollout.as_deref().is_some_and(has_stopped) && wants_rejected_content(bundle)
+}
+
 /// A release digest does not tell commits apart that differ only in variables.
 pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
     match bundle.current_revision().filter(|revision| !revision.commit.is_empty()) {
         Some(revision) => format!("release {} of commit {:.8}", release.short(), revision.commit),
         None => format!("release {}", release.short()),
+    }
+}
+
+/// What releases the bundles that follow the rollback of `leader`.
+pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> String {
+    match fleet.bundles().get(leader).is_some_and(|bundle| bundle.pinned.is_some()) {
+        true => format!("that ends with `drover rollback {leader} --unpin`"),
+        false => format!("that ends with the rollback of {leader}, whose release needs a fix"),
     }
 }
 
@@ -86,6 +100,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         return Some(Stop::rollback(Extent::of(bundle), cause, false));
     }
     let rollout = active_rollout(bundle)?;
+    if let Some(leader) = bundle.followed_rollback() {
+        let cause =
+            format!(" together with {leader}, because objects moved between them; {}", end_of_rollback(fleet, leader));
+        return Some(Stop::rollback(Extent::of(bundle), cause, false));
+    }
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
         return None;
     }
@@ -101,7 +120,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
             .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new(), false)),
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
-            let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, "this release was stopped earlier"));
+            let cause = match bundle.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
+                Some(origin) => format!("this release has objects that were withdrawn in {origin}"),
+                None => "this release was stopped earlier".to_owned(),
+            };
+            let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, &cause));
             let retry = match fleet.delivery().withdrawn_by(bundle) {
                 Some(earlier) => format!("retry it in {earlier} first"),
                 None => format!("run `drover rollout retry {name}`"),

@@ -9,7 +9,7 @@ use hub_desired::waves::{title, wave_label};
 
 use super::rollout_progress::{
     Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
-    describe_hold, describe_soak, is_wave_assigned,
+    describe_hold, describe_soak, describe_window_wait, is_wave_assigned,
 };
 use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
 use super::{Defect, StatusSource, defects};
@@ -25,11 +25,12 @@ pub enum RolloutState {
     RollingBack,
     RolledBack,
     Aborted,
-    /// Blocked by the deletion guard, an error in Git, a metric gate without data, or an image that cannot be pulled.
+    /// Blocked by the deletion guard, an error in Git, a metric gate without data, an image that cannot be pulled, or a
+    /// wave whose clusters have all left or are offline.
     Blocked,
     Paused,
     AwaitingApproval,
-    /// All waves have ended, but some clusters are offline, were skipped or cannot try the release.
+    /// All waves have ended, but some clusters are offline or suspended, were skipped or cannot try the release.
     Incomplete,
     Running,
     Succeeded,
@@ -64,7 +65,7 @@ pub struct RolloutSummary {
     pub state: RolloutState,
     /// The cause of the state; empty for `Succeeded`.
     pub message: String,
-    /// What the verdicts do not cover, and what a rollback has left.
+    /// What the verdicts do not cover, what a rollback has left, and what Git has changed since the rollout began.
     pub notes: Vec<String>,
     /// The wave that is running or has stopped the rollout; otherwise empty.
     pub wave: String,
@@ -148,21 +149,19 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let offline = &self.inputs.connectivity.offline;
         let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
         let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
+        let absent = super::verdicts::absent_names(self.fleet, self.bundle, AWAITED_CLUSTERS_MAX);
+        let unjudged = &self.availability.unjudged;
+        let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
+        notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
             commit: commit.unwrap_or_default().to_owned(),
             state,
             message,
-            notes: super::verdicts::notes(
-                self.fleet,
-                self.replica,
-                self.name,
-                self.bundle,
-                &self.availability.unjudged,
-            ),
+            notes,
             wave: wave.unwrap_or_default(),
-            awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).collect(),
+            awaited_clusters: if absent.is_empty() { awaited.take(AWAITED_CLUSTERS_MAX).collect() } else { absent },
             clusters: self.progress.all.len(),
             healthy_clusters: healthy,
             unrendered_clusters: unrendered,
@@ -238,7 +237,13 @@ impl<S: StatusSource> Summarizer<'_, S> {
             updating.min().filter(|number| self.progress.settled.contains(*number) || !bundle.has_goal(*number));
         let hold = behind.and_then(|number| describe_hold(fleet, replica, name, number));
         if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
-            return (RolloutState::Running, message);
+            let is_suspended = |number: u32| {
+                let at_hub = |cluster: &String| fleet.suspension(cluster, name).is_some();
+                bundle.suspended.contains(number) || fleet.names().get(&number).is_some_and(at_hub)
+            };
+            let state =
+                if updating.iter().all(is_suspended) { RolloutState::Incomplete } else { RolloutState::Running };
+            return (state, message);
         }
         let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
         let causes = causes.iter().filter(|(count, _)| *count > 0);
@@ -300,6 +305,10 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
         return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
     }
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle) {
+        let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
+        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, format!("{wave} {cause}"))));
+    }
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
         let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
         return Some((RolloutState::Blocked, format!("{hold}; if that lasts, {next}")));
@@ -309,6 +318,9 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
         return Some((RolloutState::Blocked, failures));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
+    if let Some(from) = bundle.promoted_from().filter(|_| bundle.stale && fleet.recovery().is_none()) {
+        return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
+    }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));
     let message = format!("{wave} {waiting}: `drover rollout approve {name}`");
@@ -334,8 +346,12 @@ fn wave_activity(
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
     let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis()));
     let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
-    let activity =
-        describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());
-    let message = soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group)));
+    let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline)
+        .or_else(|| describe_window_wait(inputs, bundle, rollout))
+        .unwrap_or_else(|| "is running".into());
+    let mut message = soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group)));
+    if let Some(queued) = bundle.queued.as_ref().filter(|_| !rollout.is_rollback) {
+        message = format!("{message}; commit {:.8} is queued", queued.commit);
+    }
     Some(with_review_notes(fleet, name, bundle, message))
 }

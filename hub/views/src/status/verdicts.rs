@@ -1,7 +1,7 @@
 //! Words the verdicts that are neither proof nor failure, and the notes on what a verdict does not cover.
 
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::{Bundle, Fleet, Turns};
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
@@ -61,6 +61,47 @@ pub(super) fn describe_undecided(
         false => with_more(format!("{cluster}, which went offline during its soak"), awaited.len() - 1),
     };
     Some(format!("is waiting for {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`"))
+}
+
+/// The clusters that have left or are offline, and without which the current wave has no evidence.
+fn absent(bundle: &Bundle) -> Option<&Turns> {
+    let rollout =
+        bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
+    rollout.turns.as_ref().filter(|turns| !turns.awaited.is_empty())
+}
+
+/// Whether the current wave waits for a cluster that is no longer in it.
+pub(super) fn has_left_wave(bundle: &Bundle, cluster: u32) -> bool {
+    absent(bundle).is_some_and(|turns| {
+        turns.awaited.contains(cluster) && (turns.departed.contains(cluster) || !bundle.goal.contains_key(&cluster))
+    })
+}
+
+/// The names that `drover rollout skip` takes for those clusters. One name stands for all that have left the fleet.
+pub(super) fn absent_names(fleet: &Fleet, bundle: &Bundle, max: usize) -> Vec<String> {
+    let Some(turns) = absent(bundle) else { return Vec::new() };
+    let known = turns.awaited.0.iter().filter_map(|cluster| fleet.names().get(&cluster));
+    let has_removed = turns.awaited.0.iter().any(|cluster| !fleet.names().contains_key(&cluster));
+    let removed = (has_removed && !turns.removed_name.is_empty()).then_some(&turns.removed_name);
+    known.chain(removed).take(max).cloned().collect()
+}
+
+/// Continues "wave NAME" with one of those clusters.
+pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let others = absent(bundle)?.awaited.0.len() - 1;
+    let Some(cluster) = absent_names(fleet, bundle, 1).pop() else {
+        return Some(format!(
+            "has no cluster left to test the release; to skip all soaks and gates, run `drover rollout expedite {name}`"
+        ));
+    };
+    let untested = "no cluster is left to test the release; to go on without that evidence,";
+    let (state, remedy) = match fleet.clusters().get(&cluster) {
+        None => ("has left the fleet", untested),
+        Some(known) if has_left_wave(bundle, known.number) => ("has left the wave", untested),
+        Some(_) => ("is offline", "reconnect it, or"),
+    };
+    let cause = with_more(format!("is waiting for {cluster}, which {state}"), others);
+    Some(format!("{cause}; {remedy} run `drover rollout skip {name} --cluster {cluster}`"))
 }
 
 /// Clusters whose reports are read for a rollout's notes. Most have the same ones.

@@ -24,6 +24,8 @@ pub enum Event {
     Viewed(Rc<Views>),
     /// Whether `may.rollouts` has ceased to offer the team's policies.
     PoliciesForbidden(bool),
+    /// Whether Prometheus has stopped answering.
+    MetricsDown(bool),
     BackedUp,
     /// The hub was lost, and restored from the last backup.
     Restored,
@@ -44,6 +46,11 @@ pub enum SiteChange {
     ResumedWorkload,
     /// The Deployment of `web` failed, whatever its tags.
     CrashedWorkload,
+    /// The spoke was started with `--observe`.
+    Observing,
+    StoppedObserving,
+    /// The spoke lost its connection, and opens a new one at once.
+    LostConnection,
 }
 
 /// An application's Deployment, as stored in a cluster.
@@ -75,6 +82,8 @@ pub struct Views {
     pub waits: Vec<WaitResult>,
     /// The messages of the candidates in `drover get stages`.
     pub candidates: Vec<String>,
+    /// The messages about bundles without a workload.
+    pub others: Vec<String>,
 }
 
 /// A row of `drover status`, with the hold that `drover explain` shows.
@@ -99,7 +108,7 @@ pub struct RolloutRow {
     pub state: &'static str,
     pub message: String,
     pub is_rollback: bool,
-    pub approved_waves: Vec<u32>,
+
     pub not_rolled_back: Vec<String>,
     /// The messages about single clusters.
     pub problems: Vec<String>,
@@ -118,6 +127,10 @@ impl Views {
     pub fn messages(&self) -> impl Iterator<Item = &String> {
         let holds = self.deployments.iter().map(|row| &row.message);
         let rollouts = self.rollouts.iter().flat_map(|row| row.problems.iter().chain([&row.message]));
-        holds.chain(rollouts).chain(self.waits.last().map(|wait| &wait.message)).chain(&self.candidates)
+        holds
+            .chain(rollouts)
+            .chain(self.waits.last().map(|wait| &wait.message))
+            .chain(&self.candidates)
+            .chain(&self.others)
     }
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::command::Verb;
-use super::git::Cluster;
-use super::past::{Condition, Delivery, Past, Period, Push, Run};
+use super::git::{App, Cluster};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Period, Push, Run};
 use super::setup::{Bundle, Wave};
 use super::{Rule, Verdict};
 
@@ -18,12 +18,59 @@ pub(super) const RULES: &[Rule] = &[
     ),
     Rule::Delivery("order", |past, delivery| if is_update(past, delivery) { order(past, delivery) } else { Ok(()) }),
     Rule::Delivery("freeze", freeze),
+    Rule::Delivery("window", window),
+    Rule::Delivery("added-approval", added_approval),
     Rule::Delivery("permitted-policy", permitted_policy),
 ];
 
 /// Guarantees 3 and 5 apply the same gates to rollbacks and first installs.
 fn is_update(past: &Past, delivery: &Delivery) -> bool {
     delivery.is_new && delivery.previous.is_some() && !past.was_pinned(delivery.bundle, past.now)
+}
+
+fn window(past: &Past, delivery: &Delivery) -> Verdict {
+    let Some(push) = past.commits_of(delivery).next().filter(|_| is_update(past, delivery)) else { return Ok(()) };
+    let is_closed =
+        |at: u64| past.trees_since(push).all(|tree| past.setup.is_window_closed(tree.labels(delivery.cluster), at));
+    let is_waived = past.was_ordered(delivery.bundle, push.at, Verb::expedites)
+        || past.was_all_at_once(delivery.bundle, push.at)
+        // Only its declaration gives a cluster a window.
+        || past.was(Condition::Undeclared(delivery.cluster), delivery.sent_after);
+    // The leader reads the clock at its ticks.
+    let earliest = delivery.sent_after.saturating_sub(LATENCY_MILLIS);
+    if !is_waived && delivery.undoes.is_none() && (earliest..past.now).step_by(1_000).chain([past.now]).all(is_closed) {
+        return Err(format!("{delivery} outside its maintenance window"));
+    }
+    Ok(())
+}
+
+/// An approval that a commit adds to the last wave gates it, unless that wave has begun.
+fn added_approval(past: &Past, delivery: &Delivery) -> Verdict {
+    let added = past.pushes.iter().find(|push| push.tree.has_added_approval);
+    let Some(added) = added.filter(|added| added.at < delivery.sent_after && is_update(past, delivery)) else {
+        return Ok(());
+    };
+    for_some_commit(past, delivery, |push| {
+        let is_of_commit = |run: &Run| past.commits_of(run).any(|other| other.number == push.number);
+        let is_last_wave = |run: &Run| past.setup.first_wave(past.labels(run.cluster)) == Wave::Rest;
+        let had_begun = past.runs_of(delivery.bundle).any(|run| {
+            (push.at..added.at + LATENCY_MILLIS).contains(&run.from) && is_last_wave(run) && is_of_commit(run)
+        });
+        let had_ended = past.shown(delivery.bundle).any(|shown| {
+            shown.at < added.at && shown.rollout.state == "done" && shown.rollout.commit == Some(push.number)
+        });
+        let approvals = past
+            .orders_for(delivery.bundle)
+            .filter(|order| order.at >= push.at && matches!(order.verb, Verb::Approve { .. }));
+        let is_approved = approvals.count() > usize::from(past.setup.approves_canary);
+        let applies = is_last_wave(delivery)
+            && past.is_steady(delivery.cluster, push.at)
+            && !past.was_all_at_once(delivery.bundle, push.at);
+        if applies && !had_begun && !had_ended && !is_approved {
+            return Err(format!("without the approval that c{:03} added", added.number));
+        }
+        Ok(())
+    })
 }
 
 /// Succeeds if any commit that explains the delivery passes. Otherwise it gives the objection to the newest.
@@ -47,12 +94,16 @@ pub(super) fn approval(past: &Past, delivery: &Delivery) -> Verdict {
     };
     let people: BTreeSet<u64> = approvals().map(|order| order.operator).collect();
     let has_enough_people = !past.setup.needs_two_people || people.len() >= 2;
-    let is_approved =
-        |index: u32| has_enough_people && approvals().any(|order| order.rollout.approved_waves.contains(&index));
+    // An approval that names no wave is for the first that lacks one.
+    let named = |index: u32| {
+        approvals().any(|order| matches!(order.verb, Verb::Approve { wave: Some(wave), .. } if wave >= index))
+    };
     for_some_commit(past, delivery, |push| {
         let own = wave_of(past, delivery, push);
-        for (index, wave) in (0..).zip(delivery.bundle.waves()) {
-            if *wave <= own && past.setup.needs_approval(*wave) && !is_approved(index) {
+        let gates =
+            (0..).zip(delivery.bundle.waves()).filter(|(_, wave)| **wave <= own && past.setup.needs_approval(**wave));
+        for (earlier, (index, wave)) in gates.enumerate().filter(|_| !past.was_all_at_once(delivery.bundle, push.at)) {
+            if !has_enough_people || approvals().count() <= earlier && !named(index) {
                 return Err(format!("without the approval of wave {wave:?}"));
             }
         }
@@ -87,7 +138,11 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
     let revision = push.tree.revision(bundle.app, cluster);
     // A wave goes on without a site whose dependency is unavailable.
     let needed = super::isolation::dependencies(past, cluster, bundle.app);
-    needed.into_iter().chain([cluster]).all(|cluster| past.is_steady(cluster, since))
+    // So it does without a new site in which the finished release of the dependency has failed.
+    let is_broken = |other: &Cluster| past.runs_in(other, App::Db).next().is_some_and(|first| !first.is_healthy());
+    let cannot_install = past.current(cluster, bundle.app).is_none() && needed.iter().any(is_broken);
+    !cannot_install
+        && needed.into_iter().chain([cluster]).all(|cluster| past.is_steady(cluster, since))
         && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
 }
@@ -111,14 +166,22 @@ fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster
         && !past.was(Condition::HubPaused, push.at)
         && !past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
     let is_store = |run: &&Run| past.setup.first_wave(past.labels(run.cluster)) == Wave::Canary;
-    let first =
-        past.runs_of(bundle).filter(is_store).find(|run| run.from >= push.at && past.tried_from(run) == run.from)?;
+    // A store that was already broken gives no evidence, so the wave takes another.
+    let stays_broken = |run: &Run| {
+        !run.is_healthy()
+            && past.runs_in(run.cluster, bundle.app).any(|left| left.until == run.from && !left.is_healthy())
+    };
+    let tries = |run: &&Run| run.from >= push.at && past.tried_from(run) == run.from && !stays_broken(run);
+    let first = past.runs_of(bundle).filter(is_store).find(tries)?;
     let is_of_commit = past.commits_of(first).next()?.number == push.number;
     (is_undisturbed && is_of_commit && first.cluster != delivery.cluster).then_some(first.cluster)
 }
 
 /// The clusters that were certainly in an earlier wave for the commit.
 pub(super) fn earlier_clusters(past: &Past, delivery: &Delivery, push: &Push) -> Vec<Cluster> {
+    if past.was_all_at_once(delivery.bundle, push.at) {
+        return Vec::new();
+    }
     let own = wave_of(past, delivery, push);
     let by_labels = if past.setup.takes_canary { own.min(Wave::Canary) } else { own };
     let is_earlier = |cluster: &Cluster| {
@@ -151,7 +214,9 @@ fn freeze(past: &Past, delivery: &Delivery) -> Verdict {
             && scope.covers(delivery.cluster, past.labels(delivery.cluster))
             && !past.was_ordered(delivery.bundle, period.from, |verb| verb == Verb::ExpediteThroughFreeze)
     };
-    if delivery.is_new && delivery.undoes.is_none() && past.periods.iter().any(holds) {
+    // A spoke that stops observing applies what it has without asking the hub.
+    let is_assigned_now = !delivery.has_just_stopped_observing(past);
+    if delivery.is_new && delivery.undoes.is_none() && is_assigned_now && past.periods.iter().any(holds) {
         return Err(format!("{delivery} during a freeze"));
     }
     Ok(())

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use super::setup::Bundle;
 
 pub type Cluster = &'static str;
+pub type Region = &'static str;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum App {
     Web,
     Db,
@@ -23,7 +26,7 @@ impl App {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Env {
     Dev,
     Staging,
@@ -43,10 +46,11 @@ impl Env {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct Labels {
     pub env: Env,
-    pub region: &'static str,
+    pub region: Region,
     pub is_canary: bool,
 }
 
@@ -56,11 +60,12 @@ impl Labels {
 }
 
 /// The clusters that a variable or a freeze applies to, from the lowest precedence to the highest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub enum Scope {
     Fleet,
     Env(Env),
-    Region(&'static str),
+    Region(Region),
     Cluster(Cluster),
 }
 
@@ -77,12 +82,25 @@ impl Scope {
 }
 
 /// Where a workload with a tag becomes healthy.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Quality {
     #[default]
     Good,
     BadInStores,
     Bad,
+    /// Healthy, but it fails the metric gates.
+    Slow,
+    /// Healthy, but it keeps [`REMOTE_STORE`] from opening connections.
+    CutsOff,
+}
+
+pub const REMOTE_STORE: Cluster = "store3";
+
+/// The two tags of a workload, each of which has an ImagePolicy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Image {
+    Manifest,
+    Default,
 }
 
 /// An image tag, named after the commit that introduced it.
@@ -96,7 +114,8 @@ impl Tag {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let commit = text.strip_prefix('v')?.split('-').next()?.parse().ok()?;
-        let tags = [Quality::Good, Quality::BadInStores, Quality::Bad].map(|quality| Self { commit, quality });
+        let tags = [Quality::Good, Quality::BadInStores, Quality::Bad, Quality::Slow, Quality::CutsOff]
+            .map(|quality| Self { commit, quality });
         tags.into_iter().find(|tag| tag.to_string() == text)
     }
 }
@@ -107,6 +126,8 @@ impl fmt::Display for Tag {
             Quality::Good => "",
             Quality::BadInStores => "-bad-in-stores",
             Quality::Bad => "-bad",
+            Quality::Slow => "-slow",
+            Quality::CutsOff => "-cuts-off",
         };
         write!(f, "v{}{suffix}", self.commit)
     }
@@ -125,10 +146,21 @@ impl Revision {
     #[must_use]
     pub fn is_healthy_in(self, cluster: Cluster) -> bool {
         [self.manifest, self.variable].iter().all(|tag| match tag.quality {
-            Quality::Good => true,
+            Quality::Good | Quality::Slow => true,
+            Quality::CutsOff => cluster != REMOTE_STORE,
             Quality::BadInStores => !cluster.starts_with("store"),
             Quality::Bad => false,
         })
+    }
+
+    #[must_use]
+    pub fn has(self, quality: Quality) -> bool {
+        self.manifest.quality == quality || self.variable.quality == quality
+    }
+
+    #[must_use]
+    pub fn cuts_off(self, cluster: Cluster) -> bool {
+        self.has(Quality::CutsOff) && cluster == REMOTE_STORE
     }
 }
 
@@ -162,7 +194,18 @@ pub struct Tree {
     /// How often the bundle that deploys `web` to production was renamed.
     pub renames: u32,
     pub freeze: Option<Freeze>,
+    /// Whether the last of those renames lacks `replaces`, as when a folder under `folders` is renamed.
+    pub is_folder_renamed: bool,
+    /// Whether the ConfigMap `assets` has moved from `web` to the bundle [`EXTRAS`].
+    pub is_split: bool,
+    /// Whether the last wave has been given an approval.
+    pub has_added_approval: bool,
+    /// Whether the policy of the bundles without stages is `waves: [{}]`.
+    pub is_all_at_once: bool,
 }
+
+/// A bundle without a workload. The rules do not judge its rows in the views.
+pub const EXTRAS: &str = "extras";
 
 impl Tree {
     #[must_use]
@@ -215,6 +258,8 @@ pub struct Commit {
     /// The numbers of the earlier commits on its branch, oldest first.
     pub ancestors: Vec<usize>,
     pub subject: String,
+    /// Set if the hub made the commit.
+    pub updated_image: Option<Image>,
     pub tree: Tree,
 }
 

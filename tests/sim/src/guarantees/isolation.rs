@@ -4,9 +4,9 @@
 
 use super::command::Verb;
 use super::event::{DeploymentRow, Views};
-use super::git::{App, Cluster, Labels};
-use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Run};
-use super::setup::{Bundle, Dependency, SOAK_MILLIS};
+use super::git::{App, Cluster, Env, Labels};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
+use super::setup::{Bundle, DAY_MILLIS, Dependency, SOAK_MILLIS};
 use super::{Rule, Verdict, gates};
 
 pub(super) const RULES: &[Rule] = &[
@@ -16,13 +16,14 @@ pub(super) const RULES: &[Rule] = &[
     Rule::Views("held-by-other", missing_value_holds_one_cluster),
     Rule::Views("false-failure", good_release_does_not_fail),
     Rule::Delivery("dependency", waits_for_dependency),
+    Rule::Views("lab-waits", windows_do_not_hold_the_lab),
 ];
 
 /// Enough for a first install, even if it takes its turn behind other new clusters.
 const INSTALL_MILLIS: u64 = 3 * SOAK_MILLIS;
 
 fn first_install_gets_what_passed(past: &Past, delivery: &Delivery) -> Verdict {
-    if delivery.previous.is_some() || !delivery.is_new {
+    if delivery.previous.is_some() || !delivery.is_new || delivery.is_first_observed(past) {
         return Ok(());
     }
     let verdict = gates::approval(past, delivery).and(gates::order(past, delivery));
@@ -52,6 +53,8 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
         return Ok(());
     }
+    // A new store waits for its first window, and may have to wait for a slot there.
+    let since = if past.setup.has_windows { since.saturating_sub(DAY_MILLIS) } else { since };
     for cluster in past.clusters.iter().copied().filter(|cluster| past.is_steady(cluster, since)) {
         for app in past.setup.apps() {
             let bundle = past.setup.bundle(*app, past.labels(cluster).env);
@@ -59,25 +62,40 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                 |other| past.current(other, App::Db).is_some_and(Run::is_healthy) && past.is_steady(other, since);
             // A restored hub cannot know whether the release in its backup has been withdrawn since.
             let is_unknown = |row: &DeploymentRow| {
-                row.cluster == cluster && row.hold == Some("recovery") && !past.restores.is_empty()
+                row.cluster == cluster
+                    && Bundle::named(&row.bundle) == bundle
+                    && row.hold == Some("recovery")
+                    && !past.restores.is_empty()
             };
-            // Its peers' revision changed only clusters before the approval, so no two people have approved it.
+            // Its peers' revision changed only clusters before the approval, so no two people have approved it. Or a
+            // restore has lost the record that they did.
             let lacks_people = || {
                 let latest = past.runs_of(bundle).filter(|run| past.has_succeeded(run) && run.from < since).last();
                 past.setup.needs_two_people
-                    && latest.is_some_and(|run| !past.setup.is_behind_every_approval(past.labels(run.cluster)))
+                    && latest.is_some_and(|run| {
+                        !past.setup.is_behind_every_approval(past.labels(run.cluster))
+                            || past.is_forgotten(run.from)
+                            || past.orders_for(bundle).any(|order| {
+                                matches!(order.verb, Verb::Approve { .. })
+                                    && order.at > run.from
+                                    && past.is_forgotten(order.at)
+                            })
+                    })
             };
             if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
                 || views.deployments.iter().any(is_unknown)
                 || lacks_people()
+                || past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle)
                 || past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster))
                 || !dependencies(past, cluster, *app).into_iter().all(is_ready)
             {
                 continue;
             }
             // A peer that a rollback could not restore runs a withdrawn release.
-            let is_stranded =
-                |peer: &str| views.rollouts.iter().flat_map(|row| &row.not_rolled_back).any(|name| name == peer);
+            let is_stranded = |peer: &str| {
+                let own = views.rollouts.iter().filter(|row| Bundle::named(&row.bundle) == bundle);
+                own.flat_map(|row| &row.not_rolled_back).any(|name| name == peer)
+            };
             let mut peers =
                 past.members(bundle).filter(|peer| !is_stranded(peer)).filter_map(|peer| past.current(peer, *app));
             if let Some(peer) = peers.find(|run| {
@@ -89,6 +107,31 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                     peer.cluster
                 ));
             }
+        }
+    }
+    Ok(())
+}
+
+/// A rollout in which only stores are left, all outside their windows, does not keep the next commit from the lab.
+fn windows_do_not_hold_the_lab(past: &Past, views: &Views) -> Verdict {
+    let since = past.now.saturating_sub(INSTALL_MILLIS);
+    let is_calm = past.clusters.iter().all(|cluster| past.is_steady(cluster, since)) && !past.had_freeze(since);
+    if !is_calm || past.setup.db.is_some() || past.pushes.iter().any(|push| push.at > since) {
+        return Ok(());
+    }
+    for row in views.rollouts.iter().filter(|row| row.status == "running" && !row.is_rollback) {
+        let bundle = Bundle::named(&row.bundle);
+        let is_idle = past.runs_of(bundle).all(|run| run.from < since && (run.is_healthy() || run.until < since));
+        let holds = || views.deployments.iter().filter(|held| held.bundle == row.bundle);
+        let is_left_waiting = |cluster: &Cluster| {
+            past.labels(cluster).env != Env::Prod
+                && past.current(cluster, App::Web).is_some()
+                && !past.runs_head(cluster, App::Web)
+        };
+        let waits_for_windows = holds().any(|held| held.hold == Some("window"))
+            && holds().all(|held| matches!(held.hold, None | Some("window" | "wave")));
+        if let Some(lab) = past.members(bundle).find(is_left_waiting).filter(|_| is_idle && waits_for_windows) {
+            return Err(format!("{lab} lacks the head of {}, whose rollout only waits for windows", row.bundle));
         }
     }
     Ok(())
@@ -106,7 +149,13 @@ fn missing_value_holds_one_cluster(past: &Past, views: &Views) -> Verdict {
 fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
     for row in &views.rollouts {
         let bundle = Bundle::named(&row.bundle);
-        let has_failed = row.state == "failed" || row.is_rollback && !past.was_pinned(bundle, 0);
+        // Both sides of a transfer go back together.
+        let owner = |push: &Push| push.tree.content(App::Web).has_config_map;
+        let transfer = past.pushes.iter().find(|push| owner(push) != owner(&past.pushes[0]));
+        let follows = transfer.is_some_and(|transfer| {
+            past.clusters.iter().any(|cluster| past.may_have_gone_back(past.partner(bundle.app, cluster), transfer.at))
+        });
+        let has_failed = row.state == "failed" || row.is_rollback && !past.was_pinned(bundle, 0) && !follows;
         if has_failed && !past.had_failure(bundle, 0) {
             return Err(format!("{} failed, although all its workloads were healthy: {}", row.bundle, row.message));
         }

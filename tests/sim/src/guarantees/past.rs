@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::command::Verb;
 use super::event::{RolloutRow, Views};
-use super::git::{App, Cluster, Commit, Labels, Revision, Scope, Tree};
+use super::git::{App, Cluster, Commit, Labels, Quality, Revision, Scope, Tree};
 use super::setup::{Bundle, Setup};
 
 /// The longest time from the hub's decision to the change in a reachable cluster.
@@ -57,11 +57,18 @@ pub(super) struct Run {
 
     /// If the cluster went back to this revision, the first commit of the one that it left.
     pub(super) undoes: Option<usize>,
+    /// Whether the spoke went back by itself, because it could not reach the hub.
+    pub(super) is_site_revert: bool,
 }
 
 impl Run {
     pub(super) fn is_healthy(&self) -> bool {
         self.revision.is_healthy_in(self.cluster)
+    }
+
+    /// Whether a rollout must take it for a failure.
+    pub(super) fn fails(&self) -> bool {
+        !self.is_healthy() || self.revision.has(Quality::Slow)
     }
 }
 
@@ -75,6 +82,18 @@ pub(super) struct Delivery {
     pub(super) is_new: bool,
     /// The earliest time at which the hub may have sent it. A spoke can keep an assignment waiting.
     pub(super) sent_after: u64,
+}
+
+impl Delivery {
+    /// Whether a cluster applies the first release of a bundle because it has just stopped observing.
+    pub(super) fn is_first_observed(&self, past: &Past) -> bool {
+        self.has_just_stopped_observing(past) && past.is_in_first_rollout(self.bundle)
+    }
+
+    pub(super) fn has_just_stopped_observing(&self, past: &Past) -> bool {
+        self.previous.is_none()
+            && past.was(Condition::Observing(self.cluster), past.now.saturating_sub(2 * LATENCY_MILLIS))
+    }
 }
 
 impl Deref for Delivery {
@@ -116,6 +135,9 @@ pub(super) enum Condition {
     Frozen(Scope),
     FrozenInGit(Scope),
     PoliciesForbidden,
+    MetricsDown,
+    Observing(Cluster),
+    AllAtOnce,
     /// With the number at the end of the name, because each name of a renamed bundle has its own pin.
     Pinned(Bundle, Option<u32>),
     /// From a restore until `drover hub resume`.
@@ -233,10 +255,42 @@ impl Past {
         })
     }
 
+    /// Whether a bundle has had `waves: [{}]` since `from`.
+    pub(super) fn was_all_at_once(&self, bundle: Bundle, from: u64) -> bool {
+        bundle.stage.is_none() && self.was(Condition::AllAtOnce, from)
+    }
+
+    /// Whether an operator has rolled back a bundle that this one has exchanged objects with, or that bundle may have failed.
+    pub(super) fn may_follow_rollback(&self, delivery: &Delivery) -> bool {
+        let Some(previous) = delivery.previous else { return false };
+        let owner = |commit: &Commit| commit.tree.content(App::Web).has_config_map;
+        let Some(target) = self.commits_of(delivery).next() else { return false };
+        let left = self.commits_of(&previous).next().map_or(0, |push| push.number);
+        let crosses_transfer =
+            self.pushes.iter().take(left + 1).skip(target.number).any(|push| owner(push) != owner(target));
+        crosses_transfer && self.may_have_gone_back(self.partner(delivery.bundle.app, delivery.cluster), previous.from)
+    }
+
+    /// Whether no rollout has ended since the bundle got its name. A folder that is renamed without `replaces` starts anew.
+    pub(super) fn is_in_first_rollout(&self, bundle: Bundle) -> bool {
+        let tree = &self.head.tree;
+        let is_own = |name: &String| !tree.is_folder_renamed || *name == tree.name(bundle);
+        !self.shown(bundle).any(|shown| is_own(&shown.rollout.bundle) && shown.rollout.state == "done")
+    }
+
+    /// The bundle that an application exchanges its ConfigMap with in a cluster.
+    pub(super) fn partner(&self, app: App, cluster: Cluster) -> Bundle {
+        self.setup.bundle(if app == App::Web { App::Db } else { App::Web }, self.labels(cluster).env)
+    }
+
+    pub(super) fn may_have_gone_back(&self, bundle: Bundle, from: u64) -> bool {
+        self.was_pinned(bundle, from) || self.setup.rolls_back && self.had_failure(bundle, from)
+    }
+
     /// Whether a cluster has been reachable, declared and unchanged since `from`.
     pub(super) fn is_steady(&self, cluster: Cluster, from: u64) -> bool {
-        use Condition::{Joined, Offline, Relabelled, Suspended, SuspendedOnSite, Undeclared};
-        let disturbances = [Offline, Suspended, SuspendedOnSite, Undeclared, Joined, Relabelled];
+        use Condition::{Joined, Observing, Offline, Relabelled, Suspended, SuspendedOnSite, Undeclared};
+        let disturbances = [Offline, Suspended, SuspendedOnSite, Undeclared, Joined, Relabelled, Observing];
         disturbances.iter().all(|condition| !self.was(condition(cluster), from))
     }
 
@@ -249,7 +303,7 @@ impl Past {
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
         let is_lost =
             |cluster| self.was(Condition::Offline(cluster), from) || self.was(Condition::Crashed(cluster), from);
-        self.runs_of(bundle).any(|run| run.until >= from && (!run.is_healthy() || is_lost(run.cluster)))
+        self.runs_of(bundle).any(|run| run.until >= from && (run.fails() || is_lost(run.cluster)))
             || self.members(bundle).any(is_lost)
     }
 

@@ -8,7 +8,7 @@
 use super::command::Verb;
 use super::event::Views;
 use super::gates::{earlier_clusters, for_some_commit, required_stage};
-use super::git::{App, Cluster, Revision, Tag};
+use super::git::{App, Cluster, Env, Quality, Revision, Tag, Tree};
 use super::past::{Condition, Delivery, Past, Push, Run};
 use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Rule, Verdict};
@@ -16,6 +16,7 @@ use super::{Rule, Verdict};
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stage-proof", stage_proof),
     Rule::Delivery("wave-proof", wave_proof),
+    Rule::Delivery("emptied-wave", emptied_wave_proves_nothing),
     Rule::Views("untried", success_needs_pods),
 ];
 
@@ -64,10 +65,33 @@ fn wave_proof(past: &Past, delivery: &Delivery) -> Verdict {
     Ok(())
 }
 
+/// A lab that leaves its wave before the release has proven itself there does not open the way to the stores.
+fn emptied_wave_proves_nothing(past: &Past, delivery: &Delivery) -> Verdict {
+    let bundle = delivery.bundle;
+    let is_lab = |push: &Push, cluster: Cluster| push.tree.labels(cluster).env != Env::Prod;
+    for tag in new_tags(past, delivery).into_iter().filter(|_| bundle.stage.is_none() && delivery.previous.is_some()) {
+        let push = &past.pushes[tag.commit];
+        let is_overridden = past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
+        // Another release, a rename or a restore starts a rollout that never had the lab.
+        let is_same_rollout = !past.was(Condition::HubPaused, push.at)
+            && past
+                .trees_since(push)
+                .all(|tree| Tree { clusters: push.tree.clusters.clone(), ..tree.clone() } == push.tree);
+        let lab = past.runs_of(bundle).find(|run| has_tag(run.revision, tag) && is_lab(push, run.cluster));
+        if let Some(lab) = lab.filter(|_| is_same_rollout && !is_overridden && !past.was_all_at_once(bundle, push.at))
+            && past.trees_since(push).all(|tree| tree.labels(delivery.cluster).env == Env::Prod)
+            && !past.runs_of(bundle).any(|run| proves(past, run, tag))
+        {
+            return Err(format!("{delivery}, although {tag} has not proven itself in {}", lab.cluster));
+        }
+    }
+    Ok(())
+}
+
 /// The delivered tags that the cluster has never run.
 fn new_tags(past: &Past, delivery: &Delivery) -> Vec<Tag> {
     let has_run = |tag| past.runs_in(delivery.cluster, delivery.bundle.app).any(|run| has_tag(run.revision, tag));
-    let is_explained = past.commits_of(delivery).next().is_some();
+    let is_explained = past.commits_of(delivery).next().is_some() && !delivery.is_first_observed(past);
     let tags = [delivery.revision.manifest, delivery.revision.variable];
     tags.into_iter().filter(|tag| is_explained && !has_run(*tag)).collect()
 }
@@ -85,7 +109,20 @@ fn is_due(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push, tag: Tag) 
 
 fn proves(past: &Past, run: &Run, tag: Tag) -> bool {
     let is_expedited = || past.was_ordered(run.bundle, past.pushes[tag.commit].at, Verb::expedites);
-    has_tag(run.revision, tag) && run.is_healthy() && (has_soaked(past, run) || is_expedited())
+    // An operator can accept a failed gate.
+    let is_accepted = || past.was_ordered(run.bundle, run.from, |verb| verb == Verb::Resume);
+    let has_passed = || has_soaked(past, run) && (is_measured(past, run) || is_accepted());
+    has_tag(run.revision, tag) && run.is_healthy() && (has_passed() || is_expedited())
+}
+
+/// Whether a metric gate can have passed at the end of the run's soak.
+fn is_measured(past: &Past, run: &Run) -> bool {
+    let is_blind = past.periods.iter().any(|period| {
+        period.condition == Condition::MetricsDown
+            && period.from < run.from + SOAK_MILLIS
+            && period.until >= run.until.min(past.now)
+    });
+    !past.setup.has_metric_gates || !is_blind && !run.revision.has(Quality::Slow)
 }
 
 fn has_soaked(past: &Past, run: &Run) -> bool {

@@ -2,13 +2,18 @@
 
 use super::command::{Command, Verb};
 use super::event::{Exchange, Views};
-use super::past::{Condition, Delivery, Order, Past, Run};
-use super::setup::Bundle;
+use super::git::Quality;
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Order, Past, Period, Run};
+use super::setup::{Bundle, DEADLINE_MILLIS};
 use super::{Rule, Verdict, gates};
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("rollback-target", gives_only_what_ran_or_passed),
     Rule::Delivery("back-unasked", goes_back_only_when_asked),
+    Rule::Delivery("rollback-reach", moves_only_what_the_failure_reached),
+    Rule::Delivery("rollback-last", returns_to_the_last_good_revision),
+    Rule::Delivery("rollback-order", restores_failing_clusters_first),
+    Rule::Delivery("failed-there", gives_nothing_that_failed_there),
     Rule::Views("rollback-moves", moves_a_cluster),
     Rule::Views("rollback-names", names_the_others),
     Rule::Answer("rollback-history", keeps_the_way_back),
@@ -23,8 +28,106 @@ fn gives_only_what_ran_or_passed(past: &Past, delivery: &Delivery) -> Verdict {
         .map_err(|reason| format!("in a rollback, {reason}"))
 }
 
+/// The run that an automatic rollback ends with this delivery.
+fn undone_automatically(past: &Past, delivery: &Delivery) -> Option<Run> {
+    let previous = delivery.previous.filter(|_| delivery.undoes.is_some() && past.setup.rolls_back)?;
+    let names_commit = |verb| matches!(verb, Verb::Hotfix(_) | Verb::Approve { commit: Some(_), .. });
+    let is_ordered = past.was_pinned(delivery.bundle, previous.from)
+        || past.was_ordered(delivery.bundle, previous.from, names_commit);
+    (!is_ordered && !delivery.is_site_revert && !past.may_follow_rollback(delivery)).then_some(previous)
+}
+
+/// Whether a run can have failed a rollout.
+fn may_have_failed(past: &Past, run: &Run) -> bool {
+    let is_disturbed = |period: &Period| {
+        [Condition::Offline(run.cluster), Condition::Crashed(run.cluster)].contains(&period.condition)
+            && period.from <= run.until
+            && period.until >= run.from
+    };
+    // A gate measures a whole wave.
+    let is_beside_slow = || {
+        past.runs_of(run.bundle)
+            .any(|other| other.revision.has(Quality::Slow) && other.from <= run.until && other.until >= run.from)
+    };
+    run.fails() || past.periods.iter().any(is_disturbed) || is_beside_slow()
+}
+
+fn moves_only_what_the_failure_reached(past: &Past, delivery: &Delivery) -> Verdict {
+    let Some(previous) = undone_automatically(past, delivery) else { return Ok(()) };
+    let own = past.commits_of(&previous).next().map_or(0, |push| push.number);
+    let is_cause = |run: &Run| {
+        let failed = past.commits_of(run).next().map_or(0, |push| push.number);
+        // A release can be made of several commits, such as those that a stage has passed over.
+        let is_same_release =
+            previous.from >= past.pushes[failed].at && past.commits_of(&previous).any(|push| push.number == failed);
+        run.until >= previous.from && may_have_failed(past, run) && (failed <= own || is_same_release)
+    };
+    if past.runs_of(delivery.bundle).any(is_cause) {
+        return Ok(());
+    }
+    Err(format!("{delivery} in an automatic rollback, although the failed release never reached it"))
+}
+
+fn returns_to_the_last_good_revision(past: &Past, delivery: &Delivery) -> Verdict {
+    let Some(previous) = undone_automatically(past, delivery) else { return Ok(()) };
+    let bundle = delivery.bundle;
+    let Some(last) = past.runs_in(delivery.cluster, bundle.app).nth_back(1).filter(|last| last.bundle == bundle) else {
+        return Ok(());
+    };
+    // A failure or an operator may have withdrawn it, wherever that happened.
+    let is_withdrawn = past.was_ordered(bundle, last.from, |verb| matches!(verb, Verb::Abort | Verb::RollBack(_)))
+        || past
+            .runs_of(bundle)
+            .any(|run| may_have_failed(past, run) && run.from < previous.from && run.until >= last.from);
+    let has_worked = past.tried_from(last).saturating_add(3 * LATENCY_MILLIS) <= last.until
+        && past.is_steady(delivery.cluster, last.from);
+    if has_worked && !is_withdrawn && !past.was(Condition::HubPaused, last.from) && delivery.revision != last.revision {
+        return Err(format!("{delivery} in an automatic rollback, although it last ran {}", last.revision));
+    }
+    Ok(())
+}
+
+fn restores_failing_clusters_first(past: &Past, delivery: &Delivery) -> Verdict {
+    let Some(previous) = undone_automatically(past, delivery).filter(|run| !run.is_healthy()) else { return Ok(()) };
+    let is_earlier =
+        |run: &&Run| run.undoes == delivery.undoes && run.from > previous.from && run.from + LATENCY_MILLIS < past.now;
+    let was_healthy =
+        |run: &&Run| past.runs_in(run.cluster, run.bundle.app).any(|left| left.until == run.from && left.is_healthy());
+    let is_free = past.is_steady(delivery.cluster, previous.from)
+        && !past.was(Condition::HubPaused, previous.from)
+        && !past.was_ordered(delivery.bundle, previous.from, |verb| {
+            matches!(verb, Verb::Pause | Verb::Abort | Verb::Skip(_))
+        });
+    match past.runs_of(delivery.bundle).filter(is_earlier).find(was_healthy).filter(|_| is_free) {
+        Some(run) => Err(format!("{delivery} in an automatic rollback, after the healthy {}", run.cluster)),
+        None => Ok(()),
+    }
+}
+
+fn gives_nothing_that_failed_there(past: &Past, delivery: &Delivery) -> Verdict {
+    let is_rollback = delivery.undoes.is_some() || past.was_pinned(delivery.bundle, past.now);
+    let has_failed = |run: &&Run| {
+        let has_missed_deadline =
+            past.tried_from(run).saturating_add(DEADLINE_MILLIS + 3 * LATENCY_MILLIS) <= run.until;
+        run.revision == delivery.revision
+            && run.bundle == delivery.bundle
+            && !run.is_healthy()
+            && (has_missed_deadline || run.revision.cuts_off(run.cluster))
+            && !past.was(Condition::HubPaused, run.from)
+    };
+    let failed = past.runs_in(delivery.cluster, delivery.bundle.app).rfind(has_failed);
+    let is_retried = |run: &Run| past.was_ordered(delivery.bundle, run.from, |verb| matches!(verb, Verb::Retry(_)));
+    match failed.filter(|run| is_rollback && !delivery.is_site_revert && !is_retried(run)) {
+        Some(_) => Err(format!("{delivery} in a rollback, although it had failed there")),
+        None => Ok(()),
+    }
+}
+
 fn goes_back_only_when_asked(past: &Past, delivery: &Delivery) -> Verdict {
-    let Some(undone) = delivery.undoes else { return Ok(()) };
+    let Some(undone) = delivery.undoes.filter(|_| !delivery.is_site_revert && !past.may_follow_rollback(delivery))
+    else {
+        return Ok(());
+    };
     let since = past.pushes[undone].at;
     let names_commit = |verb| match verb {
         Verb::Hotfix(commit) | Verb::Approve { commit: Some(commit), .. } => {
@@ -77,7 +180,7 @@ fn names_the_others(past: &Past, views: &Views) -> Verdict {
             if run.bundle == order.bundle
                 && was_installed
                 && !is_back
-                && !order.answer.contains(cluster)
+                && !order.answer.split("warning: ").skip(1).any(|warning| warning.contains(cluster))
                 && !row.not_rolled_back.iter().any(|name| name == cluster)
             {
                 return Err(format!("the rollback of {} neither restores nor names {cluster}", row.bundle));

@@ -1,11 +1,18 @@
 //! The parts of a team's repository that stay the same for a whole history: its applications, stages and waves.
 
+use serde::{Deserialize, Serialize};
+
 use super::git::{App, Env, Labels};
 
 pub const SOAK_MILLIS: u64 = 20_000;
 pub const DEADLINE_MILLIS: u64 = 40_000;
+/// Each maintenance window opens once in this time, for a minute.
+pub const DAY_MILLIS: u64 = 240_000;
+/// The wall-clock time at which a history begins.
+pub const START_UNIX_MILLIS: u64 = 1_700_000_000_000;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Setup {
     pub web: Layout,
     pub db: Option<Layout>,
@@ -23,9 +30,19 @@ pub struct Setup {
     pub has_store_ids: bool,
     /// Whether the applications are charts that get the cluster's name as a late variable.
     pub has_late_values: bool,
+    /// Whether the applications are charts that generate a password for each cluster.
+    pub has_generated_values: bool,
+    /// Whether the waves of production have `windows: cluster`. Each region has its own time zone.
+    pub has_windows: bool,
+    /// Whether the waves with a soak have a metric gate.
+    pub has_metric_gates: bool,
+    /// `revertIfCutOff`, with a failure budget of half a wave.
+    pub reverts_at_site: bool,
+    /// Whether `web` has a ConfigMap that the team can split off into a bundle of its own.
+    pub has_assets: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Layout {
     /// One bundle for each environment, linked by `promotedFrom`.
     #[default]
@@ -34,7 +51,7 @@ pub enum Layout {
     Plain,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dependency {
     UntilCurrent,
     /// A site is one environment in one region.
@@ -105,6 +122,14 @@ impl Setup {
             Wave::Canary => self.approves_canary,
             Wave::Rest => self.approves_rest,
         }
+    }
+
+    /// Whether a cluster with these labels is outside its maintenance window. The clocks in the region `us` are three and a
+    /// half hours behind, which shifts its window by two minutes.
+    #[must_use]
+    pub fn is_window_closed(&self, labels: Labels, at_millis: u64) -> bool {
+        let minute = (START_UNIX_MILLIS + at_millis) % DAY_MILLIS / 60_000;
+        self.has_windows && labels.env == Env::Prod && minute != if labels.region == "us" { 2 } else { 0 }
     }
 
     /// Whether a cluster with these labels certainly gets nothing before all approvals.

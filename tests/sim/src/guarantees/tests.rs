@@ -64,7 +64,7 @@ impl Story {
     }
 
     fn push(mut self, tree: Tree, ancestors: Vec<usize>) -> Self {
-        let commit = Commit { number: self.trees.len(), ancestors, subject: String::new(), tree: tree.clone() };
+        let commit = Commit { number: self.trees.len(), ancestors, tree: tree.clone(), ..Commit::default() };
         self.trees.push(tree);
         self.then(Event::Pushed(Rc::new(commit)))
     }
@@ -106,7 +106,7 @@ impl Story {
             operator: 0,
             answer: answer.map(str::to_owned).map_err(str::to_owned),
             is_suggested: verb == Verb::APPROVE,
-            rollout: Some(RolloutRow { approved_waves: vec![0], ..production(commit, "running") }),
+            rollout: Some(production(commit, "running")),
         }))
     }
 
@@ -187,7 +187,10 @@ fn a_withdrawn_release_needs_an_operator() {
     let aborted = Story::past_canary().steer(Verb::Abort, 1);
     aborted.clone().deploy("store2", 1).breaks(&["stopped"]);
     aborted.steer(Verb::Retry(None), 1).deploy("store2", 1).passes();
-    Story::past_canary().push(first_tree(&Setup::default()), vec![0]).deploy("store2", 1).breaks(&["force-pushed"]);
+    Story::past_canary()
+        .push(first_tree(&Setup::default()), vec![0])
+        .deploy("store2", 1)
+        .breaks(&["reverted", "force-pushed"]);
 }
 
 #[test]
@@ -247,4 +250,35 @@ fn success_means_deployed() {
     story.clone().view(success.clone()).then(Event::Ended).breaks(&["wait", "convergence"]);
     story.deploy("store3", 1).view(success).then(Event::Ended).passes();
     Story::pending().answer(Verb::APPROVE, 1, Err("no wave is waiting")).breaks(&["advice-refused"]);
+}
+
+#[test]
+fn a_reverted_change_needs_a_new_approval() {
+    let story = Story::past_canary().push(first_tree(&Setup::default()), vec![0, 1]);
+    story.clone().deploy("store2", 1).breaks(&["reverted"]);
+    story.answer(Verb::APPROVE, 1, Ok("approved; a later commit reverts it")).deploy("store2", 1).passes();
+}
+
+/// Commit 1 has reached the canary of a bundle without stages, and commit 2 has failed in the lab.
+fn failed_in_the_lab() -> Story {
+    let story = Story::with(Setup { web: Layout::Plain, rolls_back: true, ..Setup::default() }).edit(Edit::ReleaseAll);
+    let story = story.deploy("dev", 1).deploy("stg", 1).soak().deploy("store1", 1).soak();
+    story.edit(Edit::Release(App::Web, Place::Manifest, Quality::Bad)).deploy("dev", 2).soak().soak()
+}
+
+#[test]
+fn an_automatic_rollback_undoes_only_the_failed_release() {
+    failed_in_the_lab().deploy("dev", 1).passes();
+    failed_in_the_lab().deploy("dev", 0).breaks(&["rollback-last"]);
+    failed_in_the_lab().deploy("store1", 0).breaks(&["rollback-reach"]);
+}
+
+#[test]
+fn a_rollback_gives_no_cluster_what_failed_there() {
+    let story = Story::past_canary().edit(Edit::Release(App::Web, Place::Manifest, Quality::BadInStores));
+    let story = story.steer(Verb::Hotfix(2), 2).steer(Verb::APPROVE, 2).deploy("store1", 2).soak().soak().soak();
+    let story = story.edit(Edit::ReleaseAll).steer(Verb::Hotfix(3), 3).steer(Verb::APPROVE, 3).deploy("store1", 3);
+    let story = story.steer(Verb::RollBack(Some(2)), 2);
+    story.clone().deploy("store1", 2).breaks(&["failed-there"]);
+    story.steer(Verb::Retry(Some("store1")), 2).deploy("store1", 2).passes();
 }

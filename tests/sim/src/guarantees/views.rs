@@ -1,7 +1,7 @@
 //! Guarantee 6: every view gives the same cause, and the command that it suggests works.
 
 use super::event::{DeploymentRow, Exchange, Views};
-use super::git::Cluster;
+use super::git::{App, Cluster};
 use super::past::{Condition, Past, Run};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
@@ -111,11 +111,14 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
                     .is_none_or(|parent| past.pushes[*parent].tree.revision(*app, cluster) != asked);
                 // A later commit stands in for a change only if it deployed something. A revert may not have.
                 // A rename deploys without changing the revision, and a restore forgets the commits in between.
-                let needs_write = is_change && past.head.tree.renames == 0 && !past.was(Condition::HubPaused, push.at);
+                let is_renamed = *app == App::Web && past.head.tree.renames != push.tree.renames;
+                let needs_write = is_change && !is_renamed && !past.was(Condition::HubPaused, push.at);
                 let has_commit = |run: &Run| {
                     run.revision == asked || (!needs_write || run.from >= push.at) && includes(past, run, wait.commit)
                 };
-                if !past.current(cluster, *app).is_some_and(|run| run.is_healthy() && has_commit(run)) {
+                // A later commit that cuts the site off has healthy workloads.
+                let works = |run: &Run| run.is_healthy() || run.revision.cuts_off(cluster) && run.revision != asked;
+                if !past.current(cluster, *app).is_some_and(|run| works(run) && has_commit(run)) {
                     return Err(format!(
                         "wait succeeds for c{:03}, but {cluster} lacks its {}",
                         wait.commit,

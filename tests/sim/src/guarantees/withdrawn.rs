@@ -6,12 +6,13 @@
 use super::command::{Command, Verb};
 use super::event::Exchange;
 use super::gates::for_some_commit;
-use super::past::{Delivery, Past, Push};
+use super::past::{Delivery, Past, Push, Run};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stopped", stopped_release_stays_out),
+    Rule::Delivery("reverted", reverted_change_stays_out),
     Rule::Delivery("force-pushed", removed_commit_stays_out),
     Rule::Delivery("gone-back", restore_holds_cluster_that_went_back),
     Rule::Answer("revert-warning", approval_warns_of_revert),
@@ -37,8 +38,24 @@ fn withdrawals(past: &Past, bundle: Bundle) -> impl Iterator<Item = Withdrawal> 
     let failures =
         failures.filter_map(|shown| Some(Withdrawal { at: shown.at, commit: shown.rollout.commit?, cause: "failed" }));
     // A restored pin takes clusters back, but nobody has withdrawn what they ran.
-    let is_pin_restored = past.orders_for(bundle).any(|order| order.verb == Verb::Unpin && past.is_forgotten(order.at));
-    let rollbacks = past.runs_of(bundle).filter(move |_| !is_pin_restored);
+    let is_by_restored_pin = move |run: &Run| {
+        let mut unpins =
+            past.orders_for(bundle).filter(|order| order.verb == Verb::Unpin && past.is_forgotten(order.at));
+        unpins.any(|unpin| {
+            unpin.at < run.from
+                && !past
+                    .orders_for(bundle)
+                    .any(|order| (unpin.at..run.from).contains(&order.at) && matches!(order.verb, Verb::RollBack(_)))
+        })
+    };
+    // A site that reverts within the failure budget stops nothing, and an application that follows another has no fault.
+    let is_withdrawal = move |run: &&Run| {
+        let left = past.runs_in(run.cluster, bundle.app).find(|left| left.until == run.from);
+        let has_own_cause =
+            past.was_pinned(bundle, left.map_or(0, |left| left.from)) || past.had_failure(bundle, run.from);
+        has_own_cause && !is_by_restored_pin(run) && !run.is_site_revert
+    };
+    let rollbacks = past.runs_of(bundle).filter(is_withdrawal);
     let rollbacks =
         rollbacks.filter_map(|run| Some(Withdrawal { at: run.from, commit: run.undoes?, cause: "was rolled back" }));
     aborts.chain(failures).chain(rollbacks)
@@ -83,10 +100,11 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                     .iter()
                     .rfind(|other| other.at <= at)
                     .is_some_and(|head| head.tree.content(app) == withdrawn.tree.content(app));
+                let is_repeated =
+                    push.tree.content(app) == withdrawn.tree.content(app) && withdrawn.tree.targets(stage).all(is_same);
                 let applies = push.number >= commit
                     && (is_last || push.at < at)
-                    && push.tree.content(app) == withdrawn.tree.content(app)
-                    && withdrawn.tree.targets(stage).all(is_same);
+                    && (is_repeated || only_updates_other_images(past, withdrawn, push, stage));
                 let is_lifted = [stage, delivery.bundle].iter().any(|bundle| past.was_ordered(*bundle, at, overrides));
                 if applies && at < delivery.sent_after && !is_lifted && !past.is_forgotten(at) {
                     return Err(format!("although c{commit:03} {cause} in {}", withdrawn.tree.name(stage)));
@@ -97,6 +115,56 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
             }
         }
         Ok(())
+    })
+}
+
+/// Whether all that has changed for a bundle since a withdrawn commit are the hub's updates of an image which that commit
+/// did not touch.
+fn only_updates_other_images(past: &Past, withdrawn: &Push, push: &Push, bundle: Bundle) -> bool {
+    let parent = |push: &Push| push.ancestors.last().map(|number| &past.pushes[*number]);
+    let is_change = |push: &&Push| {
+        parent(push).is_none_or(|parent| parent.tree.content(bundle.app) != push.tree.content(bundle.app))
+    };
+    let since: Vec<&Push> = past.pushes[withdrawn.number + 1..=push.number.max(withdrawn.number)].iter().collect();
+    let is_other_update =
+        |later: &Push| later.updated_image.is_some() && later.updated_image != withdrawn.updated_image;
+    let reaches_cluster = parent(withdrawn).is_some_and(|parent| {
+        withdrawn
+            .tree
+            .targets(bundle)
+            .all(|cluster| parent.tree.revision(bundle.app, cluster) != withdrawn.tree.revision(bundle.app, cluster))
+    });
+    let has_same_clusters =
+        since.iter().all(|later| later.tree.clusters == withdrawn.tree.clusters && later.includes(withdrawn.number));
+    reaches_cluster
+        && has_same_clusters
+        && !since.is_empty()
+        && since.into_iter().filter(is_change).all(is_other_update)
+}
+
+/// No cluster starts on a change that the head has taken back, unless someone approved it after the revert.
+fn reverted_change_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
+    let is_update = delivery.is_new && delivery.undoes.is_none() && !past.was_pinned(delivery.bundle, past.now);
+    let Some(previous) = delivery.previous.filter(|_| is_update && past.commits_of(delivery).next().is_some()) else {
+        return Ok(());
+    };
+    let app = delivery.bundle.app;
+    for_some_commit(past, delivery, |push| {
+        let mut later = past.pushes.iter().skip(push.number + 1).filter(|later| later.at < delivery.sent_after);
+        let takes_back = |later: &&Push| {
+            let is_earlier = |number: &usize| past.pushes[*number].tree.content(app) == later.tree.content(app);
+            let wanted = later.tree.revision(app, delivery.cluster);
+            let has_same_clusters = later.tree.clusters == push.tree.clusters;
+            wanted != delivery.revision
+                && has_same_clusters
+                && (wanted == previous.revision || push.ancestors.iter().any(is_earlier))
+        };
+        let Some(revert) = later.rfind(takes_back) else { return Ok(()) };
+        let approves = |verb| matches!(verb, Verb::Approve { .. } | Verb::Hotfix(_));
+        if past.was_ordered(delivery.bundle, revert.at, approves) {
+            return Ok(());
+        }
+        Err(format!("although c{:03} had taken c{:03} back", revert.number, push.number))
     })
 }
 

@@ -1,10 +1,13 @@
 //! The things that a team does. An action that does not apply when its turn comes does nothing.
 
-use crate::guarantees::command::Verb;
-use crate::guarantees::git::{App, Cluster, Env, Freeze, Labels, Quality, Scope, Tag, Tree};
-use crate::guarantees::setup::Setup;
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use crate::guarantees::command::Verb;
+use crate::guarantees::git::{App, Cluster, Env, Freeze, Image, Labels, Quality, Scope, Tag, Tree};
+use crate::guarantees::setup::{Layout, Setup};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub enum Action {
     Commit(Edit),
     /// Reverts the last commit that changed an application.
@@ -13,6 +16,12 @@ pub enum Action {
     ForcePush,
     /// Lets a store join by token before Git declares it.
     JoinUndeclared(Cluster),
+    /// Declares a store, whose spoke starts with `--observe`.
+    JoinObserving(Cluster),
+    StopObserving(Cluster),
+    LoseConnection(Cluster),
+    /// Prometheus stops answering, or answers again.
+    MetricsDown(bool),
     Replace(Cluster),
     Disconnect(Cluster),
     Reconnect(Cluster),
@@ -48,26 +57,36 @@ pub enum Action {
     FollowAdvice(usize),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub enum Edit {
     Release(App, Place, Quality),
     /// Gives every application a good tag in its manifest, and replaces all bad tags.
     ReleaseAll,
     /// Removes an application's values from VariableSets and Clusters.
     ClearValues(App),
+    /// The hub commits a new tag for `web`.
+    UpdateImage(Image, Quality),
     MoveConfigMap,
+    /// Moves a ConfigMap of `web` into a new bundle, or merges that bundle back. With `true`, it also ships a release.
+    SplitOrMerge(bool),
     Rename,
+    /// Renames a bundle without `replaces`.
+    RenameFolder,
+    AddApproval,
+    SetAllAtOnce(bool),
     /// Declares a cluster, which then joins.
     AddCluster(Cluster, Labels),
     SetEnv(Cluster, Env),
-    SetRegion(Cluster, &'static str),
+    SetRegion(Cluster, crate::guarantees::git::Region),
     ToggleCanary(Cluster),
     FreezeForSecs(Scope, u64),
     RemoveFreeze,
 }
 
 /// Where a tag is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub enum Place {
     Manifest,
     Default,
@@ -97,7 +116,28 @@ impl Edit {
             Self::ClearValues(app) => tree.apps[app as usize].values.clear(),
             Self::MoveConfigMap if setup.db.is_none() => return None,
             Self::MoveConfigMap => tree.apps.iter_mut().for_each(|content| content.has_config_map ^= true),
+            Self::Rename | Self::RenameFolder if tree.is_folder_renamed => return None,
             Self::Rename => tree.renames += 1,
+            Self::RenameFolder if setup.web == Layout::Stages || setup.db.is_some() => return None,
+            Self::RenameFolder => {
+                tree.renames += 1;
+                tree.is_folder_renamed = true;
+            }
+            Self::UpdateImage(image, quality) => {
+                let place = if image == Image::Manifest { Place::Manifest } else { Place::Default };
+                return Self::Release(App::Web, place, quality).apply(tree, setup, commit, now_millis);
+            }
+            Self::SplitOrMerge(_) if !setup.has_assets => return None,
+            Self::SplitOrMerge(has_release) => {
+                tree.is_split ^= true;
+                if has_release {
+                    tree.apps[0].manifest = Tag { commit, quality: Quality::Good };
+                }
+            }
+            Self::AddApproval if setup.approves_rest || setup.needs_two_people => return None,
+            Self::AddApproval => tree.has_added_approval = true,
+            Self::SetAllAtOnce(_) if setup.web == Layout::Stages || setup.reverts_at_site => return None,
+            Self::SetAllAtOnce(is_all_at_once) => tree.is_all_at_once = is_all_at_once,
             Self::AddCluster(cluster, labels) => {
                 tree.clusters.entry(cluster).or_insert(labels);
             }

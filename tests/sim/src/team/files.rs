@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::generated::{GENERATED, TEMPLATE};
 use serde_json::{Value as Json, json};
 
 use crate::guarantees::event::Workload;
-use crate::guarantees::git::{App, Env, Labels, Revision, Scope, Tag, Tree};
-use crate::guarantees::setup::{Bundle, DEADLINE_MILLIS, Dependency, SOAK_MILLIS, Setup, Wave};
+use crate::guarantees::git::{App, EXTRAS, Env, Labels, Revision, Scope, Tag, Tree};
+use crate::guarantees::setup::{
+    Bundle, DAY_MILLIS, DEADLINE_MILLIS, Dependency, SOAK_MILLIS, START_UNIX_MILLIS, Setup, Wave,
+};
 use crate::invariants::owners;
-use crate::world::START_UNIX_MILLIS;
 
 /// The text of each file, by path. Every document is JSON, which is also YAML.
 pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
@@ -22,6 +24,11 @@ pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
             }
         }
         let mut document = declaration("Cluster", cluster, json!({"variables": variables}));
+        if setup.has_windows {
+            let timezone = if labels.region == "us" { "America/St_Johns" } else { "Europe/Berlin" };
+            let schedule = format!("*/{} * * * *", DAY_MILLIS / 60_000);
+            document["spec"]["maintenance"] = json!([{"schedule": schedule, "duration": "1m", "timezone": timezone}]);
+        }
         document["metadata"]["labels"] = json!(label_map(cluster, *labels));
         add(format!("fleet/{cluster}.drover.yaml"), document);
     }
@@ -31,7 +38,7 @@ pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
         bundles.dedup();
         for bundle in bundles {
             add(format!("{folder}/{}.drover.yaml", tree.name(bundle)), bundle_declaration(setup, tree, bundle));
-            add(format!("policies/{}.drover.yaml", policy_name(bundle)), policy(setup, bundle));
+            add(format!("policies/{}.drover.yaml", policy_name(bundle)), policy(setup, tree, bundle));
         }
         let sets = tree.content(*app).values.iter().filter(|(scope, _)| !matches!(scope, Scope::Cluster(_)));
         for (index, (scope, tag)) in sets.enumerate() {
@@ -40,16 +47,23 @@ pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
             add(format!("values/{name}.drover.yaml"), declaration("VariableSet", &name, spec));
         }
         add(format!("{folder}/deployment.yaml"), deployment(setup, tree, *app));
-        if setup.has_late_values {
+        if setup.has_late_values || setup.has_generated_values {
             add(format!("{folder}/Chart.yaml"), json!({"name": folder}));
         }
-        if tree.content(*app).has_config_map {
-            let metadata = json!({"name": "settings", "namespace": "default"});
-            add(
-                format!("{folder}/settings.yaml"),
-                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}),
-            );
+        if setup.has_generated_values {
+            let metadata = json!({"name": format!("{folder}-password"), "namespace": "default", "annotations": {GENERATED: TEMPLATE}});
+            add(format!("{folder}/password.yaml"), json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
         }
+        if tree.content(*app).has_config_map {
+            add(format!("{folder}/settings.yaml"), config_map("settings"));
+        }
+    }
+    if setup.has_assets {
+        add(format!("{}/assets.yaml", if tree.is_split { EXTRAS } else { App::Web.name() }), config_map("assets"));
+    }
+    if tree.is_split {
+        let spec = json!({"rollout": "plain", "targets": [{"selector": {}}]});
+        add(format!("{EXTRAS}/drover.yaml"), declaration("Bundle", EXTRAS, spec));
     }
     if let Some(freeze) = tree.freeze {
         let until =
@@ -58,6 +72,10 @@ pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
         add("freeze.drover.yaml".into(), declaration("Freeze", "sale", spec));
     }
     files
+}
+
+fn config_map(name: &str) -> Json {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}})
 }
 
 fn declaration(kind: &str, name: &str, spec: Json) -> Json {
@@ -88,6 +106,9 @@ pub(crate) fn selector(scope: Scope) -> Json {
 fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     let mut names = tree.names(bundle);
     let name = names.pop().unwrap_or_default();
+    if tree.is_folder_renamed {
+        names.clear();
+    }
     let mut spec = json!({
         "rollout": policy_name(bundle),
         "targets": [{"selector": selector(bundle.stage.map_or(Scope::Fleet, Scope::Env))}],
@@ -96,6 +117,9 @@ fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     });
     if setup.has_store_ids {
         spec["variables"]["id"] = json!({});
+    }
+    if setup.has_generated_values {
+        spec["render"] = json!({"helm": {}});
     }
     if setup.has_late_values {
         spec["variables"]["cluster"] = json!({"late": true});
@@ -117,7 +141,10 @@ fn policy_name(bundle: Bundle) -> &'static str {
     bundle.stage.map_or("plain", Env::name)
 }
 
-fn policy(setup: &Setup, bundle: Bundle) -> Json {
+fn policy(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
+    if tree.is_all_at_once && bundle.stage.is_none() {
+        return declaration("RolloutPolicy", policy_name(bundle), json!({"waves": [{}]}));
+    }
     let soak = format!("{}s", SOAK_MILLIS / 1_000);
     let waves = bundle.waves().iter().map(|wave| {
         let mut spec = match wave {
@@ -129,16 +156,30 @@ fn policy(setup: &Setup, bundle: Bundle) -> Json {
             Wave::Canary => json!({"name": "canary", "soak": soak, "selector": {"matchLabels": {"canary": "true"}}}),
             Wave::Rest => json!({"name": "rest"}),
         };
-        if setup.needs_approval(*wave) {
+        if setup.has_windows && *wave != Wave::Lab {
+            spec["windows"] = "cluster".into();
+        }
+        if setup.has_metric_gates && *wave != Wave::Rest {
+            spec["metrics"] =
+                json!([{"name": "errors", "query": "${bundle} ${clusters}", "max": 0.5, "failureLimit": 0}]);
+        }
+        if setup.needs_approval(*wave) || tree.has_added_approval && *wave == Wave::Rest {
             spec["approval"] = if setup.needs_two_people { json!({"count": 2}) } else { "required".into() };
         }
         spec
     });
-    let spec = json!({
+    let mut spec = json!({
         "waves": waves.collect::<Vec<_>>(),
         "deadline": format!("{}s", DEADLINE_MILLIS / 1_000),
         "onFailure": if setup.rolls_back { "rollback" } else { "pause" },
     });
+    if setup.has_metric_gates {
+        spec["prometheus"] = json!({"url": "https://prometheus.example.com", "interval": "4s"});
+    }
+    if setup.reverts_at_site && bundle.targets(Env::Prod) {
+        spec["revertIfCutOff"] = "6s".into();
+        spec["failureBudget"] = "50%".into();
+    }
     declaration("RolloutPolicy", policy_name(bundle), spec)
 }
 

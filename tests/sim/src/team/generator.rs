@@ -1,8 +1,10 @@
 //! Generates a month from a seed, as a series of overlapping episodes.
+//!
+//! Each seed has its own subset of the episodes, and its own weights. A rare combination is then common in some months.
 
 use super::{Action, CLUSTERS, Edit, FIRST_CLUSTERS, Month, Place};
 use crate::guarantees::command::Verb;
-use crate::guarantees::git::{App, Cluster, Env, Labels, Quality, Scope};
+use crate::guarantees::git::{App, Cluster, Env, Image, Labels, Quality, Scope};
 use crate::guarantees::setup::{Dependency, Layout, Setup};
 use crate::rng::Rng;
 
@@ -23,6 +25,14 @@ const EPISODES: &[Episode] = &[
     Episode { weight: 3, add: Generator::absence },
     Episode { weight: 2, add: Generator::freeze },
     Episode { weight: 2, add: Generator::restore },
+    Episode { weight: 2, add: Generator::busy_day },
+    Episode { weight: 2, add: Generator::image_updates },
+    Episode { weight: 2, add: Generator::edit_policy },
+    Episode { weight: 2, add: Generator::split },
+    Episode { weight: 1, add: Generator::observe },
+    Episode { weight: 1, add: Generator::lose_connection },
+    Episode { weight: 1, add: Generator::lose_metrics },
+    Episode { weight: 1, add: Generator::pause_workload },
 ];
 
 const REGIONS: [&str; 2] = ["eu", "us"];
@@ -32,6 +42,8 @@ struct Generator {
     setup: Setup,
     actions: Vec<Action>,
     episodes_left: u64,
+    /// Each episode of this month, as often as its weight.
+    episodes: Vec<fn(&mut Generator)>,
 }
 
 impl Month {
@@ -40,33 +52,21 @@ impl Month {
         let mut rng = Rng::new(seed);
         let setup = setup(&mut rng);
         let episodes_left = rng.between(4, 9);
-        let mut generator = Generator { rng, setup, actions: Vec::new(), episodes_left };
+        let mut episodes: Vec<fn(&mut Generator)> = vec![Generator::release];
+        for episode in EPISODES {
+            let factor = [0, 0, 1, 1, 3][rng.index(5)];
+            episodes.extend(vec![episode.add; episode.weight * factor]);
+        }
+        let mut generator = Generator { rng, setup, actions: Vec::new(), episodes_left, episodes };
         while generator.episodes_left > 0 {
             generator.episode();
         }
         Self { setup, actions: generator.actions }
     }
-
-    /// The month of the same seed, in part of which one cluster has a paused Deployment and another has no power.
-    #[must_use]
-    pub fn with_troubled_sites(seed: u64) -> Self {
-        let mut month = Self::generate(seed);
-        let mut rng = Rng::new(!seed);
-        let [paused, dark] = [(); 2].map(|()| CLUSTERS[rng.index(FIRST_CLUSTERS)]);
-        for (first, last) in [
-            (Action::PauseWorkload(paused), Action::ResumeWorkload(paused)),
-            (Action::Disconnect(dark), Action::Reconnect(dark)),
-        ] {
-            let start = rng.index(month.actions.len() / 2 + 1);
-            month.actions.insert(start + rng.index(month.actions.len() - start + 1), last);
-            month.actions.insert(start, first);
-        }
-        month
-    }
 }
 
 fn setup(rng: &mut Rng) -> Setup {
-    let layout = |rng: &mut Rng| if rng.chance(650) { Layout::Stages } else { Layout::Plain };
+    let layout = |rng: &mut Rng| if rng.chance(500) { Layout::Stages } else { Layout::Plain };
     let web = layout(rng);
     let db = rng.chance(300).then(|| if rng.chance(700) { web } else { layout(rng) });
     let dependency = if rng.chance(600) { Dependency::UntilCurrent } else { Dependency::SameSite };
@@ -79,8 +79,13 @@ fn setup(rng: &mut Rng) -> Setup {
         approves_rest: rng.chance(200),
         rolls_back: rng.chance(500),
         has_store_ids: rng.chance(600),
-        has_late_values: false,
-        needs_two_people: false,
+        has_late_values: rng.chance(200),
+        needs_two_people: rng.chance(250),
+        has_generated_values: rng.chance(100),
+        has_windows: rng.chance(250),
+        has_metric_gates: rng.chance(200),
+        reverts_at_site: rng.chance(150),
+        has_assets: web == Layout::Plain && db.is_none() && rng.chance(600),
     }
 }
 
@@ -88,8 +93,7 @@ impl Generator {
     fn episode(&mut self) {
         let Some(left) = self.episodes_left.checked_sub(1) else { return };
         self.episodes_left = left;
-        let weighted: Vec<_> = EPISODES.iter().flat_map(|episode| vec![episode.add; episode.weight]).collect();
-        self.choose(&weighted)(self);
+        self.episodes[self.rng.index(self.episodes.len())](self);
     }
 
     fn choose<T: Copy>(&mut self, options: &[T]) -> T {
@@ -137,11 +141,89 @@ impl Generator {
             6..=8 => Place::Value(self.scope()),
             _ => Place::Value(Scope::Cluster(self.cluster())),
         };
-        let quality =
-            if self.rng.chance(200) { self.choose(&[Quality::Bad, Quality::BadInStores]) } else { Quality::Good };
+        let quality = self.quality();
         let edit = if self.rng.chance(200) { Edit::ReleaseAll } else { Edit::Release(self.app(), place, quality) };
         self.actions.push(Action::Commit(edit));
         self.pass_time();
+    }
+
+    fn quality(&mut self) -> Quality {
+        if self.setup.has_metric_gates && self.rng.chance(150) {
+            Quality::Slow
+        } else if self.setup.reverts_at_site && self.rng.chance(350) {
+            Quality::CutsOff
+        } else if self.rng.chance(200) {
+            self.choose(&[Quality::Bad, Quality::BadInStores])
+        } else {
+            Quality::Good
+        }
+    }
+
+    /// Several commits that nobody approves in between.
+    fn busy_day(&mut self) {
+        for _ in 0..self.rng.between(2, 4) {
+            self.release();
+            self.actions.pop_if(|action| *action == Action::Ship);
+        }
+        self.pass_time();
+    }
+
+    /// The hub commits one image, which someone may abort, and then another or the same.
+    fn image_updates(&mut self) {
+        for _ in 0..2 {
+            let edit = Edit::UpdateImage(self.choose(&[Image::Manifest, Image::Default]), self.quality());
+            self.actions.push(Action::Commit(edit));
+            self.pass_time();
+            self.maybe_abort();
+        }
+    }
+
+    fn maybe_abort(&mut self) {
+        if self.rng.chance(400) {
+            self.actions.pop_if(|action| *action == Action::Ship);
+            let abort = Action::Steer(App::Web, self.env(), Verb::Abort);
+            self.actions.push(abort);
+        }
+    }
+
+    fn edit_policy(&mut self) {
+        self.release();
+        self.maybe_abort();
+        if self.rng.chance(500) {
+            self.actions.push(Action::Commit(Edit::AddApproval));
+        } else {
+            self.around(Action::Commit(Edit::SetAllAtOnce(true)), Action::Commit(Edit::SetAllAtOnce(false)));
+        }
+        self.pass_time();
+    }
+
+    fn split(&mut self) {
+        if self.rng.chance(400) {
+            self.release();
+            self.maybe_abort();
+        }
+        self.add_any(&[Edit::SplitOrMerge(true), Edit::SplitOrMerge(false), Edit::RenameFolder].map(Action::Commit));
+        self.pass_time();
+    }
+
+    fn observe(&mut self) {
+        let store = self.choose(&CLUSTERS[FIRST_CLUSTERS..]);
+        self.around(Action::JoinObserving(store), Action::StopObserving(store));
+    }
+
+    fn lose_connection(&mut self) {
+        self.release();
+        let lost = Action::LoseConnection(self.cluster());
+        self.actions.insert(self.actions.len() - 1, lost);
+    }
+
+    fn lose_metrics(&mut self) {
+        self.around(Action::MetricsDown(true), Action::MetricsDown(false));
+    }
+
+    fn pause_workload(&mut self) {
+        let cluster = self.cluster();
+        self.around(Action::PauseWorkload(cluster), Action::ResumeWorkload(cluster));
     }
 
     fn regretted_release(&mut self) {

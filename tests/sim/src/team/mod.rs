@@ -26,7 +26,8 @@ use crate::guarantees::{self, Breach, Guarantee};
 pub(crate) const CLUSTERS: [Cluster; 7] = ["dev", "stg", "store1", "store2", "store3", "store4", "store5"];
 const FIRST_CLUSTERS: usize = 5;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct Month {
     pub setup: Setup,
     pub actions: Vec<Action>,

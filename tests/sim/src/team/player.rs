@@ -6,8 +6,8 @@ use std::rc::Rc;
 use super::{Action, CLUSTERS, Edit, advice};
 use crate::guarantees::command::{Command, Verb};
 use crate::guarantees::event::{Event, Views};
-use crate::guarantees::git::{Cluster, Commit, Env, Labels, Quality, Tree};
-use crate::guarantees::setup::{DEADLINE_MILLIS, SOAK_MILLIS, Setup};
+use crate::guarantees::git::{Cluster, Commit, EXTRAS, Env, Labels, Quality, Tree};
+use crate::guarantees::setup::{DAY_MILLIS, DEADLINE_MILLIS, SOAK_MILLIS, Setup};
 use crate::world::World;
 
 /// No update is in flight after this time without a change in any cluster.
@@ -77,6 +77,13 @@ impl Player {
             Action::Revert => self.revert()?,
             Action::ForcePush => self.force_push()?,
             Action::JoinUndeclared(cluster) => self.join(cluster),
+            Action::JoinObserving(cluster) => {
+                self.joined.insert(cluster).then(|| self.world.add_observing_site(cluster))?;
+                self.edit(Edit::AddCluster(cluster, Labels::STORE))?;
+            }
+            Action::StopObserving(cluster) => self.world.stop_observing(cluster)?,
+            Action::LoseConnection(cluster) => self.world.lose_connection(cluster)?,
+            Action::MetricsDown(is_down) => self.world.set_metrics_down(is_down)?,
             Action::Replace(cluster) => self.world.replace_site(joined(cluster)?),
             Action::Disconnect(cluster) => self.world.disconnect(joined(cluster)?)?,
             Action::Reconnect(cluster) => self.world.reconnect(cluster)?,
@@ -129,8 +136,25 @@ impl Player {
     }
 
     fn edit(&mut self, edit: Edit) -> Option<()> {
+        let quality = match edit {
+            Edit::Release(_, _, quality) | Edit::UpdateImage(_, quality) => quality,
+            _ => Quality::Good,
+        };
+        if quality == Quality::Slow && !self.setup.has_metric_gates
+            || quality == Quality::CutsOff && !self.setup.reverts_at_site
+        {
+            return None;
+        }
         let tree = edit.apply(self.head.tree.clone(), &self.setup, self.commits.len(), self.world.now_millis())?;
-        (tree != self.head.tree).then(|| self.push(format!("{edit:?}"), tree, self.branch()))
+        let updated_image = if let Edit::UpdateImage(image, _) = edit { Some(image) } else { None };
+        let commit = Commit {
+            number: self.commits.len(),
+            ancestors: self.branch(),
+            subject: format!("{edit:?}"),
+            updated_image,
+            tree,
+        };
+        (commit.tree != self.head.tree).then(|| self.push_commit(commit))
     }
 
     fn branch(&self) -> Vec<usize> {
@@ -153,7 +177,11 @@ impl Player {
     }
 
     fn push(&mut self, subject: String, tree: Tree, ancestors: Vec<usize>) {
-        let commit = Rc::new(Commit { number: self.commits.len(), ancestors, subject, tree });
+        self.push_commit(Commit { number: self.commits.len(), ancestors, subject, updated_image: None, tree });
+    }
+
+    fn push_commit(&mut self, commit: Commit) {
+        let commit = Rc::new(commit);
         self.commits.push(Rc::clone(&commit));
         self.world.push(Rc::clone(&commit));
         commit.tree.clusters.keys().for_each(|cluster| self.join(cluster));
@@ -170,11 +198,31 @@ impl Player {
         if self.setup.needs_two_people { 2 * REPEATS_MAX } else { REPEATS_MAX }
     }
 
+    /// Waits until no rollout advances by itself, also in the next maintenance windows.
+    fn look_after_windows(&mut self) {
+        self.look_after(SETTLED_MILLIS);
+        while self.world.violation().is_none() && self.views.deployments.iter().any(|row| row.hold == Some("window")) {
+            let before = Rc::clone(&self.views);
+            self.look_after(DAY_MILLIS);
+            if before.rollouts.iter().map(|row| (row.commit, row.state)).eq(self
+                .views
+                .rollouts
+                .iter()
+                .map(|row| (row.commit, row.state)))
+            {
+                return;
+            }
+        }
+    }
+
     fn ship(&mut self) {
         for _ in 0..self.repeats_max() * self.setup.apps().len() {
-            self.look_after(SETTLED_MILLIS);
+            self.look_after_windows();
             let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval");
-            let approval = waiting.map(|row| Command::Steer { verb: Verb::APPROVE, bundle: row.bundle.clone() });
+            let extras =
+                self.views.others.iter().any(|message| message.contains("`drover rollout approve main/extras`"));
+            let bundle = waiting.map(|row| row.bundle.clone()).or(extras.then(|| EXTRAS.to_owned()));
+            let approval = bundle.map(|bundle| Command::Steer { verb: Verb::APPROVE, bundle });
             if !approval.is_some_and(|command| self.world.run_as_colleague(command, false)) {
                 return;
             }
@@ -187,13 +235,18 @@ impl Player {
         let mut has_pushed_fix = false;
         let mut has_waited = false;
         for _ in 0..ROUNDS_MAX * self.repeats_max() / REPEATS_MAX {
-            self.look_after(SETTLED_MILLIS);
+            self.look_after_windows();
             if self.views.waits.last().is_some_and(|wait| wait.has_succeeded) {
                 break;
             }
             // The other suggestions stop a release or leave a cluster out, and the team wants the head everywhere.
-            let advances =
-                |command: &Command| !matches!(command, Command::Steer { verb, .. } if *verb > Verb::Expedite);
+            let has_left =
+                |cluster| self.views.messages().any(|text| text.contains(&format!("{cluster}, which has left")));
+            let advances = |command: &Command| match command {
+                Command::Steer { verb: Verb::Skip(cluster), .. } => has_left(*cluster),
+                Command::Steer { verb, .. } => *verb <= Verb::Expedite,
+                _ => true,
+            };
             let repeats = |command: &Command| followed.iter().filter(|earlier| *earlier == command).count();
             let next = advice::suggestions(&self.views).into_iter().filter(advances).min_by_key(repeats);
             if let Some(command) = next.filter(|command| repeats(command) < self.repeats_max()) {
@@ -215,7 +268,9 @@ impl Player {
     /// Undoes the obstacles that no command of the hub can remove, and ends the freezes.
     fn repair(&mut self) {
         self.play(Action::FinishLateChecks);
+        self.play(Action::MetricsDown(false));
         for cluster in self.joined.clone() {
+            self.play(Action::StopObserving(cluster));
             self.play(Action::Reconnect(cluster));
             self.play(Action::ResumeOnSite(cluster));
             self.play(Action::ResumeWorkload(cluster));

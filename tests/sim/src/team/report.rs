@@ -9,8 +9,7 @@ use crate::guarantees::event::{Event, Record, Views};
 pub fn report(month: &Month, records: &[Record], breach: &Breach) -> String {
     let mut lines = vec![
         format!("guarantee {}, rule {}: {}", breach.guarantee as u8, breach.rule, breach.message),
-        format!("  {:?}", month.setup),
-        format!("  {:?}", month.actions),
+        format!("  {}", serde_json::to_string(month).unwrap_or_default()),
     ];
     let records = &records[..=breach.record];
     let is_deployed =
@@ -48,6 +47,7 @@ fn describe(event: &Event) -> Option<String> {
         Event::Deployed(cluster, workload) => format!("    {cluster} runs {} {}", workload.owner, workload.revision),
         Event::Deleted(cluster, app) => format!("    {cluster} loses {}", app.name()),
         Event::PoliciesForbidden(is_forbidden) => format!("the team's policies are forbidden: {is_forbidden}"),
+        Event::MetricsDown(is_down) => format!("Prometheus is down: {is_down}"),
         Event::BackedUp => "the hub is backed up".into(),
         Event::Restored => "the hub is lost and restored".into(),
         Event::Viewed(_) | Event::Ended => return None,
@@ -65,5 +65,7 @@ fn describe_views(views: &Views) -> Vec<String> {
         format!("  explain {} {}: {}: {}", clusters.join(","), row.bundle, row.hold.unwrap_or("no hold"), row.message)
     });
     let wait = views.waits.last().map(|wait| format!("  wait c{:03}: {}", wait.commit, wait.message));
-    rollouts.chain(holds).chain(wait).collect()
+    let others =
+        views.others.iter().filter(|message| !message.is_empty()).map(|message| format!("  others: {message}"));
+    rollouts.chain(holds).chain(others).chain(wait).collect()
 }

@@ -3,7 +3,14 @@
 use super::Month;
 use crate::guarantees::setup::Setup;
 
-const SIMPLIFICATIONS: [fn(Setup) -> Setup; 7] = [
+const SIMPLIFICATIONS: [fn(Setup) -> Setup; 14] = [
+    |setup| Setup { has_windows: false, ..setup },
+    |setup| Setup { has_late_values: false, ..setup },
+    |setup| Setup { has_generated_values: false, ..setup },
+    |setup| Setup { has_assets: false, ..setup },
+    |setup| Setup { needs_two_people: false, ..setup },
+    |setup| Setup { has_metric_gates: false, ..setup },
+    |setup| Setup { reverts_at_site: false, ..setup },
     |setup| Setup { db: None, dependency: None, ..setup },
     |setup| Setup { dependency: None, ..setup },
     |setup| Setup { has_store_ids: false, ..setup },

@@ -57,7 +57,8 @@ impl World {
     pub(super) fn is_cut_off(&self, cluster: &str) -> bool {
         let has_effect = self.repo.revert_secs.is_some() && (self.is_injecting_faults || self.cut_offs.is_scripted);
         let state = self.state(cluster).filter(|_| has_effect);
-        self.now < self.cut_offs.outage_ends_at
+        self.script.is_cut_off(cluster)
+            || self.now < self.cut_offs.outage_ends_at
             || state.is_some_and(|state| state.identities().any(|identity| identity.name.starts_with(DENY)))
     }
 
@@ -75,7 +76,12 @@ impl World {
             let command = admission::spoke_rules(fleet, name, fleet.clusters().get(name)?.session_id(), APPLY_RULES)?;
             Some((site.spoke.as_ref()?.stream?, command))
         });
-        for (stream, command) in commands.collect::<Vec<_>>() {
+        let modes = self.sites.iter().filter_map(|(name, site)| {
+            let is_observing = self.script.observing.contains(name.as_str());
+            let command = fleet.mode_of_spoke(name, fleet.clusters().get(name)?.session_id(), is_observing)?;
+            Some((site.spoke.as_ref()?.stream?, command))
+        });
+        for (stream, command) in modes.chain(commands).collect::<Vec<_>>() {
             self.submit_command(stream, command, false);
         }
     }

@@ -46,7 +46,7 @@ use crate::trace::Trace;
 pub(crate) use external_edits::MANUAL_VALUE;
 
 /// The wall clock time at which every run starts.
-pub(crate) const START_UNIX_MILLIS: u64 = 1_700_000_000_000;
+pub(crate) use crate::guarantees::setup::START_UNIX_MILLIS;
 
 /// A report relayed to the leader, with its cluster and session.
 type RelayedReport = (String, SessionId, Report);

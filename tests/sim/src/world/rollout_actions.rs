@@ -136,10 +136,18 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
             Some(RolloutAction::Retry { cluster: None })
         }
         State::Running | State::Done if bundle.may_be_rolled_back() => Some(RolloutAction::Retry { cluster: None }),
+        State::Running if let Some(cluster) = departed_cluster(fleet, rollout) => Some(RolloutAction::Skip { cluster }),
         State::Running => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
         State::Paused(_) | State::Failed(_) => Some(RolloutAction::Resume),
         State::Aborted(_) => Some(RolloutAction::Retry { cluster: None }),
         State::Done if rollout.is_rollback && bundle.queued.is_some() => Some(RolloutAction::Retry { cluster: None }),
         State::Done => None,
     }
+}
+
+/// A cluster that the current wave waits for, although it has left.
+fn departed_cluster(fleet: &Fleet, rollout: &Rollout) -> Option<String> {
+    let turns = rollout.turns.as_ref()?;
+    let number = (&turns.awaited.0 & &turns.departed.0).min()?;
+    Some(fleet.by_number(number).map_or(&*turns.removed_name, |(name, _)| name).to_owned())
 }

@@ -37,6 +37,7 @@ impl World {
         let (now, minute) = (self.now, self.hub_unix_millis(replica) / 60_000);
         // Windows are open every second minute, so this inverts them.
         let minute = if self.bug == Some(Bug::WindowsInverted) { minute + 1 } else { minute };
+        let head = self.script.is_active.then(|| self.script.source.parsed_head());
         let connected = self.connected_clusters(replica);
         let running =
             self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(replica)).count();
@@ -53,7 +54,10 @@ impl World {
         let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied()).collect();
         let reachable = lead.liveness.sample(contacts, explained, running < super::hub::REPLICAS, now);
-        let windows = if self.script.is_active { Maintenance::new() } else { maintenance(fleet) };
+        let windows = match &head {
+            Some(head) => hub_core::planner::maintenance(fleet, [&head.catalog]),
+            None => maintenance(fleet),
+        };
         lead.queue.update_inputs(fleet, reachable, Arc::new(windows), Some(minute));
     }
 

@@ -3,6 +3,7 @@
 
 mod backfill;
 mod commands;
+mod metrics;
 mod publisher;
 mod sites;
 mod views;
@@ -30,9 +31,11 @@ pub(super) struct Script {
     pub(super) is_active: bool,
     setup: Setup,
     records: Vec<Record>,
-    source: publisher::Source,
+    pub(super) source: publisher::Source,
     pub(super) offline: BTreeSet<Cluster>,
     suspended_on_site: BTreeSet<Cluster>,
+    pub(super) observing: BTreeSet<Cluster>,
+    metrics: metrics::Prometheus,
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
     pub(super) answer: Option<Result<String, String>>,
@@ -42,6 +45,15 @@ pub(super) struct Script {
     ticked_revision: u64,
     /// When a workload last changed in any cluster.
     changed_at: u64,
+}
+
+impl Script {
+    /// Whether a workload keeps the cluster from opening connections.
+    pub(super) fn is_cut_off(&self, cluster: &str) -> bool {
+        let workloads = self.workloads.get_key_value(cluster);
+        workloads
+            .is_some_and(|(cluster, workloads)| workloads.values().any(|workload| workload.revision.cuts_off(cluster)))
+    }
 }
 
 impl World {
@@ -92,11 +104,14 @@ impl World {
         let has_timer = rollouts.any(|rollout| {
             rollout.in_flight() > 0 || rollout.state == State::Running && !rollout.is_awaiting_approval()
         });
-        let is_due =
-            has_timer || !self.script.offline.is_empty() || fleet.freezes().values().any(|freeze| freeze.is_active());
+        let is_due = has_timer
+            || self.script.setup.has_windows && self.now % 60_000 == 40_000
+            || !self.script.offline.is_empty()
+            || fleet.freezes().values().any(|freeze| freeze.is_active());
         if is_changed {
             self.serve_backfills();
         }
+        self.measure_gates();
         if is_changed || is_due || self.now.is_multiple_of(IDLE_TICK_MILLIS) {
             self.wake_hub();
         }

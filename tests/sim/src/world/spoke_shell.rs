@@ -67,7 +67,11 @@ impl World {
             return self.activate_standby(cluster, boot);
         }
         site.spoke = Some(Spoke {
-            agent: Agent::new("sim"),
+            agent: if self.script.observing.contains(cluster) {
+                Agent::for_observing("sim")
+            } else {
+                Agent::new("sim")
+            },
             stream: None,
             timer: 0,
             loading: 0,

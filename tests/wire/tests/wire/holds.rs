@@ -57,14 +57,13 @@ fn cluster_window_holds_rollout_until_changed_or_expedited() -> Result<()> {
     let opens = format!("T{:02}:00:00", (now + 12) % 24);
     ensure!(hold["wave"] == "nights" && hold["until"].as_str().is_some_and(|until| until.contains(&opens)), "{hold}");
 
-    // The newest commit merged in the meantime rolls out next, and does not inherit the expedite.
-    wait_read(&hub, &commit(&hub, "three")?)?;
-    let fourth = commit(&hub, "four")?;
-    wait_read(&hub, &fourth)?;
-    let second = wait(&hub, "web", "running", 1)?["number"].as_u64().context("no number")?;
+    // A newer commit replaces a rollout that only waits for a window, and the next one does not inherit an expedite.
+    let third = commit(&hub, "three")?;
+    wait_for("the newest commit to start rolling out", || Ok(rollout(&hub, "web")?["commit"] == third.as_str()))?;
+    wait_for_hold(&hub, "window")?;
     operate(&hub, &["rollout", "expedite"])?;
-    wait_for("the newest commit to start rolling out", || Ok(rollout(&hub, "web")?["commit"] == fourth.as_str()))?;
-    ensure!(wait(&hub, "web", "running", 1)?["number"] == second + 1);
+    hub.fleet.wait_settled(&third)?;
+    commit(&hub, "four")?;
     wait_for_hold(&hub, "window")?;
     hub.fleet.wait_settled(&hub.commit("drover.yaml", &declarations(policy, &window(now)))?).map(drop)
 }

@@ -71,6 +71,7 @@ fn head(plan: &Plan) -> String {
     out += &list(crds, "more shared CRD");
     let policies = plan.policies.iter().map(super::describe_policy);
     out += &list(policies.map(|text| format!("\n> **Policy:** {}\n", code(&text))), "more policy change");
+    out += &list(plan.notes.iter().map(|note| format!("\n> **Note:** {}\n", code(&note.message))), "more note");
     let stages = plan.promotions.iter().map(promotions::describe);
     out += &list(stages.map(|text| format!("\n> **Promotion:** {text}\n")), "more stage");
     out + &list(

@@ -5,6 +5,7 @@ use proto_install::installed::Installed;
 use proto_install::manifests::NAME;
 use proto_install::options::OBSERVE_FLAG;
 use proto_model::join::NAMESPACE;
+use proto_wire::status::RolloutPhase;
 use serde_json::{Value as Json, json};
 
 use super::preflight::{Decision, by_installer};
@@ -38,10 +39,32 @@ pub(super) fn patch(found: &Installed, observe: bool) -> Result<Option<Json>> {
     Ok(Some(json!({"spec": {"template": {"spec": {"containers": [container]}}}})))
 }
 
-/// Names the owners that remain, or that Drover itself stays one.
+/// A bundle's first release reaches an observing cluster before its wave, so that there is something to compare.
+async fn unfinished_releases(client: &mut Client, cluster: &str) -> Vec<String> {
+    let status = client.status_of(&[cluster.to_owned()]).await.unwrap_or_default();
+    let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
+    let assigned = deployments.filter(|deployment| deployment.up_to_date);
+    let assigned = Vec::from_iter(assigned.map(|deployment| &deployment.bundle));
+    let rollouts = client.rollouts().await.unwrap_or_default().rollouts;
+    let unfinished = rollouts.iter().filter(|rollout| {
+        rollout.phase() != RolloutPhase::Done && !rollout.is_rollback && rollout.healthy_clusters > 0
+    });
+    let warning = |bundle: &String| {
+        format!(
+            "the spoke applies its release of {bundle} at once, although that rollout has not finished; see \
+             `drover rollout describe {bundle}`"
+        )
+    };
+    unfinished.map(|rollout| &rollout.bundle).filter(|bundle| assigned.contains(bundle)).map(warning).collect()
+}
+
+/// Names the owners that remain and the releases that skip their wave, or that Drover itself stays an owner.
 pub(super) async fn warn(client: &mut Client, cluster: &str, observe: bool) {
     let warnings = match observe {
-        false => Box::pin(remaining_owners(client, cluster)).await,
+        false => {
+            let owners = Box::pin(remaining_owners(client, cluster)).await;
+            [owners, Box::pin(unfinished_releases(client, cluster)).await].concat()
+        }
         true => vec![format!(
             "an observing spoke keeps the fields that it owns, so another tool cannot remove them; to go back to that \
              tool, run `drover cluster remove {cluster}` while the spoke does not observe"

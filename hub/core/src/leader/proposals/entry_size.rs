@@ -39,6 +39,7 @@ pub(super) fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
             moves.new_owners.retain(|_, clusters| !clusters.is_empty());
             moves.orphans.0 &= &keep;
             // Their permits were dropped above.
+            moves.head_starts.0.clear();
             moves.fallbacks.clear();
             moves.messages.clear();
         }
@@ -48,6 +49,7 @@ pub(super) fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
 /// Keeps the first steps. A rollout that passes many groups at once lists the members of each.
 fn halve_steps(moves: &mut BundleMoves) {
     moves.steps.truncate(moves.steps.len().div_ceil(2));
+    moves.head_starts.0.clear();
     moves.fallbacks.clear();
     moves.permits.clear();
     let fails = |step: &Step, cluster| matches!(step, Step::Fail(failed) if failed.contains(cluster));

@@ -15,6 +15,11 @@ fn route_name(route: Route) -> &'static str {
         Route::ClusterRemoval => "cluster removal",
         Route::Observe => "observe",
         Route::Prepull => "pre-pull",
+        Route::EarlyTransfer => "early transfer",
+        Route::EarlyHandover => "early hand-over",
+        Route::FirstObserve => "first observe",
+        Route::Recall => "recall",
+        Route::HeadStart => "head start",
     }
 }
 

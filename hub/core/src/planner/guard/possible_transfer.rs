@@ -112,7 +112,7 @@ pub fn find_possible_transfer<'a>(
 
 /// Only the bundle's own source counts: a commit never spans two sources, and one team's defect must not hold another
 /// team's bundles.
-fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
+pub(super) fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
     fleet.sources().get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
 }
 

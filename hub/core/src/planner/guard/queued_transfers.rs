@@ -3,7 +3,7 @@
 //!
 //! [`super::RemovalCache`] sees only active goals. By those, the previous owner would delete an object that the
 //! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
-//! active waits until the other's is too.
+//! active waits until the other's is too. So it does while the previous owner's goal is not rendered or checked yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use hub_desired::removals::Identities;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
+use super::possible_transfer::gap_of;
 use super::{Facts, identities};
 use crate::state::{Bundle, Column, Fleet};
 
@@ -33,6 +34,8 @@ pub struct QueuedTransfers {
     queued: BTreeMap<String, ObjectChanges>,
     /// Per bundle, the changes from its assignments to its active goal.
     active: BTreeMap<String, ObjectChanges>,
+    /// Per bundle, the clusters for which it may not be rendered at Git's head, and so may give up any object.
+    pending: BTreeMap<String, RoaringBitmap>,
 }
 
 impl QueuedTransfers {
@@ -41,12 +44,21 @@ impl QueuedTransfers {
             bundle.queued.is_some() || bundle.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some())
         };
         self.queued.retain(|name, _| fleet.bundles().get(name).is_some_and(is_behind));
-        self.active.retain(|name, _| !self.queued.is_empty() && fleet.bundles().contains_key(name));
+        self.pending.clear();
         for (name, bundle) in fleet.bundles() {
-            if is_behind(bundle) {
-                self.queued.entry(name.clone()).or_default().update(fleet, facts, &bundle.goal, bundle.latest_goal());
+            let mut pending = fleet.delivery().pending_clusters(bundle) | fleet.delivery().unchecked_clusters(bundle);
+            if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.only.as_ref().is_none_or(|only| only == name)) {
+                pending |= &gap.clusters.0;
             }
+            if is_behind(bundle) {
+                let next = self.queued.entry(name.clone()).or_default();
+                next.update(fleet, facts, &bundle.goal, bundle.latest_goal());
+                pending |= &next.pending;
+            }
+            self.pending.extend((!pending.is_empty()).then(|| (name.clone(), pending)));
         }
+        let is_needed = !self.queued.is_empty() || !self.pending.is_empty();
+        self.active.retain(|name, _| is_needed && fleet.bundles().contains_key(name));
     }
 
     /// The bundles whose queued goals this bundle must wait for, and in which clusters, as of the last `update`. A
@@ -59,14 +71,21 @@ impl QueuedTransfers {
         bundle: &Bundle,
     ) -> Vec<(String, RoaringBitmap)> {
         let mut others = self.queued.iter().filter(|(other, next)| !next.is_empty() && *other != name).peekable();
-        if others.peek().is_none() || bundle.is_rolling_back() {
+        // A commit never spans two sources.
+        let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
+        let mut pending = self.pending.iter().filter(|(other, _)| is_sibling(other)).peekable();
+        if others.peek().is_none() && pending.peek().is_none() || bundle.is_rolling_back() {
             return Vec::new();
         }
         let own = self.active.entry(name.to_owned()).or_default();
         own.update(fleet, facts, &bundle.assigned, &bundle.goal);
-        let found =
-            others.map(|(other, next)| (other, own.transfers_with(next))).filter(|(_, clusters)| !clusters.is_empty());
-        found.map(|(other, clusters)| (other.clone(), clusters)).collect()
+        let mut found: BTreeMap<&String, RoaringBitmap> =
+            others.map(|(other, next)| (other, own.transfers_with(next))).collect();
+        for (other, clusters) in pending {
+            *found.entry(other).or_default() |= own.taken_from(fleet, facts, other) & clusters;
+        }
+        found.retain(|_, clusters| !clusters.is_empty());
+        found.into_iter().map(|(other, clusters)| (other.clone(), clusters)).collect()
     }
 
     /// The claims of a rollback to before a transfer, or of a transfer that Git has taken back, in `clusters`. An object
@@ -79,11 +98,17 @@ impl QueuedTransfers {
         bundle: &Bundle,
         clusters: &RoaringBitmap,
     ) -> Vec<Claim> {
-        let Some(next) = self.queued.get(name).filter(|next| !next.removed.is_empty()) else { return Vec::new() };
+        // A rollback waits for no queued goal, so it can also meet an owner that has yet to give the object up.
+        let heads = self.queued.iter().filter(|(other, _)| *other == name || bundle.is_rolling_back());
+        let mut dropped =
+            heads.flat_map(|(_, next)| next.removed.iter().map(move |removal| (next, removal))).peekable();
+        if dropped.peek().is_none() {
+            return Vec::new();
+        }
         let own = self.active.entry(name.to_owned()).or_default();
         own.update(fleet, facts, &bundle.assigned, &bundle.goal);
         let mut claims = Vec::new();
-        for (object, dropped_in) in next.removed.iter().filter(|(object, _)| !object.kind.is_shared()) {
+        for (next, (object, dropped_in)) in dropped.filter(|(_, (object, _))| !object.kind.is_shared()) {
             let Some(added_in) = own.added.get(object) else { continue };
             let outdated = ((added_in & dropped_in) - &next.arrived) & clusters;
             for (owner, other) in fleet.bundles().iter().filter(|(other, _)| *other != name) {
@@ -143,6 +168,10 @@ struct ObjectChanges {
     removed: BTreeMap<Identity, RoaringBitmap>,
     /// Clusters for which a body is missing.
     missing_body: RoaringBitmap,
+    /// Clusters whose pair in `to` is pending.
+    pending: RoaringBitmap,
+    /// Per other bundle, its assignments when they were last compared, and the clusters in which they have an added object.
+    taken: BTreeMap<String, (Pairs, RoaringBitmap)>,
     /// Clusters that have made the change since it was computed.
     arrived: RoaringBitmap,
 }
@@ -157,6 +186,7 @@ impl ObjectChanges {
         };
         // Most clusters share their object lists. The map keeps the lists alive, so that their addresses remain unique.
         let mut transitions = BTreeMap::new();
+        new.pending = from.changed_keys(to).filter(|cluster| fleet.delivery().is_pending(to.get(cluster))).collect();
         // A cluster keeps its objects while its goal is withheld.
         for cluster in from.changed_keys(to).filter(|cluster| !fleet.delivery().is_withheld(to.get(cluster))) {
             match named(from.get(&cluster)).zip(named(to.get(&cluster))) {
@@ -191,6 +221,36 @@ impl ObjectChanges {
 
     fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty() && self.missing_body.is_empty()
+    }
+
+    /// The clusters in which this adds an object that the bundle `owner` is assigned.
+    fn taken_from(&mut self, fleet: &Fleet, facts: &impl Facts, owner: &str) -> RoaringBitmap {
+        let Some(bundle) = fleet.bundles().get(owner).filter(|_| !self.added.is_empty()) else {
+            return RoaringBitmap::new();
+        };
+        let adding_any_of = |owned: &Identities| {
+            let exclusive = owned.objects.keys().filter(|object| !object.kind.is_shared());
+            exclusive.filter_map(|object| self.added.get(object)).fold(RoaringBitmap::new(), |all, added| all | added)
+        };
+        let (compared, mut taken) = self.taken.remove(owner).unwrap_or_default();
+        let mut is_complete = true;
+        // The map keeps the lists alive, so that their addresses remain unique.
+        let mut by_list = BTreeMap::new();
+        for cluster in compared.changed_keys(&bundle.assigned) {
+            taken.remove(cluster);
+            let Some(pair) = fleet.assigned(bundle, cluster) else { continue };
+            let Some(owned) = identities(fleet, facts, &pair) else {
+                is_complete = false;
+                continue;
+            };
+            let (adding, _) = by_list.entry(Arc::as_ptr(&owned)).or_insert_with(|| (adding_any_of(&owned), owned));
+            taken.extend(adding.contains(cluster).then_some(cluster));
+        }
+        let found = &taken - &self.arrived;
+        if is_complete {
+            self.taken.insert(owner.to_owned(), (bundle.assigned.clone(), taken));
+        }
+        found
     }
 
     /// Clusters in which one side removes an object that the other adds.

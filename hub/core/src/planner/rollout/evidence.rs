@@ -56,6 +56,32 @@ impl Evaluator<'_> {
         if is_last { self.proof().is_empty() } else { self.proof().is_disjoint(members) }
     }
 
+    /// The clusters that a group waits for because all that could try the release, or be measured, have left or are offline.
+    pub(super) fn absent_witnesses(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        let Some(turns) = rollout.turns.as_ref().filter(|_| !rollout.skips_gates()) else {
+            return RoaringBitmap::new();
+        };
+        let updated = rollout.without_exempt(&(&rollout.moved.0 & inputs.targeted)) - self.deferred_after_assignment();
+        let remaining = members & inputs.targeted;
+        if !updated.is_disjoint(&remaining) {
+            return RoaringBitmap::new();
+        }
+        let offline = (&remaining & inputs.off_goal & &inputs.connectivity.offline) - inputs.unenrolled();
+        let left = if remaining.is_empty() { members | &turns.departed.0 } else { RoaringBitmap::new() };
+        let offline = rollout.without_exempt(&offline) - &rollout.failed.0;
+        let absent = (offline | (left - inputs.handed_over - &turns.dropped.0)) - &rollout.skipped.0;
+        // A cluster that has left goes on soaking, but only counts while the release works there.
+        let witnesses = &rollout.passed.0 | (&turns.departed.0 & inputs.healthy);
+        let is_tried = !updated.is_disjoint(&witnesses) || rollout.has_clusters_ahead();
+        if absent.is_empty() || is_tried && rollout.active_gates().is_empty() {
+            return RoaringBitmap::new();
+        }
+        let changing = rollout.without_exempt(&(inputs.off_goal & inputs.targeted));
+        let mut later = inputs.groups.range::<WaveGroup, _>((Bound::Excluded(group), Bound::Unbounded));
+        if later.any(|(_, members)| !members.is_disjoint(&changing)) { absent } else { RoaringBitmap::new() }
+    }
+
     /// Clusters without evidence give up their slots, unless they outnumber both the slots and the passing clusters. A
     /// release that takes nodes down would otherwise go through its whole wave.
     pub(super) fn excess_without_evidence(&self, slots: u64) -> u64 {

@@ -30,7 +30,13 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
         Some(_) => rollout.missing_approval(group).is_some(),
         None => !rollout.has_passed(group) && (rollout.is_awaiting_approval() || rollout.needs_approval(group)),
     };
-    holds.set(Reason::Stopped, all_if(matches!(rollout.state, State::Failed(_) | State::Aborted(_))));
+    holds.set(
+        Reason::Stopped,
+        all_if(
+            matches!(rollout.state, State::Failed(_))
+                || rollout.is_rollback && matches!(rollout.state, State::Aborted(_)),
+        ),
+    );
     holds.set(Reason::Paused, all_if(matches!(rollout.state, State::Paused(_))));
     let lacks_people = |group: &WaveGroup| {
         rollout.missing_approval(group).is_some_and(|wave| rollout.required_approvers(wave).is_some())
@@ -40,7 +46,8 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Approvers, without_people);
     holds.set(Reason::Impaired, all_if(connectivity.is_impaired));
     holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
-    holds.set(Reason::Wave, off_goal - in_groups(&has_begun));
+    // A rollback restores the clusters that are broken first, whatever their wave.
+    holds.set(Reason::Wave, off_goal - in_groups(&has_begun) - &rollout.broken.0);
     holds.set(Reason::Relapse, all_if(may_fail_by_relapse(rollout, groups)));
     holds
         .set(Reason::Window, if rollout.expedited.is_none() { off_goal & window_closed } else { RoaringBitmap::new() });

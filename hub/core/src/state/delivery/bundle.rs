@@ -16,8 +16,8 @@ use crate::limits;
 use crate::state::command::Observed;
 use crate::state::rollout::{Attribution, Rollout};
 use crate::state::{
-    AppliedContent, Column, Frozen, Grouped, QueuedGoal, Release, RevertedChange, Revisions, RolloutRecord, Stage,
-    Verdicts,
+    AppliedContent, Column, Frozen, GoalChanges, Grouped, PastTransfer, QueuedGoal, Release, RevertedChange, Revisions,
+    RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](crate::state::Interner).
@@ -166,6 +166,17 @@ pub struct Bundle {
     /// From level 10.
     #[serde(default, skip_serializing_if = "Verdicts::is_empty")]
     pub verdicts: Verdicts,
+    /// This and the following fields are from level 11.
+    #[serde(default, skip_serializing_if = "TrackRecord::is_empty")]
+    pub track_record: TrackRecord,
+    /// The last release that was withdrawn, until it is retried or another one completes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawal: Option<Arc<Withdrawal>>,
+    #[serde(default, skip_serializing_if = "GoalChanges::is_empty")]
+    pub changes: Arc<GoalChanges>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vector::is_empty")]
+    pub past_transfers: Vector<PastTransfer>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -283,7 +294,7 @@ impl Bundle {
         // Exhaustive, so that a new field does not compile until it is sorted in. Clearing more needs a fleet level.
         #[rustfmt::skip]
         let Self {
-            deleted, emptied, behind_since, other_stages,
+            deleted, emptied, behind_since, other_stages, track_record,
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
@@ -293,13 +304,15 @@ impl Bundle {
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
             rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _,
+            withdrawal: _, past_transfers: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
-            site_dependencies: _, charts: _, has_late_checks: _,
+            site_dependencies: _, charts: _, has_late_checks: _, changes: _,
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);
         other_stages.0.remove(cluster);
+        track_record.forget(cluster);
         Arc::make_mut(behind_since).remove(&[cluster].into());
     }
 
@@ -463,6 +476,7 @@ impl Bundle {
         if let Some((_, counted)) = permit.filter(|(_, counted)| *counted > 0 && !approved) {
             self.count_deleted(cluster, counted, at_unix_millis);
         }
+        self.record_last_good(cluster);
         self.retain_applied(cluster);
         if let Some(goal) = goal {
             self.assigned.insert(cluster, goal);

@@ -31,6 +31,7 @@ impl Fleet {
         for command in &entry.commands {
             answers.push(next.apply_command(command, &mut moved)?);
         }
+        next.delivery_handler().link_rollbacks();
         next.delivery_handler().advance_stages();
         next.follow_freezes(self, &mut moved);
         next.membership_handler().raise_generations(moved);
@@ -142,7 +143,7 @@ impl Fleet {
     }
 
     pub(super) fn forget_cluster(&mut self, cluster: &Cluster, name: &str) {
-        self.delivery_handler().forget_cluster(cluster.number);
+        self.delivery_handler().forget_cluster(cluster.number, name);
         self.hold_handler().forget_cluster(name);
         self.membership_handler().forget_cluster(cluster, name);
     }

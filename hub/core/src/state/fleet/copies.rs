@@ -51,6 +51,7 @@ impl Fleet {
         let groups: Vec<String> = bundle.approver_groups().cloned().collect();
         let mut next = self.clone();
         next.delivery_handler().apply_rollout_action(name, goal, action, by, &groups).ok()?;
+        next.delivery_handler().link_rollbacks();
         Some(next)
     }
 

@@ -87,6 +87,12 @@ impl Fleet {
         self.sources.commit_order(bundle, left, right)
     }
 
+    /// Whether the head has returned to a goal from before the one in force.
+    #[must_use]
+    pub fn is_goal_reverted(&self, bundle: &Bundle) -> bool {
+        self.delivery_view().is_goal_reverted(bundle)
+    }
+
     /// A request stays as long as a commit has no content for one of its newcomers.
     #[must_use]
     pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {

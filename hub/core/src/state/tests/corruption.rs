@@ -37,6 +37,9 @@ fn hub() -> (Hub, Vec<Entry>) {
         fallbacks: Vec::new(),
         steps: vec![crate::state::rollout::Step::End],
         messages: vec![(7, "Failed".into())],
+        head_starts: Bits([1].into()),
+        recalls: Bits([1].into()),
+        withdrawn_in: Some("main/web".into()),
     };
     commands.push(Command::Move(moves));
     for command in commands {

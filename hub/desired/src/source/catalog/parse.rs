@@ -8,7 +8,7 @@ use super::document::{self, Item, Kind, ParsedDocument};
 use super::folders::Expansion;
 use super::spec::May;
 use super::validate::{Finding, Severity};
-use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, notifications, references, sanitize};
+use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, ignored_files, notifications, references, sanitize};
 use crate::limits;
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
@@ -17,6 +17,16 @@ use crate::source::yaml;
 #[derive(Debug, Default)]
 pub struct Cache {
     files: BTreeMap<String, Arc<ParsedFile>>,
+    searched_files: BTreeSet<String>,
+}
+
+impl Cache {
+    /// The ignored files in which the last parse looked for a missing RolloutPolicy or Freeze. If there are any, load
+    /// their content and parse again.
+    #[must_use]
+    pub fn searched_files(&self) -> &BTreeSet<String> {
+        &self.searched_files
+    }
 }
 
 #[derive(Debug)]
@@ -97,6 +107,8 @@ pub fn parse_within(
     builder.resolve_all(documents.into_iter().chain(expansion.documents.iter().map(|(path, read)| (*path, read))));
     builder.keep_freezes();
     builder.keep_unreadable();
+    cache.searched_files =
+        ignored_files::keep_moved(&mut builder.catalog, builder.last, snapshot, source, &mut builder.defects);
     builder.keep_generated(&expansion);
     builder.hold_without_default_policy();
     builder.drop_forbidden();

@@ -58,6 +58,12 @@ impl Default for RolloutPolicySpec {
 }
 
 impl RolloutPolicySpec {
+    /// Whether a wave has `windows: cluster`.
+    #[must_use]
+    pub fn has_cluster_windows(&self) -> bool {
+        self.waves.iter().any(|wave| wave.windows == Some(Windows::Cluster))
+    }
+
     /// The policy for bundles that name none: one cluster, then 10%, then the rest.
     #[must_use]
     pub fn built_in() -> Self {

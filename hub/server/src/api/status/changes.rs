@@ -8,7 +8,7 @@ use hub_core::state::{Bundle, Column, Fleet};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_views::status::preview::{Preview, Subject, preview};
-use hub_views::status::{RollbackCheck, UnrestoredCluster};
+use hub_views::status::{RollbackCheck, UnrestoredCluster, linked_rollback_note, review_notes};
 use proto_model::hook::Event;
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
@@ -171,11 +171,7 @@ fn rollout_changes(
         title: log.title(&name, commit),
         is_rollback,
         has_queued: bundle.queued.is_some(),
-        notes: if matches!(subject, Subject::CurrentRollout) {
-            hub_views::status::review_notes(fleet, &name, bundle)
-        } else {
-            Vec::new()
-        },
+        notes: notes(caller, &name, bundle, subject),
         unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
@@ -186,6 +182,19 @@ fn rollout_changes(
         variables: variables.collect(),
         variables_omitted: count(found.variables_omitted as u64),
     })
+}
+
+fn notes(caller: &Caller, name: &str, bundle: &Bundle, subject: Subject<'_>) -> Vec<String> {
+    let fleet = caller.state.fleet();
+    let mask = |note: String| match caller.visible() {
+        Some(visible) => visible.mask(fleet, &note),
+        None => note,
+    };
+    match subject {
+        Subject::CurrentRollout => review_notes(fleet, name, bundle),
+        Subject::Rollback(target) => Vec::from_iter(linked_rollback_note(fleet, name, &target.id).map(mask)),
+        Subject::Queued | Subject::Candidate { .. } => Vec::new(),
+    }
 }
 
 /// The full id and the goal of a commit that can be promoted; `None` if `text` is empty.

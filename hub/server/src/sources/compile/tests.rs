@@ -210,3 +210,29 @@ async fn a_commit_builds_and_plans_only_the_bundles_that_read_its_files() {
         (compiled, planned) = (own, next);
     }
 }
+
+#[tokio::test]
+async fn a_policy_or_freeze_stays_while_an_ignored_file_declares_it() {
+    const GATES: &str = "apiVersion: drover.dev/v1alpha1\nkind: Freeze\nmetadata: {name: peak}\n\
+                         spec: {selector: {}, reason: sale}\n---\n\
+                         apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
+                         spec: {waves: [{approval: required}]}\n";
+    let repository = Repository::new();
+    let (mut compiled, mut fallback) = (Box::<Compilation>::default(), None);
+    for (edits, kept, faulty_file) in [
+        (vec![("peak.drover.yaml", GATES)], 2, None),
+        (vec![("peak.drover.yaml", ABSENT), ("peak.drover.yml", GATES)], 2, Some("peak.drover.yml")),
+        (vec![("peak.drover.yml", ABSENT), ("peak.yaml", GATES)], 2, Some("peak.yaml")),
+        (vec![("plain/a.yaml", "a: 2")], 2, Some("peak.yaml")),
+        (vec![("peak.yaml", "# Deleted.")], 0, None),
+    ] {
+        edits.iter().for_each(|(path, version)| repository.write(path, version));
+        compiled = compiled.next(repository.options(u64::MAX), &repository.commit(), fallback).await.unwrap().0;
+        assert_eq!(compiled.catalog.freezes.len() + compiled.catalog.policies.len(), kept, "{edits:?}");
+        let defects = compiled.defects();
+        let files = Vec::from_iter(defects.iter().filter(|defect| !defect.note).map(|defect| defect.file.as_str()));
+        assert_eq!(files, faulty_file.map_or_else(Vec::new, |file| vec![file; 2]), "{edits:?}");
+        assert!(compiled.snapshot().read("peak.yaml").is_none(), "a searched file stays in memory");
+        fallback = Some(Arc::clone(&compiled.catalog));
+    }
+}

@@ -48,11 +48,18 @@ fn case(reason: Reason) -> Case {
             ["two", "one", "one"],
             HoldKind::Wave,
         ),
-        Reason::Observing => case(observe_a, ["two", "one", "one"], HoldKind::Observing),
+        Reason::Observing => {
+            case(|hub| release(observe_a(hub)).healthy("b").healthy("c").roll_back(), WAITS, HoldKind::Pinned)
+        }
+        Reason::Unproven => case(|hub| release(observe_a(hub)), GOES_ON, HoldKind::Observing),
+        Reason::FailedHere => case(roll_back_to_what_failed_in_a, ["three", "two", "two"], HoldKind::Failed),
+        Reason::Ahead => case(commit_before_the_window, ["three", "one", "one"], HoldKind::Window),
         Reason::Skipped => {
             case(|hub| before_approval(hub, RolloutAction::Skip { cluster: "a".into() }), GOES_ON, HoldKind::Skipped)
         }
-        Reason::Stopped => case(abort_in_freeze, WAITS, HoldKind::Aborted),
+        Reason::Withdrawn => case(abort_in_freeze, WAITS, HoldKind::Aborted),
+        Reason::Stopped => case(|hub| reach_b(hub).degrade("b"), ["two", "two", "one"], HoldKind::Failed),
+        Reason::Reverted => case(|hub| reach_b(hub).commit(4, "one"), ["one", "two", "one"], HoldKind::Wave),
         Reason::Paused => case(|hub| before_approval(hub, RolloutAction::Pause), WAITS, HoldKind::Paused),
         Reason::GoneBack => case(lose_a_rollback, WAITS, HoldKind::Recovery),
         Reason::ForbiddenPolicy => case(forbid_every_policy, WAITS, HoldKind::ForbiddenPolicy),
@@ -62,7 +69,9 @@ fn case(reason: Reason) -> Case {
         Reason::Approval => case(|hub| release(hub.waves(APPROVAL, "", "")), WAITS, HoldKind::Approval),
         Reason::Frozen => case(|hub| release(freeze_tests::freeze(hub, "name=a")), WAITS, HoldKind::Frozen),
         Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
-        Reason::Offline => case(|hub| release(hub.offline(&["a"])), GOES_ON, HoldKind::Offline),
+        Reason::Offline => {
+            case(|hub| release(hub.offline(&["b"])).healthy("a"), ["two", "one", "two"], HoldKind::Offline)
+        }
         Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
         Reason::Relapse => case(approve_while_the_canary_fails, ["two", "one", "one"], HoldKind::Wave),
         Reason::Window => case(|hub| release(hub.waves(WINDOW, "", "")), WAITS, HoldKind::Window),
@@ -154,7 +163,21 @@ fn suspend_on_site(hub: &mut Hub, sync: Sync) -> &mut Hub {
 
 fn observe_a(hub: &mut Hub) -> &mut Hub {
     observer_tests::observe(hub, "a", true);
-    release(hub.waves(SOAK, "", ""))
+    hub.waves("", r#", "maxConcurrent": 2"#, "")
+}
+
+fn reach_b(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves("", r#", "maxConcurrent": 1"#, "")).healthy("a")
+}
+
+fn roll_back_to_what_failed_in_a(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves("", "", r#", "failureBudget": 1"#)).degrade("a").healthy("b").healthy("c");
+    hub.commit(4, "three").settle().roll_back().settle()
+}
+
+fn commit_before_the_window(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves("", &format!("{WINDOW}{APPROVAL}"), "")).healthy("a");
+    hub.act(RolloutAction::Approve { wave: 1 }).commit(4, "three")
 }
 
 fn before_approval(hub: &mut Hub, action: RolloutAction) -> &mut Hub {
@@ -204,7 +227,10 @@ fn take_over(hub: &mut Hub) -> &mut Hub {
 fn roll_back_a_hand_over(hub: &mut Hub) -> &mut Hub {
     hub.content("one", &["web", "moved"]);
     hub.content("db2", &["db", "shared", "moved"]);
-    release(add_db(hub)).settle().roll_back()
+    release(add_db(hub)).settle();
+    // As after a transfer below level 11, which `db` cannot follow back.
+    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).past_transfers.clear();
+    hub.roll_back()
 }
 
 fn approve_only_web(hub: &mut Hub) -> &mut Hub {

@@ -119,3 +119,37 @@ fn wait_fails_for_a_commit_that_was_reverted_before_it_arrived() {
     assert_eq!((hub.status(2).state, hub.status(3).state), (Failed, Succeeded));
     assert!(hub.status(2).message.contains("reverted the change before it reached c"));
 }
+
+#[test]
+fn rollback_names_the_cluster_in_which_its_target_failed() {
+    let mut hub = Hub::new();
+    hub.waves("", "", r#", "failureBudget": 1"#).commit(2, "two").healthy("a").healthy("b").degrade("c");
+    hub.commit(3, "three").settle();
+    let bundle = &hub.fleet.bundles()[WEB];
+    let to = hub.fleet.find_rollback_target(bundle, &id(2)).unwrap();
+    let target = hub.fleet.rollback_target(bundle, &to).unwrap();
+    let check = RollbackCheck { fleet: &hub.fleet, replica: &hub.replica, name: WEB, bundle, covered: None };
+    let shown = preview::preview(&check, preview::Subject::Rollback(&target));
+    let retry = "`drover rollout retry main/web --cluster c`";
+    assert_eq!(Vec::from_iter(shown.transitions.iter().map(|transition| transition.cluster)), [0, 1]);
+    assert!(shown.unreached.sentence().unwrap().contains(retry));
+    let action = RolloutAction::RollBack { to };
+    assert!(action_warning(&hub.fleet, WEB, &action).unwrap().contains(retry));
+    assert!(summary(hub.act(action).settle()).message.contains(retry));
+}
+
+#[test]
+fn wave_without_evidence_is_blocked_until_its_cluster_is_skipped() {
+    let mut hub = Hub::new();
+    let blocked = summary(hub.waves("", "", "").offline(&["a"]).commit(2, "two"));
+    assert_eq!((blocked.state, blocked.awaited_clusters), (RolloutState::Blocked, vec!["a".to_owned()]));
+    assert!(blocked.message.ends_with("`drover rollout skip main/web --cluster a`"), "{}", blocked.message);
+    assert!(hub.act(RolloutAction::Skip { cluster: "a".into() }).assigns(["one", "two", "two"]));
+}
+
+#[test]
+fn summary_names_a_wait_for_windows() {
+    let mut hub = Hub::new();
+    let waiting = summary(hub.waves("", WINDOW, "").commit(2, "two").settle());
+    assert_eq!(waiting.message, "wave \"rest\" is waiting for a maintenance window in 2 clusters");
+}

@@ -23,11 +23,11 @@ fn pass_an_hour(hub: &mut Hub) {
 }
 
 #[test]
-fn observer_gets_the_goal_at_once_and_neither_delays_nor_fails_its_wave() {
+fn observer_gets_the_goal_last_and_neither_delays_nor_fails_its_wave() {
     let mut hub = Hub::new();
     observe(&mut hub, "c", true);
     hub.on_failure("rollback").commit(2, "two").report("c", WEB, Sync::Waiting, Health::Unknown);
-    assert_rollout(&hub, ["two", "one", "two"], &Progress::Running);
+    assert_rollout(&hub, ["two", "one", "one"], &Progress::Running);
     pass_an_hour(hub.healthy("a").healthy("b"));
     assert_rollout(&hub, ["two"; 3], &Progress::Done);
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
@@ -41,7 +41,7 @@ fn observer_gets_an_update_only_after_its_approval() {
     observe(&mut hub, "c", true);
     hub.waves("", APPROVAL, "").commit(2, "two").healthy("a");
     assert_rollout(&hub, ["two", "one", "one"], &Progress::Running);
-    hub.act(RolloutAction::Approve { wave: 1 });
+    hub.act(RolloutAction::Approve { wave: 1 }).healthy("b");
     assert_eq!(hub.fleet.assigned(&hub.fleet.bundles()[WEB], 2), Some(pair("two")));
 }
 

@@ -267,5 +267,5 @@ fn new_cluster_waits_for_its_wave_if_its_peers_ran_different_variants() {
 #[test]
 fn summary_names_the_hold_of_a_healthy_cluster_that_is_behind() {
     let mut hub = Hub::with_tag();
-    hub.suspend("a").commit(2, "one/1.1").settle().assert_state(RolloutState::Running, "suspended");
+    hub.suspend("a").commit(2, "one/1.1").settle().assert_state(RolloutState::Incomplete, "suspended");
 }

@@ -19,8 +19,10 @@ use roaring::RoaringBitmap;
 
 use super::ReplicaChanges;
 use super::tables::{Bitmaps, BundleTable, Facet};
+use crate::status::review::is_held_by_revert;
 use crate::status::rollback_progress::Extent;
 use crate::status::rollout_holds::RolloutHolds;
+use crate::status::rollout_stop::waits_for_fix;
 use crate::status::{Defect, HoldKind};
 
 /// The changes that can affect every bundle. "Outdated" rows are those that lack their goal or what Git asks for.
@@ -192,7 +194,11 @@ impl BundleTracker {
         if !has_same_controls(old, new) {
             waiting |= &table.all;
             self.stale |= &new.frozen.clusters.0 & &table.all;
-            found.holds.insert(HoldKind::Owner);
+            found.holds.extend([HoldKind::Owner, HoldKind::Dependency]);
+        }
+        // A dependent bundle's hold says whether a freeze holds this one.
+        if old.frozen != new.frozen {
+            found.holds.insert(HoldKind::Dependency);
         }
         self.stale |= (&waiting & &self.off_goal) | (waiting & table.facets.get(&Facet::Outdated));
     }
@@ -227,6 +233,9 @@ impl BundleTracker {
         }
         if let Some(previous) = previous {
             changed |= &previous.skipped.0 ^ &rollout.skipped.0;
+            if let Some((before, now)) = previous.turns.as_ref().zip(rollout.turns.as_ref()) {
+                changed |= (&before.reverted.0 ^ &now.reverted.0) | (&before.ahead.0 ^ &now.ahead.0);
+            }
             changed |= &previous.prepulls.ready.0 ^ &rollout.prepulls.ready.0;
             changed.extend(changed_keys(&previous.prepulls.progress, &rollout.prepulls.progress));
             if previous.current != rollout.current {
@@ -304,6 +313,9 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
     let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
     changed |= (&old.frozen.parked.0 ^ &new.frozen.parked.0) | (&old.frozen.expedited.0 ^ &new.frozen.expedited.0);
+    if old.is_rolling_back() || new.is_rolling_back() {
+        changed |= old.track_record.failed_on(&old.goal) ^ new.track_record.failed_on(&new.goal);
+    }
     changed.extend(old.unconfirmed.changed_keys(&new.unconfirmed));
     changed.extend(old.confirmed.changed_keys(&new.confirmed));
     changed.extend(changed_keys(&old.held, &new.held));
@@ -328,6 +340,9 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
                 rollout.skips_gates(),
                 unapproved,
                 &rollout.approval_scope,
+                is_held_by_revert(rollout),
+                // For `Reason::Unproven`.
+                bundle.proven.is_empty().then(|| bundle.installed.is_empty() && rollout.moved.is_empty()),
             )
         });
         let history = (bundle.history.back().map(|one| one.number), Extent::of(bundle));
@@ -339,6 +354,8 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
             history,
             bundle.promoted_from(),
             bundle.may_be_rolled_back(),
+            bundle.followed_rollback(),
+            waits_for_fix(bundle),
         )
     }
     controls(old) == controls(new)

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::{Condition, Delivery, LATENCY_MILLIS, OPEN, Order, Past, Period, Push, Reading, Restore, Run};
 use crate::guarantees::command::{Command, Verb};
 use crate::guarantees::event::{Event, Exchange, SiteChange};
-use crate::guarantees::git::{App, Cluster, Commit};
+use crate::guarantees::git::{App, Cluster, Commit, EXTRAS, Env};
 use crate::guarantees::setup::{Bundle, Dependency, Setup};
 
 impl Past {
@@ -21,10 +21,29 @@ impl Past {
         if previous.is_some_and(|run| run.revision == workload.revision) {
             return None;
         }
-        let mut run = Run { cluster, bundle, revision: workload.revision, from: self.now, until: OPEN, undoes: None };
+        let mut run = Run {
+            cluster,
+            bundle,
+            revision: workload.revision,
+            from: self.now,
+            until: OPEN,
+            undoes: None,
+            is_site_revert: false,
+        };
         run.undoes = previous.and_then(|previous| self.undone_commit(&previous, &run));
+        run.is_site_revert = previous.is_some_and(|previous| self.is_site_revert(&previous, &run));
         let is_new = self.runs_in(cluster, bundle.app).all(|earlier| earlier.revision != run.revision);
         Some(Delivery { run, previous, is_new, store_id: workload.store_id.clone(), sent_after: self.sent_after(&run) })
+    }
+
+    /// A site undoes all its unconfirmed changes, whichever of them has cut it off, and also if its link has failed.
+    fn is_site_revert(&self, previous: &Run, run: &Run) -> bool {
+        let since = self.now.saturating_sub(LATENCY_MILLIS);
+        let is_cut_off =
+            |other: &Run| other.cluster == run.cluster && other.until >= since && other.revision.cuts_off(run.cluster);
+        let is_unreachable = self.was(Condition::Offline(run.cluster), since) || self.runs.iter().any(is_cut_off);
+        let may_revert = self.setup.reverts_at_site && run.bundle.targets(Env::Prod) && run.undoes.is_some();
+        previous.revision.cuts_off(run.cluster) && !run.revision.cuts_off(run.cluster) || may_revert && is_unreachable
     }
 
     fn undone_commit(&self, previous: &Run, run: &Run) -> Option<usize> {
@@ -61,6 +80,8 @@ impl Past {
             Event::Viewed(views) => self.readings.push(Reading { at: self.now, views: Rc::clone(views) }),
             Event::PoliciesForbidden(true) => self.begin(Condition::PoliciesForbidden, OPEN),
             Event::PoliciesForbidden(false) => self.end(Condition::PoliciesForbidden),
+            Event::MetricsDown(true) => self.begin(Condition::MetricsDown, OPEN),
+            Event::MetricsDown(false) => self.end(Condition::MetricsDown),
             Event::BackedUp => self.backed_up_at = self.now,
             Event::Restored => self.add_restore(),
             Event::Answered(_) | Event::Deployed(..) | Event::Ended => {}
@@ -80,6 +101,11 @@ impl Past {
                 self.begin(Condition::FrozenInGit(freeze.scope), freeze.until_millis);
             }
         }
+        match (self.head.tree.is_all_at_once, commit.tree.is_all_at_once) {
+            (false, true) => self.begin(Condition::AllAtOnce, OPEN),
+            (true, false) => self.end(Condition::AllAtOnce),
+            _ => {}
+        }
         self.head = Rc::clone(commit);
         self.pushes.push(Push { at: self.now, commit: Rc::clone(commit) });
     }
@@ -92,6 +118,7 @@ impl Past {
             Command::Freeze(scope) => self.begin(Condition::Frozen(*scope), OPEN),
             Command::Unfreeze => self.end_all(|condition| matches!(condition, Condition::Frozen(_))),
             Command::Replace(_) => {}
+            Command::Steer { bundle, .. } if bundle == EXTRAS => {}
             Command::Steer { verb, bundle } => {
                 let suffix = bundle.rsplit('-').next().and_then(|suffix| suffix.parse().ok());
                 let bundle = Bundle::named(bundle);
@@ -129,6 +156,9 @@ impl Past {
             SiteChange::PausedWorkload => self.begin(Condition::WorkloadPaused(cluster), OPEN),
             SiteChange::ResumedWorkload => self.end(Condition::WorkloadPaused(cluster)),
             SiteChange::CrashedWorkload => self.begin(Condition::Crashed(cluster), self.now),
+            SiteChange::Observing => self.begin(Condition::Observing(cluster), OPEN),
+            SiteChange::StoppedObserving => self.end(Condition::Observing(cluster)),
+            SiteChange::LostConnection => self.begin(Condition::Offline(cluster), self.now + LATENCY_MILLIS),
             SiteChange::Disconnected => self.begin(Condition::Offline(cluster), OPEN),
             SiteChange::Reconnected => self.end(Condition::Offline(cluster)),
             SiteChange::SuspendedOnSite => self.begin(Condition::SuspendedOnSite(cluster), OPEN),

@@ -9,8 +9,8 @@ use hub_core::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::state::backfill::BackfillRequest;
 use hub_core::state::command::{Command, OperatorAction};
 use hub_desired::desired::{
-    self, BundleGoals, ClusterFacts, GoalCache, Goals, Inputs, PreviousGoals, RenderInput, RenderPlan, Renderings,
-    SharedDeclarations, SourceRecipes, Tools,
+    self, BundleGoals, ClusterFacts, GoalCache, Goals, Inputs, PreviousGoals, Purpose, RenderInput, RenderPlan,
+    Renderings, SharedDeclarations, SourceRecipes, Tools,
 };
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::{self, Catalog, Defect, Guard};
@@ -24,7 +24,7 @@ use crate::team::files::files;
 use crate::world::World;
 
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(in crate::world) struct Source {
     pub(super) head: Rc<Commit>,
     pub(super) defects: Vec<Defect>,
     /// Indexed by commit number.
@@ -50,14 +50,14 @@ struct Computed {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ParsedCommit {
+pub(in crate::world) struct ParsedCommit {
     pub(super) snapshot: Snapshot,
-    pub(super) catalog: Catalog,
+    pub(in crate::world) catalog: Catalog,
     pub(super) recipes: SourceRecipes,
 }
 
 impl Source {
-    pub(super) fn parsed_head(&self) -> Rc<ParsedCommit> {
+    pub(in crate::world) fn parsed_head(&self) -> Rc<ParsedCommit> {
         self.commits.last().cloned().unwrap_or_default()
     }
 }
@@ -127,6 +127,10 @@ impl World {
         };
         self.script.source.defects = goals.defects;
         commands.extend(publish::publish_updates(&self.hub.committed, head));
+        if let Some(image) = self.script.source.head.updated_image {
+            let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);
+            heads.for_each(|head| head.image_policies = [format!("{image:?}")].into());
+        }
         self.commit_commands(commands);
         goals.missing
     }
@@ -190,6 +194,13 @@ impl World {
             let files =
                 input.files.iter().filter(|file| !file.path.ends_with("Chart.yaml") && !is_declaration(&file.path));
             let manifests = files.filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
+            let instance = input.instance.as_ref().filter(|instance| instance.purpose != Purpose::LateCheck);
+            let manifests = manifests.map(|mut manifest: serde_json::Value| {
+                if let Some(instance) = instance.filter(|_| manifest["kind"] == "Secret") {
+                    manifest["metadata"]["annotations"] = serde_json::json!({"password-of": instance.cluster});
+                }
+                manifest
+            });
             let rendering = self.bodies.add_rendering(&input.settings, manifests);
             self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
         }

@@ -22,6 +22,28 @@ impl World {
         self.join_empty(cluster);
     }
 
+    pub(crate) fn add_observing_site(&mut self, cluster: Cluster) {
+        self.script.observing.insert(cluster);
+        self.add_site(cluster);
+        self.record(Event::Site(cluster, SiteChange::Observing));
+    }
+
+    /// Restarts the spoke without `--observe`.
+    pub(crate) fn stop_observing(&mut self, cluster: Cluster) -> Option<()> {
+        self.script.observing.take(cluster)?;
+        self.record(Event::Site(cluster, SiteChange::StoppedObserving));
+        self.kill_spoke(cluster);
+        self.run_for(START_MILLIS);
+        Some(())
+    }
+
+    pub(crate) fn lose_connection(&mut self, cluster: Cluster) -> Option<()> {
+        let stream = self.sites.get(cluster)?.spoke.as_ref()?.stream?;
+        self.record(Event::Site(cluster, SiteChange::LostConnection));
+        self.hub_closes(stream);
+        Some(())
+    }
+
     pub(crate) fn replace_site(&mut self, cluster: Cluster) {
         self.kill_spoke(cluster);
         self.new_cluster(cluster);
@@ -129,7 +151,7 @@ impl World {
         let event = match state.object(&identity) {
             Some(deployment) => {
                 let workload = files::read_workload(&deployment).filter(|found| known.get(&app) != Some(found))?;
-                let fails = !workload.revision.is_healthy_in(cluster);
+                let fails = !workload.revision.is_healthy_in(cluster) && !workload.revision.cuts_off(cluster);
                 state.set_script(identity, fails.then_some(spoke_memory::Script::Fail));
                 known.insert(app, workload.clone());
                 Event::Deployed(cluster, workload)

@@ -15,7 +15,7 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, Report, Variables};
 
 use crate::guarantees::event::{DeploymentRow, Event, RolloutRow, Views, WaitResult};
-use crate::guarantees::git::{commit_id, commit_number};
+use crate::guarantees::git::{EXTRAS, commit_id, commit_number};
 use crate::world::World;
 
 fn short_name(bundle: &str) -> &str {
@@ -29,8 +29,14 @@ impl World {
         let head = &self.script.source.head;
         let summaries = status::rollout_summaries(fleet, &Replica(self));
         let newest = status::stages(fleet).into_iter().filter_map(|stage| stage.candidates.into_iter().next());
+        let (others, deployments): (Vec<_>, _) =
+            self.deployment_rows().into_iter().partition(|row| row.bundle == EXTRAS);
+        let (other_rollouts, summaries): (Vec<_>, Vec<_>) =
+            summaries.into_iter().partition(|summary| short_name(&summary.bundle) == EXTRAS);
+        let other_rollouts = other_rollouts.into_iter().map(|summary| summary.message);
         let views = Rc::new(Views {
-            deployments: self.deployment_rows(),
+            deployments,
+            others: others.into_iter().map(|row| row.message).chain(other_rollouts).collect(),
             rollouts: summaries.into_iter().map(|summary| self.rollout_row(summary)).collect(),
             waits: head.ancestors.last().into_iter().chain([&head.number]).map(|commit| self.wait(*commit)).collect(),
             candidates: newest.map(|candidate| candidate.message).collect(),
@@ -79,7 +85,7 @@ impl World {
             commit: commit_number(&view.rollout.commit),
             state: status::state_name(&view.rollout.state),
             is_rollback: view.rollout.is_rollback,
-            approved_waves: view.rollout.approved.keys().copied().collect(),
+
             not_rolled_back: remaining.clusters.into_iter().map(|unrestored| unrestored.cluster).collect(),
             problems: view.waves.into_iter().flat_map(|wave| wave.problems).map(|problem| problem.message).collect(),
             ..row

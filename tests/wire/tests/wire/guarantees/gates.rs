@@ -41,7 +41,9 @@ fn approval_survives_skipping_the_only_canary() -> Result<()> {
 fn approval_survives_relabelling_the_only_canary() -> Result<()> {
     approval_survives(|shop| {
         shop.edit(CLUSTERS, "labels: {name: s1, ", "labels: {")?;
-        shop.push()
+        shop.push()?;
+        shop.await_output("rollout list", "`drover rollout skip main/web-prod --cluster s1`")?;
+        shop.run("rollout skip web-prod --cluster s1")
     })
 }
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::shop::{AUTOMATIC, MANUAL, STORES, Shop};
+use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, single};
 
 #[test]
 fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
@@ -42,4 +42,19 @@ fn restored_hub_holds_the_clusters_that_went_back() -> Result<()> {
     shop.reaches(&STORES, "1")?;
     shop.restore(&backup)?;
     shop.keeps(&STORES, "1")
+}
+
+#[test]
+fn aborted_release_stays_out_when_it_moves_to_another_bundle() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
+    shop.release("2")?;
+    shop.await_approval("web")?;
+    shop.run("rollout abort web")?;
+    shop.policy("prod", AUTOMATIC)?;
+    shop.edit(BUNDLES, "name: web", "name: front")?;
+    shop.push()?;
+    shop.await_output("rollout list", "`drover rollout retry main/front`")?;
+    shop.keeps(&STORES, "1")?;
+    shop.run("rollout retry front")?;
+    shop.reaches(&STORES, "2")
 }

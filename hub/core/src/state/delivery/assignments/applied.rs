@@ -134,6 +134,19 @@ impl Delivery {
         abandoned.chain(started.flatten()).collect()
     }
 
+    /// A site that has undone its assignment runs what it had before, and nothing of the newer content.
+    pub(in crate::state::delivery) fn record_site_revert(&self, bundle: &mut Bundle, cluster: u32) {
+        let earlier = bundle.applied.earlier.get(&cluster).copied().or_else(|| bundle.way_back(cluster));
+        let commit = self.pair_of(earlier).and_then(|pair| self.commit_with(bundle, None, cluster, pair));
+        let commit = commit.unwrap_or_default().to_owned();
+        bundle.forget_applied(cluster);
+        if let Some(pair) = earlier {
+            let applied = Arc::make_mut(&mut bundle.applied);
+            applied.earlier.insert(cluster, pair);
+            applied.earlier_commits.entry(commit).or_default().0.insert(cluster);
+        }
+    }
+
     fn assigned_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
         Some((self.assigned(bundle, cluster)?, self.assigned_commit(bundle, cluster).unwrap_or_default()))
     }

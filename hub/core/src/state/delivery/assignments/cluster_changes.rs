@@ -39,10 +39,11 @@ impl DeliveryHandler<'_> {
         }
     }
 
-    pub(in crate::state) fn forget_cluster(&mut self, number: u32) {
+    pub(in crate::state) fn forget_cluster(&mut self, number: u32, name: &str) {
         for (bundle, known) in self.delivery.bundles.clone() {
             let mut next = (*known).clone();
             next.forget(number);
+            next.name_removed_member(number, name);
             if next != *known {
                 // This may have been the last cluster off the goal, which activates the new guard and starts a queued
                 // goal.

@@ -14,7 +14,7 @@ use proto_model::{Digest, Permit};
 use crate::state::command::RolloutAction;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::Attribution;
-use crate::state::{Bundle, Refused};
+use crate::state::{Bundle, Refused, results};
 
 impl Bundle {
     /// A rollback is exempt, because undoing it would bring the failed release back.
@@ -87,6 +87,16 @@ impl DeliveryHandler<'_> {
         by: Attribution,
         moved: &mut BTreeSet<u32>,
     ) -> Result<String, Refused> {
+        if let Some(cluster) = only
+            && let Some(number) = self.membership.clusters().get(cluster).map(|known| known.number)
+            && let Some(bundle) =
+                self.delivery.bundles.get_mut(name).filter(|bundle| bundle.is_spared_by_rollback(number))
+            && bundle.rollout.as_ref().is_some_and(|rollout| rollout.goal == goal)
+            && let Some(&pair) = bundle.goal.get(&number)
+        {
+            Arc::make_mut(bundle).track_record.clear_failure(number, pair);
+            return Ok(results::failed_release_allowed(name, cluster));
+        }
         // A site that reverted an earlier rollout's content, or a fallback, has not failed in this rollout.
         for cluster in self.reverted_goals(name, only) {
             let rollout = self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());

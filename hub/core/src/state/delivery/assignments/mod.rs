@@ -11,3 +11,4 @@ mod kept_objects;
 pub(in crate::state) mod moves;
 pub(in crate::state) mod parking;
 mod reports;
+pub(in crate::state) mod track_record;

@@ -23,6 +23,7 @@ impl DeliveryHandler<'_> {
         self.extend_transfer_permits(commands);
         self.record_new_owners(commands);
         self.record_possible_owners(commands);
+        self.record_past_transfers(&Vec::from_iter(moves_of(commands)));
     }
 
     pub(in crate::state) fn approve_deletions(
@@ -88,6 +89,16 @@ impl DeliveryHandler<'_> {
         self.delivery.record_commits(&mut bundle, current, &moves.clusters.0);
         self.record_deployed_anyway(&moves.bundle, &mut bundle, &moves.clusters.0);
         self.apply_fallbacks(&mut bundle, moves, &permits, moved)?;
+        self.apply_head_starts(&mut bundle, &moves.head_starts.0, &permits, moved);
+        self.recall_from_observers(&mut bundle, &moves.recalls.0, moved);
+        for step in &moves.steps {
+            if let Step::Fail(failed) = step {
+                bundle.record_failures(&failed.0);
+            }
+        }
+        if let Some(origin) = &moves.withdrawn_in {
+            self.inherit_withdrawal(&mut bundle, origin);
+        }
         bundle.update_proven(&moves.steps);
         if moves.steps.contains(&Step::End) {
             self.delivery.drop_withheld_from_proven(&mut bundle);
@@ -174,6 +185,33 @@ impl DeliveryHandler<'_> {
         self.delivery.record_commits(bundle, proven, &assigned);
         moved.extend(assigned);
         Ok(())
+    }
+
+    fn apply_head_starts(
+        &self,
+        bundle: &mut Bundle,
+        clusters: &RoaringBitmap,
+        permits: &BTreeMap<u32, (&Permit, u64)>,
+        moved: &mut BTreeSet<u32>,
+    ) {
+        let Some(queued) = bundle.queued.clone().filter(|_| !clusters.is_empty()) else { return };
+        for (number, pair) in clusters.iter().filter_map(|number| Some((number, *queued.goal.get(&number)?))) {
+            let Some((_, cluster)) = self.membership.by_number(number) else { continue };
+            let permit = permits.get(&number).map(|(permit, _)| (*permit).clone()).unwrap_or_default();
+            let permit = Permit { keep: bundle.permit(number).keep, ..permit };
+            bundle.assign(
+                number,
+                Some(pair),
+                Some((&permit, 0)),
+                false,
+                cluster.generation + 1,
+                self.header.at_unix_millis(),
+            );
+            self.grant_revert(bundle, number, cluster.generation + 1);
+            bundle.record_head_start(number);
+            moved.insert(number);
+        }
+        self.delivery.record_commits(bundle, None, clusters);
     }
 
     /// An object whose deletion was approved survives if another bundle has it in that cluster, or gets it before the

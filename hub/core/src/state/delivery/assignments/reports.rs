@@ -52,6 +52,10 @@ impl DeliveryHandler<'_> {
                         {
                             bundle.record_applied(item.cluster);
                         }
+                        if bundle.reverted.contains(item.cluster) && bundle.keeps_track_record() {
+                            bundle.record_failures(&[item.cluster].into());
+                            self.delivery.record_site_revert(&mut bundle, item.cluster);
+                        }
                         bundle.update_rollout_health(item.cluster, self.header.clock_millis());
                     }
                     Some(status) if bundle.removing.contains(item.cluster) => {

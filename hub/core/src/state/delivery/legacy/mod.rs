@@ -16,7 +16,7 @@ use proto_model::Digest;
 
 use super::{Delivery, DeliveryHandler};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{ApprovalScope, Bundle, Relapses};
+use crate::state::{ApprovalScope, Bundle, Relapses, Turns};
 
 impl Delivery {
     /// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
@@ -32,6 +32,19 @@ impl Delivery {
         let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
         let is_known = |pair: u32| variant(pair).is_none_or(|variant| known.contains(&variant));
         !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
+    }
+
+    /// Starts from the failures of the current rollout, and from the release that is withdrawn now.
+    fn seed_track_record(&self, bundle: &mut Bundle) {
+        let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) else { return };
+        rollout.turns = Some(Turns::default());
+        let failed = &rollout.failed.0 | &bundle.reverted.0;
+        bundle.record_failures(&failed);
+        let wanted = bundle.wanted().0;
+        let withdrawn = Vec::from_iter(
+            bundle.rejected_in.iter().copied().filter(|(cluster, pair)| wanted.get(cluster) == Some(pair)),
+        );
+        self.record_withdrawal(bundle, &withdrawn);
     }
 
     /// Brings an unfinished rollout of an earlier level under the approval rules of level 10.
@@ -51,6 +64,7 @@ impl DeliveryHandler<'_> {
         let adds_relapses = crosses(Feature::Relapses);
         let adds_applied = crosses(Feature::AppliedVersions);
         let adds_guarantees = crosses(Feature::Guarantees);
+        let adds_track_records = crosses(Feature::TrackRecords);
         for (name, mut bundle) in self.delivery.bundles.clone() {
             if adds_revisions {
                 bundle = Arc::new(self.seed_revisions(&name, &bundle));
@@ -63,6 +77,9 @@ impl DeliveryHandler<'_> {
             }
             if adds_guarantees {
                 self.delivery.seed_approval_scope(Arc::make_mut(&mut bundle));
+            }
+            if adds_track_records {
+                self.delivery.seed_track_record(Arc::make_mut(&mut bundle));
             }
             self.delivery.bundles.insert(name, bundle);
         }

@@ -194,9 +194,12 @@ impl Delivery {
             || bundle.has_only_inherited_content();
         // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
         let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
+        // What a bundle has proven may be from after the transfer that it follows back.
+        let is_completed = |revision: &&Revision| bundle.revisions.completed().any(|done| done.id == revision.id);
+        let followed = bundle.followed_rollback().map(|_| in_revision(bundle.current_revision().filter(is_completed)));
         let newest = in_revision(bundle.revisions.newest()).or(current);
         let completed = in_revision(bundle.revisions.completed().next());
-        fill(&mut bundle.goal, current);
+        fill(&mut bundle.goal, followed.unwrap_or(current));
         if let Some(queued) = &mut bundle.queued {
             fill(&mut Arc::make_mut(queued).goal, newest);
         }
@@ -245,7 +248,9 @@ impl DeliveryView<'_> {
 
     fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
         let is_inherited = bundle.has_only_inherited_content();
-        let installed = if is_inherited { self.proven_under_former_name(bundle)? } else { RoaringBitmap::new() };
+        if is_inherited && !self.is_proven_under_former_name(bundle) {
+            return None;
+        }
         let has_rollout = is_inherited || bundle.rollout.is_some();
         let is_unfinished = is_inherited || bundle.rollout.as_ref().is_some_and(|rollout| rollout.state != State::Done);
         let needs_proven =
@@ -255,10 +260,12 @@ impl DeliveryView<'_> {
         if is_at_head && without_way_back.is_empty() {
             return None;
         }
+        // A cluster that runs the bundle under a former name has a past of its own, with the values of that time.
+        let former_names = Vec::from_iter(self.delivery.renamed_from(bundle));
         let is_waiting = |cluster: &u32| {
             !is_at_head
                 && !bundle.assigned.contains_key(cluster)
-                && !installed.contains(*cluster)
+                && former_names.iter().all(|(_, old)| !old.assigned.contains_key(cluster))
                 && (self.delivery.lacks(&bundle.goal, *cluster)
                     || needs_proven && self.delivery.lacks(&bundle.proven, *cluster))
                 && self

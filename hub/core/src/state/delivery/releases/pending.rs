@@ -80,6 +80,9 @@ impl DeliveryHandler<'_> {
                 release.clusters.entry(pair.variant).or_default().0.insert(*cluster);
             }
         }
+        let before = bundle.wanted().0.clone();
+        let commit = bundle.last_commit().unwrap_or_default().to_owned();
+        self.record_change(name, &mut bundle, [&before, &goal], &commit, &std::collections::BTreeSet::new());
         let release = self.delivery.release_of(&Bundle { goal: goal.clone(), ..Bundle::new() });
         bundle.release = release;
         Arc::make_mut(&mut bundle.revisions).set_newest_release(release);

@@ -67,6 +67,9 @@ impl DeliveryHandler<'_> {
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
         staged.parts.iter().for_each(|part| self.welcome_back(part));
+        let heads_before: Vec<_> = all()
+            .map(|head| self.delivery.bundles.get(&head.bundle).map(|bundle| bundle.latest_goal().clone()))
+            .collect();
         let withdrawn: Vec<_> = all().map(|head| self.delivery.withdrawn_before_rename(head)).collect();
         all().for_each(|head| self.inherit_history(head, &publish.commit));
         let before: Vec<_> = names().map(|name| self.delivery.bundles.get(name).map(Arc::clone)).collect();
@@ -102,8 +105,10 @@ impl DeliveryHandler<'_> {
             }
         }
         heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_charts(head));
-        for (head, clusters) in all().zip(&withdrawn) {
-            self.reject_renamed(&head.bundle, clusters, stages.get(&head.bundle).map(|(_, goal)| goal));
+        for ((head, clusters), before) in all().zip(&withdrawn).zip(&heads_before) {
+            let candidate = stages.get(&head.bundle).map(|(_, goal)| goal);
+            self.reject_renamed(&head.bundle, clusters, candidate);
+            self.record_head(head, before.as_ref(), candidate, &publish.commit);
         }
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
@@ -117,6 +122,21 @@ impl DeliveryHandler<'_> {
         self.forget_lost();
         self.sweep();
         Ok(())
+    }
+
+    /// `candidate` is the goal of a later stage.
+    fn record_head(
+        &mut self,
+        head: &BundleHead,
+        before: Option<&Column<u32>>,
+        candidate: Option<&Column<u32>>,
+        commit: &str,
+    ) {
+        let Some(before) = before.filter(|_| !head.is_held) else { return };
+        let mut bundle = self.delivery.bundle_or_new(&head.bundle);
+        let now = candidate.unwrap_or(&bundle.goal).clone();
+        self.record_change(&head.bundle, &mut bundle, [before, &now], commit, &head.image_policies);
+        self.delivery.bundles.insert(head.bundle.clone(), Arc::new(bundle));
     }
 
     /// The goal that a bundle's staged parts are added to.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use roaring::RoaringBitmap;
 
 use crate::state::command::BundleHead;
@@ -53,9 +54,9 @@ impl Delivery {
 }
 
 impl DeliveryView<'_> {
-    /// The clusters that run a bundle under a former name; `None` unless one of them is healthy on the inherited proven
-    /// revision, which may have been rolled back since.
-    pub(super) fn proven_under_former_name(&self, bundle: &Bundle) -> Option<RoaringBitmap> {
+    /// Whether a cluster that runs a bundle under a former name is healthy on the inherited proven revision, which may
+    /// have been rolled back since.
+    pub(super) fn is_proven_under_former_name(&self, bundle: &Bundle) -> bool {
         let runs_proven = |old: &Bundle| {
             bundle.proven.iter().any(|(cluster, pair)| {
                 old.assigned.get(cluster) == Some(pair)
@@ -63,25 +64,39 @@ impl DeliveryView<'_> {
                     && self.membership.by_number(*cluster).is_some_and(|(_, known)| self.is_healthy(old, known))
             })
         };
-        let clusters = self.delivery.renamed_from(bundle).flat_map(|(_, old)| old.assigned.keys().copied());
-        self.delivery.renamed_from(bundle).any(|(_, old)| runs_proven(old)).then(|| clusters.collect())
+        self.delivery.renamed_from(bundle).any(|(_, old)| runs_proven(old))
     }
 }
 
 impl DeliveryHandler<'_> {
     /// Call it before the publish changes either bundle. A merge of several bundles has no single past to return to.
     pub(super) fn inherit_history(&mut self, head: &BundleHead, commit: &str) {
-        let mut replaced =
-            head.replaces.iter().filter_map(|name| self.delivery.bundles.get(name)).filter(|old| old.declared);
-        let (Some(old), None) = (replaced.next(), replaced.next()) else { return };
+        let replaced = head.replaces.iter().filter_map(|name| self.delivery.bundles.get_key_value(name));
+        let mut replaced = replaced.filter(|(_, old)| old.declared);
+        let (Some((old_name, old)), None) = (replaced.next(), replaced.next()) else { return };
         if !self.delivery.is_new_name(&head.bundle) {
             return;
         }
         // Revisions lead back from the bundle's goal, which is empty at first.
         let mut emptied = Bundle { goal: Column::new(), release: proto_model::Digest::default(), ..Bundle::clone(old) };
+        for cluster in old.assigned.changed_keys(&old.proven) {
+            emptied.record_last_good(cluster);
+        }
         self.archive_rollout(&mut emptied);
         self.record_revision(&mut emptied, Some(old), commit);
-        let Bundle { revisions, history, proven, rejected, rejected_in, charts, has_late_checks, .. } = emptied;
+        let Bundle {
+            revisions,
+            history,
+            proven,
+            rejected,
+            rejected_in,
+            charts,
+            has_late_checks,
+            track_record,
+            past_transfers,
+            ..
+        } = emptied;
+        let old_name = old_name.clone();
         let renamed = Bundle {
             revisions,
             history,
@@ -90,9 +105,13 @@ impl DeliveryHandler<'_> {
             rejected_in,
             charts,
             has_late_checks,
+            track_record,
+            past_transfers,
+            withdrawal: old.withdrawal.as_ref().map(|withdrawal| withdrawal.moved_from(&old_name, commit)),
             ..self.delivery.bundle_or_new(&head.bundle)
         };
         self.delivery.bundles.insert(head.bundle.clone(), Arc::new(renamed));
+        self.rename_in_past_transfers(&old_name, &head.bundle);
     }
 
     /// A finished rollout of the inherited revision, with which new clusters catch up under the policy's limits.
@@ -109,8 +128,11 @@ impl DeliveryHandler<'_> {
     }
 
     /// A rename changes every digest, so the hub cannot tell whether the same commit has a fix, and assumes that it has
-    /// none. `candidate` is the goal of a later stage.
+    /// none. From level 11, the planner compares the objects instead. `candidate` is the goal of a later stage.
     pub(super) fn reject_renamed(&mut self, name: &str, clusters: &RoaringBitmap, candidate: Option<&Column<u32>>) {
+        if self.header.supports(Feature::TrackRecords) {
+            return;
+        }
         let Some(bundle) = self.delivery.bundles.get_mut(name).filter(|_| !clusters.is_empty()).map(Arc::make_mut)
         else {
             return;

@@ -79,7 +79,11 @@ impl Delivery {
     }
 
     /// Whether a stage's rollout gives way to `next`, because it would go on to deploy a reverted change without asking.
+    /// From level 11, the planner decides that.
     pub(super) fn yields_to_revert(&self, bundle: &Bundle, next: &Candidate) -> bool {
+        if bundle.turns().is_some() {
+            return false;
+        }
         let is_unasked = bundle.rollout.as_ref().is_some_and(|rollout| {
             !rollout.is_awaiting_approval()
                 && rollout.approval_scope.as_ref().is_some_and(|scope| !scope.ignores_revert)
@@ -117,7 +121,16 @@ impl DeliveryHandler<'_> {
 
     /// Call it after an operator has approved or named a commit, and so was warned if it is reverted.
     pub(in crate::state::delivery) fn accept_reverted(&mut self, name: &str) {
-        if self.delivery.bundles.get(name).is_some_and(|bundle| self.delivery.reverting_candidate(bundle).is_some())
+        if let Some(bundle) = self.delivery.bundles.get_mut(name).filter(|bundle| bundle.turns().is_some()) {
+            Arc::make_mut(bundle).edit_turns(|turns| {
+                turns.is_approved_at_head = true;
+                turns.makes_way = false;
+            });
+        } else if self
+            .delivery
+            .bundles
+            .get(name)
+            .is_some_and(|bundle| self.delivery.reverting_candidate(bundle).is_some())
             && let Some(rollout) =
                 self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut())
             && let Some(scope) = &mut Arc::make_mut(rollout).approval_scope

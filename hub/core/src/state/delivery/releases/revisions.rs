@@ -114,6 +114,20 @@ impl Revisions {
         self.unapproved.retain(|id, _| self.list.iter().any(|revision| revision.id == *id));
     }
 
+    /// Puts a revision without clusters before the first one, and returns its id. `clusters` are those of the first.
+    pub(in crate::state::delivery) fn prepend_empty(
+        &mut self,
+        commit: &str,
+        release: Digest,
+        clusters: RoaringBitmap,
+    ) -> Option<Digest> {
+        let first = Arc::make_mut(self.list.first_mut()?);
+        first.undo.added.0 |= clusters;
+        let id = Digest::of_parts([b"before".as_slice(), &first.id.0]);
+        self.list.insert(0, Arc::new(Revision { id, commit: commit.into(), release, undo: Undo::default() }));
+        Some(id)
+    }
+
     /// Drops the revisions that cannot be restored without these bodies, and all before them.
     pub(in crate::state::delivery) fn drop_lost(&mut self, missing: &BTreeSet<Digest>) {
         if let Some(first) = self.list.iter().rposition(|revision| revision.undo.needs_any(missing)) {
@@ -163,6 +177,8 @@ impl Bundle {
         used.extend(self.rollout.as_ref().and_then(|rollout| rollout.revision));
         used.extend(self.revisions.newest().map(|newest| newest.id));
         used.extend(&self.revisions.completed);
+        self.past_transfers.retain(|transfer| used.contains(&transfer.revision));
+        used.extend(self.past_transfers.iter().filter_map(|transfer| transfer.origin));
         if !self.revisions.iter().all(|revision| used.contains(&revision.id)) {
             Arc::make_mut(&mut self.revisions).retain(|_, revision| used.contains(&revision.id));
         }
@@ -216,7 +232,7 @@ impl Delivery {
     }
 
     /// The commit that gave a cluster this pair, looking at revision `from` and earlier ones first.
-    fn commit_with<'a>(
+    pub(in crate::state::delivery) fn commit_with<'a>(
         &self,
         bundle: &'a Bundle,
         from: Option<&'a Revision>,

@@ -35,7 +35,9 @@ impl DeliveryHandler<'_> {
         if had_arrived && commit.is_some_and(|commit| bundle.is_older_than(cluster, commit)) {
             bundle.gone_back.0.insert(cluster);
         }
-        if bundle.proven.get(&cluster) != bundle.assigned.get(&cluster) {
+        // An observing cluster has applied nothing, so no rollout may wait for it.
+        let only_observes = self.header.supports(Feature::TrackRecords) && self.membership.is_observing(cluster);
+        if bundle.proven.get(&cluster) != bundle.assigned.get(&cluster) && !only_observes {
             bundle.unproven.0.insert(cluster);
         }
         // The recovered rollback or pin has ended since, and must not take the cluster back again.
@@ -91,7 +93,7 @@ impl DeliveryHandler<'_> {
 }
 
 impl Rollout {
-    fn forget_assignment(&mut self, cluster: u32) {
+    pub(in crate::state::delivery) fn forget_assignment(&mut self, cluster: u32) {
         self.moved.0.remove(cluster);
         self.unhealthy.remove(&cluster);
         self.healthy_since.remove(&cluster);

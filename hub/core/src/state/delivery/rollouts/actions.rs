@@ -56,7 +56,8 @@ impl Delivery {
         let others: BTreeSet<Digest> = others.filter_map(|(_, pair)| variant(*pair)).collect();
         let variants = found.iter().filter_map(|(_, pair)| variant(*pair)).filter(|one| !others.contains(one));
         bundle.rejected.extend(variants);
-        found.into_iter().for_each(|(cluster, pair)| bundle.reject_in(cluster, pair));
+        found.iter().for_each(|(cluster, pair)| bundle.reject_in(*cluster, *pair));
+        self.record_withdrawal(bundle, &found);
     }
 
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
@@ -85,10 +86,14 @@ impl DeliveryHandler<'_> {
         groups: &[String],
         moved: &mut BTreeSet<u32>,
     ) -> Result<String, Refused> {
+        let withdrawal = self.delivery.bundles.get(name).and_then(|bundle| bundle.withdrawal.clone());
         let result = match action {
             RolloutAction::Retry { cluster } => self.retry_rollout(name, goal, cluster.as_ref(), by, moved)?,
             _ => self.apply_rollout_action(name, goal, action, by, groups)?,
         };
+        if self.delivery.bundles.get(name).is_some_and(|bundle| bundle.withdrawal.is_none()) {
+            self.forget_origin_of(withdrawal.as_deref());
+        }
         // The action may have brought the bundle to its goal, which activates the goal's guard.
         self.tidy_bundle(name);
         Ok(result)
@@ -136,6 +141,16 @@ impl DeliveryHandler<'_> {
     ) -> Result<String, Refused> {
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
         let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
+        if let RolloutAction::Skip { cluster } = action
+            && self.has_departed(&rollout, cluster)
+        {
+            bundle.edit_turns(|turns| {
+                turns.awaited.0 -= &turns.departed.0;
+                turns.departed.0.clear();
+            });
+            self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+            return Ok(results::cluster_skipped(name, cluster));
+        }
         let clusters = self.action_targets(&bundle, &rollout, action)?;
         let was_held = bundle.confirm_release(action);
         let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
@@ -205,6 +220,16 @@ impl DeliveryHandler<'_> {
         Ok(if is_blocked { results::unpinned_but_blocked(name) } else { results::unpinned(name, release.short()) })
     }
 
+    /// Whether the current wave waits because this cluster, among others, has left it.
+    fn has_departed(&self, rollout: &Rollout, cluster: &str) -> bool {
+        let Some(turns) = &rollout.turns else { return false };
+        let awaited = &turns.departed.0 & &turns.awaited.0;
+        match self.membership.clusters().get(cluster) {
+            Some(known) if awaited.contains(known.number) => true,
+            _ => !awaited.is_empty() && turns.removed_name == cluster,
+        }
+    }
+
     /// The clusters that an action applies to.
     fn action_targets(&self, bundle: &Bundle, rollout: &Rollout, action: &RolloutAction) -> Result<Vec<u32>, Refused> {
         match action {
@@ -239,6 +264,7 @@ impl Bundle {
         self.rejected.clear();
         self.unrestored.clear();
         self.rejected_in = OrdSet::new();
+        self.withdrawal = None;
     }
 
     /// Finds a release that the bundle can roll back to. If it is retained several times, for different clusters, the

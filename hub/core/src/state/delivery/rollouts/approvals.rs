@@ -65,7 +65,9 @@ impl Rollout {
     /// Whether the current group waits for approval.
     #[must_use]
     pub fn is_awaiting_approval(&self) -> bool {
-        self.current.as_ref().is_some_and(|group| self.needs_approval(group))
+        // A group whose clusters have left waits for `rollout skip`, and the next one then asks for its approval.
+        let lacks_clusters = self.turns.as_ref().is_some_and(|turns| !turns.awaited.is_empty());
+        !lacks_clusters && self.current.as_ref().is_some_and(|group| self.needs_approval(group))
     }
 
     pub(super) fn is_approval_waived(&self) -> bool {
@@ -163,7 +165,12 @@ impl Bundle {
     /// revision needed none, because it changes no cluster.
     pub(super) fn record_approvals(&mut self, id: Digest, rollout: Option<&Rollout>) {
         let brings_content = |rollout: &&Rollout| {
-            let reached = &rollout.moved.0 | &rollout.deferred.0 | &rollout.skipped.0;
+            // A cluster that has joined without its values is deferred, but has nothing to approve.
+            let is_joining = |cluster: &u32| {
+                rollout.turns.is_some() && rollout.is_approval_waived() && !self.assigned.contains_key(cluster)
+            };
+            let deferred: RoaringBitmap = rollout.deferred.0.iter().filter(|cluster| !is_joining(cluster)).collect();
+            let reached = &rollout.moved.0 | deferred | &rollout.skipped.0;
             rollout.approval_scope.is_some()
                 && (!rollout.without_exempt(&reached).is_empty() || !rollout.approved.is_empty())
         };

@@ -60,6 +60,7 @@ impl DeliveryHandler<'_> {
             rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.observed_status(cluster))));
             let message = stored_text::failed_by_metric_gate(reason);
             rollout.failed_messages.extend(clusters.iter().take(room).map(|cluster| (cluster, message.clone())));
+            bundle.record_failures(&clusters);
             rollout.apply_step(&Step::Fail(Bits(clusters)), now);
             rollout.apply_step(&Step::Stop(result.group.clone()), now);
         }

@@ -7,6 +7,7 @@
 mod actions;
 pub(in crate::state) mod approvals;
 pub(in crate::state) mod history;
+pub(in crate::state) mod linked_rollback;
 pub(in crate::state) mod metric_gate;
 mod observers;
 mod policies;
@@ -17,4 +18,6 @@ pub(in crate::state) mod rollback_target;
 pub mod rollout;
 pub(in crate::state) mod soaks;
 pub(in crate::state) mod supersede;
+pub(in crate::state) mod turns;
 pub(in crate::state) mod verdicts;
+pub(in crate::state) mod withdrawal;

@@ -2,7 +2,10 @@
 //!
 //! **Invariant:** an observing cluster is not among a rollout's updated clusters, so it neither fails nor proves a release.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use roaring::RoaringBitmap;
 
 use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
@@ -18,6 +21,19 @@ impl DeliveryHandler<'_> {
                 false => bundle.join_rollout(number, self.header.clock_millis()),
             }
             self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
+
+    /// Takes the bundle away from clusters that have never applied it.
+    pub(in crate::state::delivery) fn recall_from_observers(
+        &self,
+        bundle: &mut Bundle,
+        clusters: &RoaringBitmap,
+        moved: &mut BTreeSet<u32>,
+    ) {
+        for (_, cluster) in clusters.iter().filter_map(|number| self.membership.by_number(number)) {
+            bundle.release(cluster.number, cluster.generation + 1);
+            moved.insert(cluster.number);
         }
     }
 }

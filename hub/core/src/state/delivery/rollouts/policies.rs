@@ -1,18 +1,21 @@
-//! Starts a rollout again when its copy of the policy must no longer be used.
-//!
-//! Other edits of a policy take effect with the next rollout. These two cannot wait, because the running one would pass
-//! with fewer approvals than Git demands:
+//! Follows the edits of a policy that cannot wait for the next rollout, because the running one would pass with fewer
+//! approvals than Git demands:
 //!
 //! | edit | result |
 //! |---|---|
 //! | `may.rollouts` no longer offers the rollout's waves | the clusters are held; it starts again once the bundle has a permitted policy |
 //! | the policy needs signed-in people, and its waves or approvals changed | it starts again |
+//! | a wave gets `approval: required` | from level 11, that gates the waves that have not begun |
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::{Approval, RolloutPolicySpec, Wave};
+
 use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
-use crate::state::rollout::State;
+use crate::state::rollout::{Rollout, State};
 
 impl DeliveryHandler<'_> {
     /// Returns whether it started a rollout. One that is paused or has failed is left until an operator continues it.
@@ -33,6 +36,49 @@ impl DeliveryHandler<'_> {
         true
     }
 
+    /// Call it once the bundle has the head's policy in place of `earlier`.
+    pub(in crate::state::delivery) fn follow_added_approvals(
+        &self,
+        bundle: &mut Bundle,
+        earlier: Option<&RolloutPolicySpec>,
+    ) {
+        let Some(wanted) = bundle.wanted().2.cloned().filter(|_| self.header.supports(Feature::TrackRecords)) else {
+            return;
+        };
+        let is_added = |(index, wave): &(usize, &Wave)| {
+            let before = earlier.and_then(|earlier| earlier.waves.get(same_wave(earlier, *index, wave)?));
+            wave.approval != Approval::None && before.is_none_or(|before| before.approval == Approval::None)
+        };
+        for (index, wave) in wanted.waves.iter().enumerate().filter(is_added) {
+            self.mark_unapproved(bundle, wanted.waves.get(..index).unwrap_or_default());
+            let is_open = |rollout: &&mut Arc<Rollout>| {
+                rollout.is_in_progress() && !rollout.is_rollback && wave.approval.approvers().is_none()
+            };
+            let Some(rollout) = bundle.rollout.as_mut().filter(is_open).map(Arc::make_mut) else { continue };
+            let gated = same_wave(&rollout.policy, index, wave).unwrap_or_default().max(rollout.first_unbegun_wave());
+            if let Some(own) = rollout.policy.waves.get_mut(gated).filter(|own| own.approval == Approval::None) {
+                own.approval = wave.approval.clone();
+            }
+        }
+    }
+
+    /// What only the clusters of the `earlier` waves have run does not count as approved for those behind a new approval.
+    fn mark_unapproved(&self, bundle: &mut Bundle, earlier: &[Wave]) {
+        let is_in_earlier_wave = |number: &u32| {
+            let labels = self.membership.by_number(*number).map(|(_, known)| known.labels()).unwrap_or_default();
+            earlier.iter().any(|wave| wave.take.is_none() && wave.selector.matches(&labels))
+        };
+        if bundle.assigned.is_empty() || !bundle.assigned.keys().chain(bundle.proven.keys()).all(is_in_earlier_wave) {
+            return;
+        }
+        let clusters = Bits(bundle.assigned.keys().copied().collect());
+        let completed = Vec::from_iter(bundle.revisions.completed().map(|revision| revision.id));
+        for id in completed {
+            Arc::make_mut(&mut bundle.revisions).unapproved.entry(id).or_insert_with(|| clusters.clone());
+        }
+        self.delivery.update_exemptions(bundle);
+    }
+
     /// Call it after a source's bundles or permitted policies have changed.
     pub(in crate::state) fn replace_outdated_rollouts(&mut self, source: &str) {
         let prefix = format!("{source}/");
@@ -45,5 +91,22 @@ impl DeliveryHandler<'_> {
                 self.delivery.bundles.insert(name, Arc::new(bundle));
             }
         }
+    }
+}
+
+/// The index in `policy` of a wave that another policy has at `index`.
+fn same_wave(policy: &RolloutPolicySpec, index: usize, wave: &Wave) -> Option<usize> {
+    match wave.name {
+        Some(_) => policy.waves.iter().position(|other| other.name == wave.name),
+        None => (index < policy.waves.len()).then_some(index),
+    }
+}
+
+impl Rollout {
+    /// A wave begins with its first assignment.
+    fn first_unbegun_wave(&self) -> usize {
+        let Some(current) = &self.current else { return 0 };
+        let groups = self.entered.iter().filter(|(group, _)| group.wave == current.wave).count();
+        current.wave as usize + usize::from(groups > 1 || !self.members.0.is_disjoint(&self.moved.0))
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as applied and passing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
@@ -18,6 +19,19 @@ use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, Column, Delivery, QueuedGoal, Refused, results, stored_text};
 
 impl Delivery {
+    /// The newest revision that has what `goal` gives the first cluster that it changes.
+    pub(super) fn revision_of(&self, bundle: &Bundle, goal: &Column<u32>) -> Option<Digest> {
+        let cluster = goal.changed_keys(&bundle.assigned).next()?;
+        let wanted = self.pair_of(goal.get(&cluster).copied());
+        let current = bundle.current_revision()?.id;
+        let earlier = bundle
+            .revisions
+            .iter()
+            .zip(self.contents_of(bundle, cluster))
+            .take_while(|(revision, _)| revision.id != current);
+        Some(earlier.filter(|(_, content)| content.map(|(pair, _)| pair) == wanted).last()?.0.id)
+    }
+
     /// Rejects what a rollback takes out of the clusters. The current rollout need not have put it there: it may await
     /// approval, or only have added a cluster.
     fn withdraw_undone(&self, bundle: &mut Bundle, goal: &Column<u32>, to: Digest) {
@@ -104,34 +118,58 @@ impl DeliveryHandler<'_> {
         let Some(rollout) = bundle.rollout.clone() else { return };
         let mut next = bundle.clone();
         self.delivery.reject(&mut next, &bundle.goal, &rollout);
+        self.extend_withdrawal_to_queue(&mut next);
         // A cluster with no previous content keeps the failed content until there is a fix.
         let mut goal = next.assigned.clone();
         let mut stranded = RoaringBitmap::new();
-        let is_in_fleet = |cluster: u32| {
-            !next.is_in_other_stage(cluster)
-                && self.membership.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none())
+        let is_in_fleet = |cluster: &u32| {
+            !next.is_in_other_stage(*cluster)
+                && self.membership.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none())
         };
-        for (cluster, before) in rollout.previous_pairs.iter().filter(|(cluster, _)| is_in_fleet(**cluster)) {
-            let before = before.filter(|pair| !next.rejected_in.contains(&(*cluster, *pair)));
-            match before.or_else(|| next.proven.get(cluster).copied()) {
-                Some(pair) => drop(goal.insert(*cluster, pair)),
-                None => stranded.extend(goal.contains_key(cluster).then_some(*cluster)),
+        for cluster in self.reached_by_failure(&next, &rollout).iter().filter(is_in_fleet) {
+            match next.way_back_after_failure(cluster) {
+                Some(pair) => drop(goal.insert(cluster, pair)),
+                None if next.was_installed_by_transfer(cluster) => drop(goal.remove(&cluster)),
+                None => stranded.extend(goal.contains_key(&cluster).then_some(cluster)),
             }
         }
         if goal != next.assigned || !self.header.supports(Feature::Revisions) {
+            let restored = rollout.turns.as_ref().and_then(|_| self.delivery.revision_of(&next, &goal));
             for cluster in next.assigned.keys().filter(|cluster| next.is_in_other_stage(**cluster)) {
                 goal.remove(cluster);
             }
             let completed = next.revisions.completed().map(|revision| revision.id).next();
             let superseded = || next.history.iter().rev().find(|record| record.state == State::Running)?.revision;
-            let revision = completed.or_else(superseded);
+            let revision = restored.or(completed).or_else(superseded);
             self.start_rollback(&mut next, goal, revision, &stranded);
             *bundle = next;
         }
     }
 
+    /// The clusters that have the change which failed. That leaves out those with an earlier release that is still waiting
+    /// for an approval, say. Below level 11, it is every cluster that an unfinished rollout has updated.
+    fn reached_by_failure(&self, bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
+        let updated: RoaringBitmap = rollout.previous_pairs.keys().copied().collect();
+        if rollout.turns.is_none() {
+            return updated;
+        }
+        let failed = &rollout.failed.0 & &rollout.moved.0;
+        let age = |commit: &str| bundle.changes.position(self.sources, commit);
+        let commits: BTreeSet<&str> =
+            failed.iter().filter_map(|cluster| bundle.commits.get(cluster)).map(String::as_str).collect();
+        let first = commits.into_iter().map(age).min().unwrap_or_else(|| age(&rollout.commit));
+        let older = bundle.commits.clusters_where(|commit| age(commit) < first);
+        let has_change = |cluster: &u32| match bundle.assigned.get(cluster) {
+            Some(pair) => {
+                !older.contains(*cluster) && bundle.proven.get(cluster) != Some(pair) && !rollout.is_ahead(*cluster)
+            }
+            None => rollout.moved.contains(*cluster),
+        };
+        (updated | &rollout.moved.0).into_iter().filter(has_change).chain(failed).collect()
+    }
+
     /// Replaces the goal with an older one and queues the goal from Git.
-    fn start_rollback(
+    pub(super) fn start_rollback(
         &self,
         bundle: &mut Bundle,
         goal: Column<u32>,
@@ -140,6 +178,18 @@ impl DeliveryHandler<'_> {
     ) {
         let Some(last) = bundle.rollout.clone() else { return };
         bundle.record_undone(revision);
+        self.replace_goal_for_rollback(bundle, &last, goal, revision, stranded);
+    }
+
+    /// The part of a rollback that does not withdraw a commit from later stages.
+    pub(super) fn replace_goal_for_rollback(
+        &self,
+        bundle: &mut Bundle,
+        last: &Rollout,
+        goal: Column<u32>,
+        revision: Option<Digest>,
+        stranded: &RoaringBitmap,
+    ) {
         let wanted = QueuedGoal {
             goal: std::mem::replace(&mut bundle.goal, goal),
             guard: bundle.goal_guard.clone(),
@@ -160,7 +210,14 @@ impl DeliveryHandler<'_> {
             let reported = bundle.apply_failed() | bundle.failing();
             broken.0 = (reported | &last.failed.0) - bundle.passing();
         }
+        if last.turns.is_some() && last.gate_failure().is_some() {
+            broken.0 |= &last.failed.0;
+        }
         bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, ..back }));
+        if !bundle.past_transfers.is_empty() {
+            bundle.edit_turns(|turns| turns.has_unlinked_transfers = true);
+        }
+        self.extend_withdrawal_to_queue(bundle);
         if self.header.supports(Feature::Revisions) {
             self.record_unrestored(bundle, stranded);
         }
@@ -188,6 +245,16 @@ impl DeliveryHandler<'_> {
 }
 
 impl Bundle {
+    fn way_back_after_failure(&self, cluster: u32) -> Option<u32> {
+        if self.keeps_track_record() {
+            return self.way_back(cluster);
+        }
+        let before = self.rollout.as_ref().and_then(|rollout| *rollout.previous_pairs.get(&cluster)?);
+        before
+            .filter(|pair| !self.rejected_in.contains(&(cluster, *pair)))
+            .or_else(|| self.proven.get(&cluster).copied())
+    }
+
     /// An operator's rollback that is running or done.
     fn pinned_rollback(&self) -> Option<&Rollout> {
         let last = self.rollout.as_deref().filter(|_| self.pinned.is_some())?;
@@ -227,7 +294,9 @@ impl Bundle {
     pub fn can_restore(&self, cluster: u32) -> bool {
         let is_stranded = self.awaits_restore(cluster) && self.has_goal(cluster);
         self.rollout.as_ref().is_some_and(|rollback| {
-            let is_left_out = rollback.failed.contains(cluster) || rollback.skipped.contains(cluster);
+            let is_left_out = rollback.failed.contains(cluster)
+                || rollback.skipped.contains(cluster)
+                || self.is_spared_by_rollback(cluster);
             rollback.is_rollback && !matches!(rollback.state, State::Aborted(_)) && !is_left_out && !is_stranded
         })
     }

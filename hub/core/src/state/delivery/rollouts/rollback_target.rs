@@ -33,6 +33,8 @@ pub struct RollbackTarget {
     /// Clusters that keep what they have, because the target neither ran there nor passed their wave. Those with a newer
     /// revision are also in `stranded`.
     pub unreached: RoaringBitmap,
+    /// Clusters that keep what they have, because the target failed there or cut them off.
+    pub spared: RoaringBitmap,
 }
 
 impl RollbackTarget {
@@ -44,6 +46,18 @@ impl RollbackTarget {
 }
 
 impl Delivery {
+    /// The clusters that would change to a pair which has failed there.
+    fn failed_before(&self, bundle: &Bundle, pairs: &[(u32, Pair)]) -> RoaringBitmap {
+        let has_failed = |(cluster, pair): &&(u32, Pair)| {
+            // A site that has undone the pair by itself is still assigned it.
+            let is_change =
+                |number: &u32| bundle.assigned.get(cluster) != Some(number) || bundle.reverted.contains(*cluster);
+            let number = self.pairs.number(pair).filter(is_change);
+            number.is_some_and(|number| bundle.track_record.has_failed(*cluster, number))
+        };
+        pairs.iter().filter(has_failed).map(|(cluster, _)| *cluster).collect()
+    }
+
     fn have_same_goal(&self, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
         let pairs = |revision: &Revision| {
             self.goal_at(bundle, &revision.id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair))
@@ -71,7 +85,19 @@ impl DeliveryView<'_> {
                 "clusters still run this bundle as {old}; roll that back with `drover rollback {old}`"
             ));
         }
-        let Some(revision) = found else { return self.delivery.find_old_release(bundle, &text) };
+        let before_transfer =
+            || bundle.revision_before_first_transfer().filter(|origin| origin.commit.starts_with(&text));
+        let Some(revision) = found.or_else(before_transfer) else {
+            if text.is_empty() && bundle.assigned.is_empty() && bundle.keeps_track_record() {
+                return Err(match bundle.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
+                    Some(old) => {
+                        format!("clusters still run its objects in {old}; roll that back with `drover rollback {old}`")
+                    }
+                    None => "no cluster has been assigned the bundle yet, so there is nothing to roll back".into(),
+                });
+            }
+            return self.delivery.find_old_release(bundle, &text);
+        };
         if !text.is_empty() && self.rollback_target(bundle, &revision.id).is_some_and(|target| target.reaches_none()) {
             return Err(format!(
                 "no cluster can return to {text}: the history has no record that it ran in one or passed its wave; \
@@ -82,19 +108,18 @@ impl DeliveryView<'_> {
     }
 
     fn previous_revision<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
+        let last = bundle.last_rollback_target();
+        // From level 11, an automatic rollback can return to a revision that still lacks its approval.
+        let is_repeated = |target: &&Revision| {
+            bundle.pinned.is_some()
+                || !bundle.keeps_track_record()
+                || bundle.revisions.completed().any(|completed| completed.id == target.id)
+        };
+        last.filter(is_repeated).or_else(|| self.revision_before_current(bundle)).or(last)
+    }
+
+    fn revision_before_current<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
         let revisions = &bundle.revisions;
-        if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback)
-            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
-        {
-            return Some(target);
-        }
-        // Git still asks for what a rollback has undone, so the command repeats that rollback instead of going further back.
-        if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused())
-            && let Some(rollback) = bundle.history.back().filter(|last| last.is_rollback)
-            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
-        {
-            return Some(target);
-        }
         let current = bundle.current_revision().or(revisions.newest())?;
         // Without a completed rollout, one that was superseded before anything failed is the best there is.
         let tried = bundle.history.iter().rev().filter(|record| {
@@ -123,7 +148,9 @@ impl DeliveryView<'_> {
                 is_served && clusters.contains(cluster) && goes_back
             })
         };
-        revisions.completed().chain(tried).filter(|other| other.id != current.id).find(undoes_something)
+        let is_way_back = |other: &&Revision| other.id != current.id && undoes_something(other);
+        let completed = revisions.completed().find(is_way_back);
+        completed.or_else(|| bundle.revision_before_first_transfer()).or_else(|| tried.into_iter().find(is_way_back))
     }
 
     fn find_revision<'a>(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
@@ -189,6 +216,7 @@ impl DeliveryView<'_> {
                 pairs,
                 stranded,
                 unreached: RoaringBitmap::new(),
+                spared: RoaringBitmap::new(),
             });
         };
         let goal = self.delivery.goal_at(bundle, to)?;
@@ -208,6 +236,10 @@ impl DeliveryView<'_> {
             let assigned = self.delivery.assigned(bundle, cluster);
             let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| peers.earlier_pair(wanted?));
             let restored = restored.filter(|_| !known.is_undeclared());
+            // Its objects return to the bundle that had them then.
+            if restored.is_none() && bundle.is_origin(to) && bundle.was_installed_by_transfer(cluster) {
+                continue;
+            }
             if restored.is_some()
                 && restored != assigned
                 && cleared.as_ref().is_some_and(|cleared| !cleared.contains(cluster))
@@ -229,6 +261,7 @@ impl DeliveryView<'_> {
             id: *to,
             release: revision.release,
             commit: revision.commit.clone(),
+            spared: self.delivery.failed_before(bundle, &pairs),
             pairs,
             stranded,
             unreached,
@@ -270,6 +303,14 @@ impl DeliveryView<'_> {
 }
 
 impl Bundle {
+    /// While Git still asks for what a rollback has undone, the command repeats that rollback instead of going further back.
+    fn last_rollback_target(&self) -> Option<&Revision> {
+        let rollout = self.rollout.as_ref()?;
+        let current = rollout.revision.filter(|_| rollout.is_rollback).and_then(|id| self.revisions.get(&id));
+        let ended = self.history.back().filter(|last| last.is_rollback && rollout.state.is_refused());
+        current.or_else(|| self.revisions.get(&ended?.revision?))
+    }
+
     /// The clusters that a rollback may change: those that have or should have the bundle, and those that the current
     /// rollout removed it from. Where Git removed it earlier, the source may no longer be allowed to deploy.
     #[must_use]

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
-use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses, Soaks};
+use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses, Soaks, Turns};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -126,6 +126,9 @@ pub struct Rollout {
     /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there. From level 10.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub broken: Bits,
+    /// `None` below level 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turns: Option<Turns>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +185,14 @@ pub enum Step {
     WaiveApproval(bool),
     /// These clusters disconnected during their update. Each gets a new deadline once, when it reports again. From level 10.
     Disconnected(Bits),
+    /// Sets [`Turns::reverted`]. This and the following steps are from level 11.
+    Reverted(Bits),
+    /// Sets [`Turns::awaited`].
+    Await(Bits),
+    /// Sets [`Turns::makes_way`]. With `true`, clusters are left waiting for their windows.
+    MakeWay(bool),
+    /// Sets [`Turns::has_used_window`].
+    UseWindow,
 }
 
 impl Rollout {
@@ -266,33 +277,43 @@ impl Rollout {
         self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
     }
 
+    fn enter(&mut self, group: &WaveGroup, members: &Bits, now_millis: u64) {
+        if let Some(last) = self.entered.len().checked_sub(1) {
+            self.left.resize(last, 0);
+            self.left.push(self.at_unix_millis);
+        }
+        self.entered.push((group.clone(), self.at_unix_millis));
+        self.current = Some(group.clone());
+        self.passed.0 |= &self.members.0;
+        self.members = members.clone();
+        self.soak_start = now_millis;
+        self.healthy_since.clear();
+        self.gate = None;
+        self.soaks.restart_soaks();
+        self.edit_turns(|turns| {
+            turns.departed.0.clear();
+            turns.awaited.0.clear();
+        });
+    }
+
+    fn set_members(&mut self, members: &Bits, now_millis: u64) {
+        let left = &self.members.0 - &members.0;
+        self.edit_turns(|turns| turns.departed.0 = (&turns.departed.0 | left) - &members.0);
+        // A cluster that changes groups soaks as long as the others in its new group.
+        let arrived = (&members.0 - &self.members.0) & &self.moved.0;
+        if !arrived.is_empty() {
+            self.soak_start = now_millis;
+        }
+        let healthy = arrived.iter().filter(|cluster| !self.unhealthy.contains_key(cluster));
+        let healthy: Vec<(u32, u64)> = healthy.map(|cluster| (cluster, now_millis)).collect();
+        self.healthy_since.extend(healthy);
+        self.members = members.clone();
+    }
+
     pub fn apply_step(&mut self, step: &Step, now_millis: u64) {
         match step {
-            Step::Enter(group, members) => {
-                if let Some(last) = self.entered.len().checked_sub(1) {
-                    self.left.resize(last, 0);
-                    self.left.push(self.at_unix_millis);
-                }
-                self.entered.push((group.clone(), self.at_unix_millis));
-                self.current = Some(group.clone());
-                self.passed.0 |= &self.members.0;
-                self.members = members.clone();
-                self.soak_start = now_millis;
-                self.healthy_since.clear();
-                self.gate = None;
-                self.soaks.restart_soaks();
-            }
-            Step::Members(members) => {
-                // A cluster that changes groups soaks as long as the others in its new group.
-                let arrived = (&members.0 - &self.members.0) & &self.moved.0;
-                if !arrived.is_empty() {
-                    self.soak_start = now_millis;
-                }
-                let healthy = arrived.iter().filter(|cluster| !self.unhealthy.contains_key(cluster));
-                let healthy: Vec<(u32, u64)> = healthy.map(|cluster| (cluster, now_millis)).collect();
-                self.healthy_since.extend(healthy);
-                self.members = members.clone();
-            }
+            Step::Enter(group, members) => self.enter(group, members, now_millis),
+            Step::Members(members) => self.set_members(members, now_millis),
             // Reports take effect directly, so these clusters went offline.
             Step::Unhealthy(clusters) => clusters.0.iter().for_each(|cluster| self.record_outage(cluster, now_millis)),
             Step::Healthy(clusters) => {
@@ -309,6 +330,13 @@ impl Rollout {
                 self.retried.0 -= &clusters.0;
             }
             Step::Disconnected(clusters) => self.soaks.disconnected.0 |= &clusters.0,
+            Step::Reverted(clusters) => self.edit_turns(|turns| turns.reverted = clusters.clone()),
+            Step::Await(clusters) => self.edit_turns(|turns| turns.awaited = clusters.clone()),
+            Step::MakeWay(postpones) => self.edit_turns(|turns| {
+                turns.makes_way = true;
+                turns.is_postponed |= postpones;
+            }),
+            Step::UseWindow => self.edit_turns(|turns| turns.has_used_window = true),
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,
             Step::Stop(group) => self.state = State::Failed(group.clone()),

@@ -27,9 +27,10 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::RolloutAction;
+use crate::state::delivery::rollouts::withdrawal::{refused, single_wave};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
-use crate::state::rollout::{Attribution, Rollout, State, Step};
-use crate::state::{ApprovalScope, Bundle, Column, Delivery, Relapses, stored_text};
+use crate::state::rollout::{Rollout, State, Step};
+use crate::state::{ApprovalScope, Bundle, Column, Delivery, Relapses, Turns};
 
 /// A goal from Git that waits for the current rollout to end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -109,6 +110,8 @@ impl DeliveryHandler<'_> {
         self.record_revision(&mut bundle, before, commit);
         bundle.follow_new_goal_after_recovery(before);
         self.identify_adopted(&mut bundle);
+        let goal = bundle.goal.clone();
+        self.extend_withdrawal(&mut bundle, &goal, commit);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
         let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
         let can_continue = |before: &Bundle, rollout: &Rollout| {
@@ -125,12 +128,13 @@ impl DeliveryHandler<'_> {
             let is_recovered = before.stale && !before.is_rolling_back() && self.header.supports(Feature::Guarantees);
             is_recovered || before.is_held_up() || before.goal.values().any(|pair| self.delivery.is_pending(Some(pair)))
         };
-        match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
+        let is_held_back = |before: &Bundle| before.pinned.is_some() || before.followed_rollback().is_some();
+        match current.filter(|(before, rollout)| rollout.is_in_progress() || is_held_back(before)) {
             Some((before, rollout)) if can_continue(before, rollout) => {
                 self.continue_rollout(&mut bundle, before, rollout, commit);
             }
             Some((before, rollout))
-                if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
+                if is_held_back(before) || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
             {
                 let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
                 let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
@@ -145,12 +149,14 @@ impl DeliveryHandler<'_> {
             superseded => {
                 if let Some((before, rollout)) = superseded.filter(|(_, one)| matches!(one.state, State::Failed(_))) {
                     self.delivery.reject(&mut bundle, &before.goal, rollout);
+                    self.extend_withdrawal(&mut bundle, &goal, commit);
                 }
                 self.begin_rollout(&mut bundle, commit);
             }
         }
         self.delivery.update_exemptions(&mut bundle);
         bundle.update_metric_gates();
+        self.follow_added_approvals(&mut bundle, before.and_then(|before| before.wanted().2).map(|policy| &**policy));
         bundle.drop_unused_revisions();
         self.delivery.bundles.insert(name.into(), Arc::new(bundle));
     }
@@ -161,6 +167,11 @@ impl DeliveryHandler<'_> {
         let revision = bundle.revisions.newest().map(|newest| newest.id);
         let mut next = Rollout { goal: self.delivery.goal_digest(bundle), release, revision, ..rollout.clone() };
         next.skipped = self.still_skipped(bundle, rollout);
+        next.edit_turns(|turns| {
+            turns.ahead.0.clear();
+            turns.makes_way = false;
+            turns.is_approved_at_head = bundle.turns().is_some_and(|now| now.is_approved_at_head);
+        });
         next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
         bundle.adopt_unproven_clusters(&mut next, self.header.clock_millis());
         let is_changed = changed(self.delivery, before, bundle).next().is_some();
@@ -208,7 +219,11 @@ impl DeliveryHandler<'_> {
                 true => self.delivery.is_rejected(bundle, &bundle.goal),
                 false => last.state != State::Done && last.revision != revision,
             });
-        let policy = bundle.policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
+        let is_withdrawn = self.header.supports(Feature::TrackRecords)
+            && bundle.policy.is_none()
+            && self.delivery.is_rejected(bundle, &bundle.goal);
+        let policy = bundle.policy.clone().or_else(|| is_withdrawn.then(single_wave));
+        let policy = policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
         let rollout = policy.map(|policy| {
             let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
             rollout.revision = revision;
@@ -219,10 +234,16 @@ impl DeliveryHandler<'_> {
             // An unfinished rollout proved nothing, so a rollback must return to what the clusters ran before it.
             let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
             rollout.previous_pairs = unfinished.map(|last| last.previous_pairs.clone()).unwrap_or_default();
+            if let Some(last) = unfinished.and_then(|last| last.turns.as_ref()) {
+                rollout.edit_turns(|turns| {
+                    turns.is_postponed = last.is_postponed;
+                    turns.has_used_window = last.has_used_window;
+                });
+            }
+            rollout.edit_turns(|turns| turns.dropped = bundle.dropped_clusters());
             bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
             if self.delivery.is_rejected(bundle, &bundle.goal) {
-                let reason = stored_text::REPEATS_FAILED_CONTENT.to_owned();
-                rollout.state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
+                rollout.state = refused();
             }
             rollout
         });
@@ -232,12 +253,15 @@ impl DeliveryHandler<'_> {
             self.archive_rollout(bundle);
             if bundle.rollout.is_none() {
                 self.prove_assigned(bundle);
+                if rollout.turns.is_some() {
+                    bundle.record_failures_without_waves();
+                }
             }
             bundle.rollout = Some(Arc::new(rollout));
             self.delivery.update_exemptions(bundle);
         } else {
-            bundle.rollout.take_if(|_| bundle.policy.is_none());
-            if let Some(id) = revision {
+            bundle.rollout.take_if(|_| bundle.policy.is_none() && !is_withdrawn);
+            if let Some(id) = revision.filter(|_| !is_withdrawn) {
                 bundle.record_approvals(id, None);
                 bundle.mark_completed(id);
             }
@@ -295,6 +319,7 @@ impl DeliveryHandler<'_> {
         Rollout {
             relapses,
             approval_scope,
+            turns: self.header.supports(Feature::TrackRecords).then(Turns::default),
             ..Rollout::new(number, self.delivery.goal_digest(bundle), self.delivery.release_of(bundle), policy)
         }
     }
@@ -348,11 +373,14 @@ impl DeliveryHandler<'_> {
         if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback) {
             self.roll_back_failed(bundle);
         }
+        self.extend_withdrawal_to_queue(bundle);
         let allows_next = |rollout: &Arc<Rollout>| {
             (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_held_up())
                 && !self.delivery.rollback_awaits_offline_clusters(bundle, rollout)
         };
-        let is_over = bundle.rollout.as_ref().is_none_or(allows_next) && bundle.pinned.is_none();
+        let is_over = bundle.rollout.as_ref().is_none_or(allows_next)
+            && bundle.pinned.is_none()
+            && bundle.followed_rollback().is_none();
         if is_over {
             self.start_queued(bundle);
         }
@@ -366,6 +394,7 @@ impl DeliveryHandler<'_> {
                 let failed_goal = bundle.goal.clone();
                 self.delivery.reject(bundle, &failed_goal, &rollout);
             }
+            self.extend_withdrawal(bundle, &next.goal, &next.commit);
             let QueuedGoal { goal, guard, policy, commit } = Arc::unwrap_or_clone(next);
             (bundle.goal, bundle.goal_guard, bundle.policy) = (goal, guard, policy);
             bundle.held.clear();
@@ -418,7 +447,10 @@ impl Bundle {
             let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *self.goal.get(&cluster)?)));
             // From level 9, a cluster can return to content that was only Healthy there.
             let (proven, unproven): (Vec<_>, Vec<_>) =
-                back.partition(|(cluster, _)| self.revisions.is_empty() || self.proven.contains_key(cluster));
+                back.partition(|(cluster, pair)| match self.proven.get(cluster) {
+                    Some(proven) => proven == pair || rollout.turns.is_none(),
+                    None => self.revisions.is_empty(),
+                });
             self.proven.extend(proven);
             self.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
         } else {
@@ -436,6 +468,7 @@ impl Bundle {
         {
             self.record_approvals(id, Some(&rollout));
             self.mark_completed(id);
+            self.withdrawal = None;
         }
         let open: RoaringBitmap = self.unproven.0.iter().filter(|cluster| !self.has_goal(*cluster)).collect();
         if rollout.is_rollback {
@@ -452,8 +485,15 @@ impl Bundle {
             }
         }
         self.unmark_proven(&rollout.failed.0);
+        if rollout.is_rollback {
+            for cluster in self.track_record.failed_on(&self.proven) {
+                self.proven.remove(&cluster);
+            }
+        }
+        self.drop_needless_last_good();
         let missed = self.assigned.keys().copied().filter(|cluster| !self.has_goal(*cluster));
-        let missed: RoaringBitmap = missed.filter(|cluster| self.goal.contains_key(cluster)).collect();
+        let missed: RoaringBitmap =
+            missed.filter(|cluster| self.goal.contains_key(cluster) && !rollout.is_ahead(*cluster)).collect();
         self.missed = Bits(missed - &rollout.skipped.0);
     }
 
@@ -506,7 +546,11 @@ impl Bundle {
     /// Whether the rollout cannot progress until an operator acts, a freeze ends, an image is fixed or a cluster returns.
     pub(in crate::state::delivery) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
-        if self.may_be_rolled_back() || self.awaits_only_absent_clusters() || self.awaits_evidence() {
+        if self.makes_way() && rollout.state == State::Running
+            || self.may_be_rolled_back()
+            || self.awaits_only_absent_clusters()
+            || self.awaits_evidence()
+        {
             return true;
         }
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::access::Visible;
-use hub_core::state::Fleet;
+use hub_core::state::{Cluster, Fleet};
 use hub_desired::feature::LEVEL;
+use hub_desired::waves::missing_windows;
 use hub_raft::{Leader, Member};
 use hub_views::status::{self, BundleView, ClusterView, StatusSource as _};
 use proto_wire::{status as wire, timestamp};
@@ -13,6 +14,7 @@ use tonic::Status;
 
 use super::convert::{self, defect};
 use super::{rollouts, scoped, variables};
+use crate::ROOT_SOURCE;
 use crate::api::auth::Caller;
 use crate::api::status::fleet_wire::count;
 use crate::api::status::names;
@@ -88,7 +90,7 @@ impl Views {
         Ok(wire::GetClusterResponse {
             applied_index: state.index,
             variables: variables.unwrap_or_default(),
-            notes: self.notes(fleet, &view),
+            notes: [self.notes(fleet, &view), self.window_notes(fleet, known, &view)].concat(),
             cluster: Some(convert::cluster(view)),
         })
     }
@@ -159,6 +161,30 @@ impl Views {
             Some(wire::SourceDetails { name: source, error, ..wire::SourceDetails::default() })
         });
         scoped::sources(fleet, caller.visible().as_ref(), sources.chain(others).collect())
+    }
+
+    /// A note for each bundle in `view` whose policy relies on a maintenance window that the cluster lacks.
+    fn window_notes(&self, fleet: &Fleet, known: &Cluster, view: &ClusterView) -> Vec<wire::Defect> {
+        let uses_windows = |one: &&BundleView| {
+            let policy = fleet.bundles().get(&one.bundle).and_then(|bundle| bundle.wanted().2);
+            one.goal_variant.is_some() && policy.is_some_and(|policy| policy.has_cluster_windows())
+        };
+        let labels = known.labels();
+        // Decoding a catalog is costly, so each is read once, and only if needed.
+        let mut catalogs = BTreeMap::new();
+        let mut catalog = |source: &str| {
+            let read = || self.bodies.catalog(&fleet.sources().get(source)?.head.as_ref()?.catalog);
+            catalogs.entry(source.to_owned()).or_insert_with(read).clone()
+        };
+        let mut notes = Vec::new();
+        for one in view.bundles.iter().filter(uses_windows) {
+            let source = one.bundle.split('/').next().unwrap_or_default();
+            let (Some(own), Some(root)) = (catalog(source), catalog(ROOT_SOURCE)) else { continue };
+            let Some(item) = own.bundles.get(&one.bundle) else { continue };
+            let found = missing_windows(&own, &root, item, [(view.cluster.as_str(), &labels)]);
+            notes.extend(found.into_iter().map(|note| wire::Defect { bundle: one.bundle.clone(), ..defect(note) }));
+        }
+        notes
     }
 
     /// Rendering notes for the bundles in `view`, from the current heads of their sources.

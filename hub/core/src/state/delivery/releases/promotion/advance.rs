@@ -51,7 +51,10 @@ impl Bundle {
         let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
         let has_no_holds =
             self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
-        let is_stalled = self.may_be_rolled_back() || self.awaits_only_absent_clusters() || self.awaits_evidence();
+        let is_stalled = self.makes_way()
+            || self.may_be_rolled_back()
+            || self.awaits_only_absent_clusters()
+            || self.awaits_evidence();
         let is_busy = self.must_finish_rollout()
             && !is_stalled
             && (has_no_holds || !self.is_held_up())

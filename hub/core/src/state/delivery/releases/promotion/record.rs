@@ -84,11 +84,13 @@ impl DeliveryHandler<'_> {
         }
         bundle.path.clone_from(&head.path);
         bundle.site_dependencies.clone_from(&head.site_dependencies);
+        let earlier_policy = bundle.wanted().2.cloned();
         match &mut bundle.queued {
             Some(queued) => Arc::make_mut(queued).policy.clone_from(&head.policy),
             None => bundle.policy.clone_from(&head.policy),
         }
         bundle.update_metric_gates();
+        self.follow_added_approvals(&mut bundle, earlier_policy.as_deref());
         if !head.chart.is_empty() {
             let pairs = goal.values().filter_map(|pair| self.delivery.pairs.pair(*pair));
             bundle.charts.extend(pairs.filter_map(|pair| Some((pair.variant, head.chart_of(&pair.variant)?.clone()))));

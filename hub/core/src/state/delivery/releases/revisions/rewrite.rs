@@ -9,7 +9,7 @@ use crate::state::{Bundle, Delivery};
 
 impl Delivery {
     /// The cluster's content in each revision, oldest first.
-    pub(in crate::state::delivery::releases) fn contents_of<'a>(
+    pub(in crate::state::delivery) fn contents_of<'a>(
         &self,
         bundle: &'a Bundle,
         cluster: u32,

@@ -1,0 +1,200 @@
+//! What a newer commit does to a rollout that would go on by itself. It is the same for plain bundles and for stages.
+//!
+//! | the rollout | and | result |
+//! |---|---|---|
+//! | has a change left that the head has taken back | nobody has approved it since | those clusters are held, and it makes way |
+//! | only waits for maintenance windows | it has no approval, and has used no window | it makes way |
+//! | the same | otherwise | it goes on, and its first wave gets a *head start* with the newer commit |
+//!
+//! **Invariant:** a store loses at most one window to newer commits, however many arrive.
+
+use std::collections::BTreeMap;
+
+use hub_desired::goal::{Bits, Pair};
+use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::spec::Approval;
+use proto_model::{Digest, Permit};
+use roaring::RoaringBitmap;
+
+use super::bundle_plan::BundlePlan;
+use super::decision::{Admitted, Reason, Route};
+use super::guard::{self, Facts, RemovalCache};
+use super::holds::own_holds;
+use super::inputs::PlannerInputs;
+use super::{fallback, rollout};
+use crate::limits;
+use crate::state::rollout::{Rollout, State, Step};
+use crate::state::{Bundle, Fleet};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct HeadStart {
+    pub(super) clusters: Admitted,
+    /// As in [`crate::state::command::BundleMoves`].
+    pub(super) permits: Vec<(u32, Permit, u64)>,
+}
+
+/// Finds the clusters for which the head has taken back a change that the goal in force would make.
+#[derive(Default)]
+pub(super) struct RevertFinder {
+    /// By the assignment, the goal and the head. Most clusters differ at most in variables that none of them changes.
+    known: BTreeMap<[Pair; 3], bool>,
+}
+
+impl RevertFinder {
+    pub(super) fn is_taken_back(&mut self, fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, cluster: u32) -> bool {
+        let [assigned, goal, latest] =
+            [&bundle.assigned, &bundle.goal, bundle.latest_goal()].map(|pairs| pairs.get(&cluster).copied());
+        if goal == latest || goal == assigned || assigned.is_none() {
+            return false;
+        }
+        if latest == assigned {
+            return true;
+        }
+        let [Some(assigned), Some(goal), Some(latest)] =
+            [assigned, goal, latest].map(|pair| fleet.pair_of(pair).filter(|pair| !pair.is_withheld()))
+        else {
+            return false;
+        };
+        let pairs = [assigned, goal, latest];
+        let has_same_variables = pairs.iter().all(|pair| pair.variables == goal.variables);
+        let key =
+            if has_same_variables { pairs.map(|pair| Pair { variables: Digest::default(), ..pair }) } else { pairs };
+        *self.known.entry(key).or_insert_with(|| {
+            let [Some(assigned), Some(goal), Some(latest)] = pairs.map(|pair| facts.contents(&pair)) else {
+                return false;
+            };
+            let mut changed =
+                goal.keys().chain(assigned.keys()).filter(|object| goal.get(object) != assigned.get(object));
+            changed.any(|object| latest.get(object) == assigned.get(object))
+        })
+    }
+}
+
+/// The clusters whose part of the rollout the head has taken back, whether or not that has been approved since.
+pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
+    let BundlePlan { bundle, members, .. } = plan;
+    let Some(turns) = bundle.turns().filter(|_| !bundle.is_rolling_back() && !bundle.stale) else {
+        return RoaringBitmap::new();
+    };
+    let mut reverted = members.taken_back.clone();
+    if !members.outdated.is_empty() && fleet.is_goal_reverted(bundle) {
+        reverted |= &members.outdated & &members.off_goal & &members.deployed;
+    }
+    reverted - &turns.ahead.0 - &bundle.other_stages.0
+}
+
+/// Call it after the rollout has been evaluated.
+pub(super) fn make_way(
+    fleet: &Fleet,
+    guard_context: (&impl Facts, &Guard),
+    inputs: &PlannerInputs,
+    plan: &mut BundlePlan<'_>,
+) {
+    let bundle = plan.bundle;
+    plan.head_start = HeadStart::default();
+    let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback && !bundle.stale) else {
+        return;
+    };
+    let Some(turns) = rollout.turns.as_ref().filter(|_| rollout.state == State::Running && plan.withdrawn_in.is_none())
+    else {
+        return;
+    };
+    let waiting = &plan.members.off_goal & &plan.members.deployed;
+    if turns.is_postponed && !turns.has_used_window && !plan.in_window.is_disjoint(&waiting) {
+        return plan.steps.push(Step::UseWindow);
+    }
+    let candidate = || Some(&fleet.delivery().next_candidate(bundle)?.content.as_ref()?.goal);
+    let Some(next) = bundle.queued.as_ref().map(|queued| &queued.goal).or_else(candidate).filter(|_| !turns.makes_way)
+    else {
+        return;
+    };
+    // The commit that awaits approval in a stage stays, with a warning, so that nobody approves another by mistake.
+    if !plan.holds.of(Reason::Reverted).is_empty() && !rollout.is_awaiting_approval() {
+        return plan.steps.push(Step::MakeWay(false));
+    }
+    if !only_waits_for_windows(plan, rollout) || *next == bundle.goal || fleet.delivery().is_rejected(bundle, next) {
+        return;
+    }
+    let windowed = inputs.windowed(&rollout.policy, plan.members.waves());
+    let has_begun = turns.has_used_window || !(windowed.open | windowed.closed).is_disjoint(&rollout.moved.0);
+    let is_ordered = !rollout.approved.is_empty()
+        || !rollout.approvers.is_empty()
+        || bundle.current_candidate().is_some_and(|own| own.is_chosen);
+    if has_begun || is_ordered {
+        plan.head_start = head_start(fleet, guard_context, inputs, plan, rollout).unwrap_or_default();
+    } else {
+        plan.steps.push(Step::MakeWay(true));
+    }
+}
+
+fn only_waits_for_windows(plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {
+    let closed = plan.holds.of(Reason::Window);
+    if closed.is_empty() || !plan.steps.is_empty() || rollout.in_flight() > 0 || rollout.is_awaiting_approval() {
+        return false;
+    }
+    let pending = (&rollout.members.0 & &plan.members.off_goal) - plan.holds.left_behind() - &rollout.deferred.0;
+    !pending.is_empty() && pending.is_subset(&closed)
+}
+
+/// The first group gets the queued goal if nothing would hold it in that goal's own rollout.
+fn head_start(
+    fleet: &Fleet,
+    (facts, hub): (&impl Facts, &Guard),
+    inputs: &PlannerInputs,
+    plan: &BundlePlan<'_>,
+    rollout: &Rollout,
+) -> Option<HeadStart> {
+    let bundle = plan.bundle;
+    let queued = bundle.queued.as_ref()?;
+    let policy = queued.policy.as_deref().filter(|policy| policy.has_same_approvals(&rollout.policy))?;
+    let (group, members) = plan.members.groups().first_key_value().filter(|(group, _)| rollout.has_passed(group))?;
+    let mut waves = policy.waves.iter().take(group.wave as usize + 1);
+    if waves.any(|wave| wave.approval != Approval::None || wave.windows.is_some() || wave.prepull)
+        || !bundle.site_dependencies.is_empty()
+    {
+        return None;
+    }
+    let next = Bundle { goal: queued.goal.clone(), ..bundle.clone() };
+    let is_due = |cluster: &u32| {
+        let has_returned = rollout.is_ahead(*cluster) && bundle.has_goal(*cluster);
+        next.assigned.contains_key(cluster)
+            && next.goal.contains_key(cluster)
+            && !next.has_goal(*cluster)
+            && !has_returned
+    };
+    let due: RoaringBitmap = members.iter().filter(is_due).collect();
+    let mut holds = own_holds(fleet, facts, plan.name, &next, &due);
+    holds.add(Reason::Offline, &due & &inputs.connectivity.disconnected);
+    let is_busy = |cluster: &u32| rollout.is_ahead(*cluster) && !due.contains(*cluster) && !bundle.is_passing(*cluster);
+    let free =
+        rollout::slots(policy, group, members.len()).saturating_sub(members.iter().filter(is_busy).count() as u64);
+    let admitted = holds.admit(Route::HeadStart, &due);
+    let count = usize::try_from(free).unwrap_or(usize::MAX).min(limits::FALLBACKS_PER_ENTRY_MAX);
+    let mut permits = Vec::new();
+    let mut starting = RoaringBitmap::new();
+    for (cluster, removals) in
+        RemovalCache::new(fleet, facts).for_clusters(plan.name, &next, admitted.clusters().iter().take(count))
+    {
+        let pair = fleet.goal(&next, cluster)?;
+        let is_independent = facts.depends_on(&pair.variant)?.iter().all(|dependency| {
+            fleet
+                .bundles()
+                .get(&dependency.bundle)
+                .is_some_and(|other| other.latest_goal().get(&cluster) == other.assigned.get(&cluster))
+        });
+        let is_free = fallback::owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
+        if is_independent && is_free && guard::is_harmless(&removals, [hub, &bundle.guard]) {
+            starting.insert(cluster);
+            permits
+                .extend(Some((cluster, removals.permit(hub), 0)).filter(|(_, permit, _)| *permit != Permit::default()));
+        }
+    }
+    Some(HeadStart { clusters: admitted.within(&starting), permits })
+}
+
+/// Stores a change of the reverted clusters, for the views. Once they are approved, each move would change them.
+pub(super) fn revert_step(rollout: &Rollout, reverted: RoaringBitmap) -> Option<Step> {
+    let stored = &rollout.turns.as_ref()?.reverted.0;
+    let is_accepted = rollout.ignores_revert() && !stored.is_empty();
+    (*stored != reverted && !is_accepted).then_some(Step::Reverted(Bits(reverted)))
+}

@@ -1,0 +1,108 @@
+//! Recognises a withdrawn release whose objects have moved between bundles.
+//!
+//! `web` has a Deployment and a ConfigMap, and the Deployment's new image is aborted. The next commit:
+//!
+//! | moves | and changes | result |
+//! |---|---|---|
+//! | the Deployment to `front` | nothing | `front` is withdrawn, and `web` waits to hand it over |
+//! | the ConfigMap to `settings` | nothing | `web` stays withdrawn |
+//! | either | either | a fix, because the cluster would run something else |
+
+use hub_desired::desired::Contents;
+use hub_desired::feature::Feature;
+
+use super::bundle_plan::BundlePlan;
+use super::decision::Reason;
+use super::guard::Facts;
+use crate::state::rollout::State;
+use crate::state::{Bundle, Fleet, WithdrawnPair};
+
+/// A withdrawn release in one cluster, whose bundle no longer has the same objects there.
+pub(super) struct MovedRelease<'a> {
+    bundle: &'a str,
+    sample: &'a WithdrawnPair,
+}
+
+/// Usually there are none, and no bundle needs a closer look.
+pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Vec<MovedRelease<'a>> {
+    let objects = |pair: Option<&u32>| facts.object_set(&fleet.pair_of(pair.copied())?.variant);
+    let mut found = Vec::new();
+    for (name, bundle) in fleet.bundles().iter().filter(|_| fleet.supports(Feature::TrackRecords)) {
+        let Some(withdrawal) = &bundle.withdrawal else { continue };
+        let has_moved = |sample: &&WithdrawnPair| {
+            let latest = bundle.latest_goal().get(&sample.cluster);
+            let is_same = latest == Some(&sample.pair)
+                || objects(latest).is_some_and(|now| objects(Some(&sample.pair)) == Some(now));
+            withdrawal.origin.is_some() || !is_same
+        };
+        found.extend(withdrawal.samples.iter().filter(has_moved).map(|sample| MovedRelease { bundle: name, sample }));
+    }
+    found
+}
+
+/// Whether any bundle's goal may repeat another's withdrawn release, which depends on what all others are assigned.
+pub(crate) fn has_moved_objects(fleet: &Fleet, facts: &impl Facts) -> bool {
+    !with_moved_objects(fleet, facts).is_empty()
+}
+
+/// Holds a goal that repeats one of `releases`, and tells the state so.
+pub(super) fn hold_repetition(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    releases: &[MovedRelease<'_>],
+    plan: &mut BundlePlan<'_>,
+) {
+    let is_open = plan
+        .bundle
+        .rollout
+        .as_ref()
+        .is_none_or(|rollout| !rollout.is_rollback && matches!(rollout.state, State::Running | State::Paused(_)));
+    if !is_open || plan.members.off_goal.is_empty() || plan.bundle.stale {
+        return;
+    }
+    let source = |name: &str| name.split('/').next().map(str::to_owned);
+    let mut own = releases.iter().filter(|release| source(release.bundle) == source(plan.name));
+    if let Some(release) = own.find(|release| repeats(fleet, facts, plan.name, plan.bundle, release) == Some(true)) {
+        plan.holds.add(Reason::Withdrawn, plan.members.off_goal.clone());
+        plan.withdrawn_in = Some(release.bundle.to_owned());
+    }
+}
+
+/// `None` if a content is unknown.
+fn repeats(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, release: &MovedRelease<'_>) -> Option<bool> {
+    let WithdrawnPair { cluster, pair, earlier } = release.sample;
+    let contents = |pair: Option<&u32>| match fleet.pair_of(pair.copied()) {
+        Some(pair) => facts.contents(&pair),
+        None => Some(Contents::new()),
+    };
+    let goal = contents(bundle.goal.get(cluster))?;
+    let withdrawn = contents(Some(pair))?;
+    let before = contents(earlier.as_ref())?;
+    let mut changed = withdrawn.iter().filter(|(object, content)| before.get(object) != Some(content)).peekable();
+    let has_change = match changed.peek() {
+        Some(_) => changed.any(|(object, content)| goal.get(object) == Some(content)),
+        // The release only deleted objects, or changed a setting of the bundle.
+        None => name == release.bundle && !goal.is_empty(),
+    };
+    if !has_change {
+        return Some(false);
+    }
+    let mut wanted = goal.clone();
+    let mut deployed = Contents::new();
+    let mut involved = goal;
+    for (other_name, other) in fleet.bundles() {
+        deployed.extend(contents(other.assigned.get(cluster)).unwrap_or_default());
+        let latest = contents(other.latest_goal().get(cluster)).filter(|_| other_name != name).unwrap_or_default();
+        if latest.keys().any(|object| withdrawn.contains_key(object) && !object.kind.is_shared()) {
+            involved.extend(latest.clone());
+        }
+        for (object, content) in latest {
+            wanted.entry(object).or_insert(content);
+        }
+    }
+    let keeps_all = withdrawn.iter().all(|(object, content)| wanted.get(object) == Some(content));
+    let adds_nothing = involved
+        .iter()
+        .all(|(object, content)| withdrawn.contains_key(object) || deployed.get(object) == Some(content));
+    Some(keeps_all && adds_nothing)
+}

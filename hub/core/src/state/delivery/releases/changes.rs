@@ -1,0 +1,160 @@
+//! The recent commits that changed a bundle at the head: who made each, and whether a later one took it back. From level 11.
+//!
+//! | commit | goal | made by | fingerprint | reverted |
+//! |---|---|---|---|---|
+//! | A | `web:1`, `proxy:1` | a person | 0 | |
+//! | B | `web:2`, `proxy:1` | the ImagePolicy `web` | 7 | |
+//! | C | `web:2`, `proxy:2` | the ImagePolicy `proxy` | 4 | yes, by D |
+//! | D | `web:2`, `proxy:1` | a person | 7 | |
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use imbl::ordmap::DiffItem;
+use serde::{Deserialize, Serialize};
+
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::sources::Sources;
+use crate::state::{Bundle, Column, Delivery};
+
+/// It decides what is stored, so it cannot change within a level.
+const CHANGES_MAX: usize = 50;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GoalChanges {
+    source: String,
+    /// Oldest first.
+    list: Vec<GoalChange>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GoalChange {
+    commit: String,
+    /// Empty unless the hub made it.
+    image_policies: BTreeSet<String>,
+    /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
+    fingerprint: u64,
+    is_reverted: bool,
+}
+
+impl GoalChanges {
+    pub(in crate::state::delivery) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// The number of changes up to a commit.
+    pub(in crate::state::delivery) fn position(&self, sources: &Sources, commit: &str) -> usize {
+        self.list.iter().filter(|change| sources.commit_order(&self.source, &change.commit, commit).is_le()).count()
+    }
+
+    fn between<'a>(
+        &'a self,
+        sources: &'a Sources,
+        after: &'a str,
+        until: &'a str,
+    ) -> impl Iterator<Item = &'a GoalChange> {
+        let is_after =
+            move |change: &GoalChange, commit| sources.commit_order(&self.source, &change.commit, commit).is_gt();
+        self.list.iter().filter(move |change| is_after(change, after) && !is_after(change, until))
+    }
+
+    /// The ImagePolicies that changed the bundle in a range of commits; `None` if anything else did too.
+    pub(in crate::state::delivery) fn image_policies_between(
+        &self,
+        sources: &Sources,
+        after: &str,
+        until: &str,
+    ) -> Option<BTreeSet<String>> {
+        let is_by_hub = self.between(sources, after, until).all(|change| !change.image_policies.is_empty());
+        is_by_hub.then(|| self.all_image_policies_between(sources, after, until))
+    }
+
+    pub(in crate::state::delivery) fn all_image_policies_between(
+        &self,
+        sources: &Sources,
+        after: &str,
+        until: &str,
+    ) -> BTreeSet<String> {
+        self.between(sources, after, until).flat_map(|change| &change.image_policies).cloned().collect()
+    }
+
+    /// Whether the head has returned to a goal from before this commit's.
+    fn is_reverted(&self, sources: &Sources, commit: &str) -> bool {
+        let is_included = |change: &&GoalChange| sources.commit_order(&self.source, &change.commit, commit).is_le();
+        self.list.iter().any(|change| change.is_reverted)
+            && self.list.iter().rfind(is_included).is_some_and(|change| change.is_reverted)
+    }
+
+    /// A commit can change the goal several times, as its renderings arrive.
+    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: u64) {
+        let fingerprint = self.list.last().map_or(0, |last| last.fingerprint).wrapping_add(difference);
+        let repeated = self.list.pop_if(|last| last.commit == commit);
+        let image_policies = repeated.map_or_else(|| image_policies.clone(), |first| first.image_policies);
+        if let Some(same) = self.list.iter().rposition(|earlier| earlier.fingerprint == fingerprint) {
+            for (index, change) in self.list.iter_mut().enumerate().skip(same) {
+                change.is_reverted = index > same;
+            }
+        }
+        self.list.push(GoalChange { commit: commit.into(), image_policies, fingerprint, is_reverted: false });
+        self.list.drain(..self.list.len().saturating_sub(CHANGES_MAX));
+    }
+}
+
+impl Delivery {
+    /// `None` if no cluster that is in both goals differs.
+    fn difference(&self, before: &Column<u32>, now: &Column<u32>) -> Option<u64> {
+        let hash = |cluster: u32, pair: u32| {
+            let word = |bytes: [u8; 32]| bytes.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
+            let mixed = self
+                .pairs
+                .pair(pair)
+                .map_or(0, |Pair { variant, variables }| word(variant.0).wrapping_mul(word(variables.0) | 1));
+            mixed.wrapping_mul(2 * u64::from(cluster) + 1)
+        };
+        let differences = before.diff(now).filter_map(|change| {
+            let DiffItem::Update { old: (cluster, old), new: (_, new) } = change else { return None };
+            Some(hash(*cluster, *new).wrapping_sub(hash(*cluster, *old)))
+        });
+        differences.reduce(u64::wrapping_add)
+    }
+}
+
+impl DeliveryView<'_> {
+    pub(in crate::state) fn is_goal_reverted(&self, bundle: &Bundle) -> bool {
+        bundle.current_revision().is_some_and(|revision| bundle.changes.is_reverted(self.sources, &revision.commit))
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Records that the head changes a bundle's goal from `before` to `now`. Call it before that goal can start.
+    pub(super) fn record_change(
+        &self,
+        name: &str,
+        bundle: &mut Bundle,
+        [before, now]: [&Column<u32>; 2],
+        commit: &str,
+        image_policies: &BTreeSet<String>,
+    ) {
+        let difference = self.header.supports(Feature::TrackRecords).then(|| self.delivery.difference(before, now));
+        let Some(difference) = difference.flatten() else { return };
+        let changes = Arc::make_mut(&mut bundle.changes);
+        if changes.is_empty() {
+            name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
+            changes.list.push(GoalChange::default());
+        }
+        changes.add(commit, image_policies, difference);
+        bundle.expire_approval_at_head();
+        // A cluster that has missed a release does not catch up with one that the head has taken back.
+        let is_reverted = bundle
+            .revisions
+            .completed()
+            .next()
+            .is_some_and(|last| bundle.changes.is_reverted(self.sources, &last.commit));
+        let is_behind = |cluster: &u32| !is_reverted && now.get(cluster) != bundle.assigned.get(cluster);
+        bundle.missed.0 = bundle.missed.0.iter().filter(is_behind).collect();
+    }
+}

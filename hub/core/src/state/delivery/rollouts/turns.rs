@@ -1,0 +1,139 @@
+//! What the planner has found out about a rollout and the commits behind it. From level 11.
+//!
+//! `planner::succession` decides, and this only stores its steps. With the waves `lab` and `stores`, and commits by day:
+//!
+//! | event | result |
+//! |---|---|
+//! | 2 has passed the lab, and the stores wait for their windows. 3 is pushed | 2 makes way, and 3 is *postponed* |
+//! | the first store gets 3, and 4 is pushed | 3 goes on, and the lab is *ahead* with 4 |
+//! | Git reverts 3 | the remaining stores are *reverted*, and 3 makes way |
+
+use std::sync::Arc;
+
+use hub_desired::goal::Bits;
+use serde::{Deserialize, Serialize};
+
+use crate::state::Bundle;
+use crate::state::rollout::Rollout;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Turns {
+    /// The clusters for which the head has taken a change of the goal back.
+    pub reverted: Bits,
+    /// Whether someone has approved the rollout since the head last changed the bundle.
+    pub is_approved_at_head: bool,
+    /// Whether the next commit replaces the rollout.
+    pub makes_way: bool,
+    /// Whether it follows a rollout that made way while clusters waited for their windows.
+    pub is_postponed: bool,
+    /// Whether such a cluster's window has opened since. It must not lose another one.
+    pub has_used_window: bool,
+    /// The clusters of the first wave that run a queued commit.
+    pub ahead: Bits,
+    /// The clusters that have left the current group.
+    pub departed: Bits,
+    /// The name of one of them, if it has left the fleet too.
+    pub removed_name: String,
+    /// The clusters that the goal drops before any release has relied on them. No wave waits for their evidence.
+    pub dropped: Bits,
+    /// The absent clusters without which the current group has no evidence.
+    pub awaited: Bits,
+    /// For a rollback: whether the bundles that it exchanged objects with have yet to be told.
+    pub has_unlinked_transfers: bool,
+    /// For a rollback: the bundle whose rollback this one follows.
+    pub follows: Option<String>,
+}
+
+impl Rollout {
+    pub(in crate::state::delivery) fn edit_turns(&mut self, edit: impl FnOnce(&mut Turns)) {
+        if let Some(turns) = &mut self.turns {
+            edit(turns);
+        }
+    }
+
+    /// Whether someone has approved the rollout after the head took its change back.
+    #[must_use]
+    pub fn ignores_revert(&self) -> bool {
+        self.approval_scope.as_ref().is_some_and(|scope| scope.ignores_revert)
+            || self.turns.as_ref().is_some_and(|turns| turns.is_approved_at_head)
+    }
+
+    #[must_use]
+    pub fn is_ahead(&self, cluster: u32) -> bool {
+        self.turns.as_ref().is_some_and(|turns| turns.ahead.contains(cluster))
+    }
+
+    #[must_use]
+    pub fn has_clusters_ahead(&self) -> bool {
+        self.turns.as_ref().is_some_and(|turns| !turns.ahead.is_empty())
+    }
+}
+
+impl Bundle {
+    /// `None` without a rollout, and below level 11.
+    #[must_use]
+    pub fn turns(&self) -> Option<&Turns> {
+        self.rollout.as_ref()?.turns.as_ref()
+    }
+
+    pub(in crate::state::delivery) fn edit_turns(&mut self, edit: impl FnOnce(&mut Turns)) {
+        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.turns.is_some()) {
+            Arc::make_mut(rollout).edit_turns(edit);
+        }
+    }
+
+    /// Whether the planner has found that the rollout must not keep a newer commit waiting.
+    pub(in crate::state::delivery) fn makes_way(&self) -> bool {
+        self.turns().is_some_and(|turns| turns.makes_way || !turns.awaited.is_empty())
+    }
+
+    /// The value of [`Turns::dropped`] for the rollout that follows the current one.
+    pub(super) fn dropped_clusters(&self) -> Bits {
+        let changed = self.goal.changed_keys(&self.assigned);
+        let mut dropped = Bits(changed.filter(|cluster| !self.goal.contains_key(cluster)).collect());
+        if let Some(last) = self.rollout.as_ref().filter(|last| last.is_in_progress() && !last.is_rollback)
+            && let Some(turns) = &last.turns
+        {
+            dropped.0 -= (&last.members.0 | &turns.departed.0) - &turns.dropped.0;
+        }
+        dropped
+    }
+
+    /// The cluster no longer counts in this rollout. The next one waits for it.
+    pub(in crate::state::delivery) fn record_head_start(&mut self, cluster: u32) {
+        self.unproven.0.insert(cluster);
+        let is_ahead = !self.has_goal(cluster);
+        if let Some(rollout) = self.rollout.as_mut().map(Arc::make_mut) {
+            rollout.forget_assignment(cluster);
+            rollout.edit_turns(|turns| {
+                turns.ahead.0.remove(cluster);
+                turns.ahead.0.extend(is_ahead.then_some(cluster));
+            });
+        }
+    }
+
+    /// `drover rollout skip` needs a name for the cluster, also after its removal from the fleet.
+    pub(in crate::state::delivery) fn name_removed_member(&mut self, cluster: u32, name: &str) {
+        let is_member = self.rollout.as_ref().is_some_and(|rollout| rollout.members.contains(cluster));
+        if is_member || self.turns().is_some_and(|turns| turns.departed.contains(cluster)) {
+            self.edit_turns(|turns| name.clone_into(&mut turns.removed_name));
+        }
+    }
+
+    /// Call it when the head changes the bundle. An approval covers only the reverts before it.
+    pub(in crate::state::delivery) fn expire_approval_at_head(&mut self) {
+        let Some(rollout) = self
+            .rollout
+            .as_mut()
+            .filter(|rollout| rollout.turns.as_ref().is_some_and(|turns| turns.is_approved_at_head))
+        else {
+            return;
+        };
+        let rollout = Arc::make_mut(rollout);
+        if let Some((scope, turns)) = rollout.approval_scope.as_mut().zip(rollout.turns.as_mut()) {
+            scope.ignores_revert |= !turns.reverted.is_empty();
+            turns.is_approved_at_head = false;
+        }
+    }
+}

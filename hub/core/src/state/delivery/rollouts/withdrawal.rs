@@ -1,0 +1,178 @@
+//! Keeps a withdrawn release withdrawn when its digest changes although nobody has fixed it. From level 11.
+//!
+//! [`Bundle::rejected_in`] has the exact pairs. An operator aborts `web:2`, and then:
+//!
+//! | next commit | decided by | result |
+//! |---|---|---|
+//! | the hub updates `proxy` | this module, from [`GoalChanges`](crate::state::GoalChanges) | still withdrawn |
+//! | the hub updates `web` | the same | a fix |
+//! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
+//! | someone changes any object of the bundle | | a fix |
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use serde::{Deserialize, Serialize};
+
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::{Attribution, State};
+use crate::state::{Bundle, Column, Delivery, stored_text};
+
+/// It decides what is stored, so it cannot change within a level.
+const SAMPLES_MAX: usize = 8;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Withdrawal {
+    /// The bundle in which the release was withdrawn, if that is another one.
+    pub origin: Option<String>,
+    pub clusters: Bits,
+    /// One cluster for each kind of change that the release made.
+    pub samples: Vec<WithdrawnPair>,
+    /// The commit of the release, and those that its clusters ran before.
+    commit: String,
+    earlier_commits: BTreeSet<String>,
+    /// The newest commit that is known not to fix it; `None` once one does.
+    repeated_by: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WithdrawnPair {
+    pub cluster: u32,
+    pub pair: u32,
+    /// What the cluster ran before.
+    pub earlier: Option<u32>,
+}
+
+impl Withdrawal {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+        self.samples.iter().flat_map(|sample| sample.earlier.iter().chain([&sample.pair]))
+    }
+
+    /// Each cluster's first sample, and a second one with its pair in `goal`.
+    fn samples_with(&self, goal: &Column<u32>) -> Vec<WithdrawnPair> {
+        let mut seen = BTreeSet::new();
+        let first = Vec::from_iter(self.samples.iter().filter(|sample| seen.insert(sample.cluster)).cloned());
+        let repeated = |sample: &WithdrawnPair| Some(WithdrawnPair { pair: *goal.get(&sample.cluster)?, ..*sample });
+        first.iter().cloned().chain(first.iter().filter_map(repeated)).collect()
+    }
+
+    /// The record for a bundle that has the release's objects now. Its commits begin at `commit`.
+    pub(in crate::state::delivery) fn moved_from(&self, origin: &str, commit: &str) -> Arc<Self> {
+        let origin = self.origin.clone().or_else(|| Some(origin.to_owned()));
+        Arc::new(Self { origin, repeated_by: Some(commit.to_owned()), ..self.clone() })
+    }
+}
+
+pub(in crate::state::delivery) fn refused() -> State {
+    State::Aborted(Attribution { actor: stored_text::HUB.into(), reason: stored_text::REPEATS_FAILED_CONTENT.into() })
+}
+
+/// Holds a withdrawn goal of a bundle without waves, because only a rollout can be retried.
+pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
+    Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() })
+}
+
+impl Delivery {
+    /// `pairs` have just been rejected in their clusters.
+    pub(in crate::state::delivery) fn record_withdrawal(&self, bundle: &mut Bundle, pairs: &[(u32, u32)]) {
+        let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.turns.is_some() && !pairs.is_empty())
+        else {
+            return;
+        };
+        let mut kinds = BTreeSet::new();
+        let mut samples = Vec::new();
+        let mut earlier_commits = BTreeSet::new();
+        for &(cluster, pair) in pairs {
+            let assigned = bundle.assigned.get(&cluster).copied();
+            let kind =
+                (self.pairs.pair(pair).map(|pair| pair.variant), bundle.commits.get(cluster), assigned == Some(pair));
+            if samples.len() == SAMPLES_MAX || !kinds.insert(kind) {
+                continue;
+            }
+            let earlier = assigned.filter(|assigned| *assigned != pair).or_else(|| bundle.way_back(cluster));
+            let commit = self.pair_of(earlier).and_then(|earlier| self.commit_with(bundle, None, cluster, earlier));
+            earlier_commits.insert(commit.unwrap_or_default().to_owned());
+            samples.push(WithdrawnPair { cluster, pair, earlier });
+        }
+        let commit = rollout.commit.clone();
+        bundle.withdrawal = Some(Arc::new(Withdrawal {
+            origin: None,
+            clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
+            samples,
+            repeated_by: Some(commit.clone()),
+            commit,
+            earlier_commits,
+        }));
+    }
+
+    /// Rejects a goal in the clusters of the withdrawal.
+    fn reject_again(&self, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<u32>) {
+        for cluster in &withdrawal.clusters.0 {
+            if let Some(pair) = goal.get(&cluster).filter(|pair| !self.is_withheld(Some(pair))) {
+                bundle.reject_in(cluster, *pair);
+            }
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
+    pub(in crate::state::delivery) fn extend_withdrawal(&self, bundle: &mut Bundle, goal: &Column<u32>, commit: &str) {
+        let Some(withdrawal) = bundle.withdrawal.clone() else { return };
+        let Some(last) = withdrawal.repeated_by.as_deref().filter(|last| *last != commit) else { return };
+        let changes = &bundle.changes;
+        let since = |after: &str, until: &str| changes.image_policies_between(self.sources, after, until);
+        let replaces_causes = || {
+            let updated = changes.all_image_policies_between(self.sources, &withdrawal.commit, commit);
+            let mut causes = withdrawal.earlier_commits.iter().map(|earlier| since(earlier, &withdrawal.commit));
+            causes.all(|causes| causes.is_some_and(|causes| !causes.is_empty() && causes.is_subset(&updated)))
+        };
+        let is_repeated = self.delivery.is_rejected(bundle, goal);
+        let is_other_update =
+            !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
+        if is_other_update {
+            self.delivery.reject_again(bundle, &withdrawal, goal);
+        }
+        let repeated_by = (is_repeated || is_other_update).then(|| commit.to_owned());
+        let samples = if is_other_update { withdrawal.samples_with(goal) } else { withdrawal.samples.clone() };
+        bundle.withdrawal = Some(Arc::new(Withdrawal { repeated_by, samples, ..Withdrawal::clone(&withdrawal) }));
+    }
+
+    pub(in crate::state::delivery) fn extend_withdrawal_to_queue(&self, bundle: &mut Bundle) {
+        if let Some(queued) = bundle.queued.clone() {
+            self.extend_withdrawal(bundle, &queued.goal, &queued.commit);
+        }
+    }
+
+    /// Withdraws a bundle's goal, because it has the objects of the release that `origin` has withdrawn.
+    pub(in crate::state::delivery) fn inherit_withdrawal(&self, bundle: &mut Bundle, origin: &str) {
+        let Some(withdrawal) = self.delivery.bundles.get(origin).and_then(|origin| origin.withdrawal.clone()) else {
+            return;
+        };
+        let commit = bundle.current_revision().map(|revision| revision.commit.clone()).unwrap_or_default();
+        self.delivery.reject_again(bundle, &withdrawal, &bundle.goal.clone());
+        bundle.withdrawal = Some(withdrawal.moved_from(origin, &commit));
+        if bundle.rollout.is_none() {
+            let mut rollout = self.new_rollout(bundle, 1, Arc::unwrap_or_clone(single_wave()));
+            rollout.revision = bundle.current_revision().map(|revision| revision.id);
+            rollout.commit = commit;
+            // The bundle had no rollout, so its goal was recorded as completed at once.
+            rollout.revision.into_iter().for_each(|id| bundle.unmark_completed(id));
+            bundle.rollout = Some(Arc::new(rollout));
+        }
+        bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).state = refused());
+    }
+
+    /// After a retry, the bundle that the objects came from must not withdraw them again.
+    pub(in crate::state::delivery) fn forget_origin_of(&mut self, withdrawal: Option<&Withdrawal>) {
+        let origin = withdrawal.and_then(|withdrawal| self.delivery.bundles.get_mut(withdrawal.origin.as_ref()?));
+        if let Some(origin) = origin.filter(|_| self.header.supports(Feature::TrackRecords)) {
+            Arc::make_mut(origin).withdrawal = None;
+        }
+    }
+}
