@@ -255,6 +255,9 @@ impl<'a> PerClusterPlan<'a> {
             item.spec.replaces.iter().any(|old| fleet.bundles().contains_key(&full_name(&item.source, old)))
         });
         let feature = if per_cluster.has_late_checks { Feature::LateChecks } else { Feature::PendingGoals };
-        fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over
+        // Only the content for the clusters of a withdrawn release shows whether a new bundle repeats it.
+        let may_be_withdrawn =
+            !fleet.bundles().contains_key(name) && fleet.bundles().values().any(|other| other.withdrawal.is_some());
+        fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over && !may_be_withdrawn
     }
 }

@@ -46,6 +46,7 @@ pub use handover::{PendingTransfers, awaits_first_install, connected, is_step_ba
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::check_rollback;
+pub use succession::RevertFinder;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
 pub(crate) use withdrawn::has_moved_objects;
 
@@ -113,7 +114,9 @@ fn bundle_plans<'a, 'b>(
     let withdrawals = withdrawn::with_moved_objects(fleet, facts);
     while let Some(name) = names.pop() {
         let can_move = |bundle: &crate::state::Bundle| {
-            !bundle.stale || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
+            !bundle.stale
+                || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
+                || !fleet.newcomers_before_promotion(bundle).is_empty()
         };
         let known = fleet.bundles().get_key_value(&name).filter(|(_, bundle)| can_move(bundle));
         let Some((name, bundle)) = known.filter(|_| seen.insert(name)) else { continue };
@@ -155,7 +158,7 @@ fn schedule_moves(
     loop {
         let mut again = BTreeMap::new();
         for plan in &mut *plans {
-            let again_at_millis = rollout_gate::evaluate_plan(fleet, observed.0, observed.1, plan);
+            let again_at_millis = rollout_gate::evaluate_plan(fleet, guard_context.0, observed.0, observed.1, plan);
             again.extend(again_at_millis.map(|at| (plan.name.to_owned(), at)));
             plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan);
             succession::make_way(fleet, guard_context, observed.0, plan);

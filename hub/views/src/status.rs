@@ -80,10 +80,6 @@ pub trait StatusSource: Facts {
     fn since_unix_millis(&self, _cluster: &str, _bundle: &str) -> Option<u64> {
         None
     }
-    /// `None` while the body is missing.
-    fn variable_table(&self, _: &Digest) -> Option<Arc<proto_model::Variables>> {
-        None
-    }
     fn planner_inputs(&self) -> PlannerInputs {
         PlannerInputs::default()
     }
@@ -367,11 +363,14 @@ fn commit(
     is_defective: bool,
 ) -> Option<String> {
     let source = fleet.sources().get(name.split('/').next()?)?;
-    if bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
+    // A restore drops a later stage's candidates, so its goal at the head is unknown until Git has been read.
+    let knows_head = !bundle.stale || bundle.promoted_from().is_none() || bundle.published_goal().is_some();
+    if knows_head && bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
     // Releases do not tell which commits had the same variables, nor which ones a later stage left out.
-    if bundle.promoted_from().is_some() || pair.has_variables() && !bundle.commits.is_empty() {
+    let may_differ = bundle.discovered.contains(number) || pair.has_variables() && !bundle.commits.is_empty();
+    if bundle.promoted_from().is_some() || may_differ {
         return fleet.delivery().assigned_commit(bundle, number).map(str::to_owned);
     }
     let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;

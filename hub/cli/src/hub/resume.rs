@@ -81,5 +81,6 @@ fn describe_changes(status: &FleetStatus) -> String {
         };
         let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
     }
-    text + "Soaks start again. Pins, aborts, pauses and approvals made since the backup are lost; earlier ones still apply."
+    text + "Soaks start again. Revocations, pins, aborts, pauses, freezes, suspensions and approvals since \
+            the backup are lost; earlier ones still apply."
 }

@@ -19,7 +19,7 @@ use super::succession::HeadStart;
 
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::state::command::BundleMoves;
-use crate::state::rollout::{Rollout, State, Step};
+use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
@@ -62,6 +62,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) in_window: RoaringBitmap,
     /// Whether the current wave waits for another bundle's later wave, which may in turn wait for this bundle.
     pub(super) is_stalled: bool,
+    pub(super) busy_slots: u64,
     /// Rollout steps to apply before the moves.
     pub(super) steps: Vec<Step>,
     pub(super) fallback: Fallback,
@@ -89,6 +90,7 @@ impl<'a> BundlePlan<'a> {
             kept: BTreeMap::new(),
             in_window: RoaringBitmap::new(),
             is_stalled: false,
+            busy_slots: 0,
             steps: Vec::new(),
             fallback: Fallback::default(),
             head_start: HeadStart::default(),
@@ -194,6 +196,23 @@ impl<'a> BundlePlan<'a> {
         true
     }
 
+    /// Whether a cluster that another bundle has pulled along gets a new revision beyond `maxConcurrent`.
+    pub(super) fn exceeds_concurrency_in(&self, cluster: u32) -> bool {
+        let Some(rollout) = self.bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { return false };
+        let updating = (self.moving().clusters() & &self.members.targeted) - self.holds.of(Reason::Observing);
+        let own = self.members.groups().iter().find(|(_, members)| members.contains(cluster));
+        own.filter(|_| updating.contains(cluster)).is_some_and(|(group, members)| {
+            self.busy_slots + updating.len() > super::rollout::slots(&rollout.policy, group, members.len())
+        })
+    }
+
+    /// Leaves a cluster for a later plan, without giving its slot to another.
+    pub(super) fn postpone(&mut self, cluster: u32) {
+        for clusters in self.requested.values_mut() {
+            clusters.remove(cluster);
+        }
+    }
+
     /// Whether this bundle's side of a transfer is held for a reason that its wave does not wait for.
     pub(super) fn is_left_behind(&self, cluster: u32) -> bool {
         let stops = |route: Route| self.holds.against(route, cluster).any(|reason| self.holds.leaves_behind(reason));
@@ -221,18 +240,20 @@ impl<'a> BundlePlan<'a> {
 
     /// The observing clusters that have a withdrawn release. They would apply it when they stop observing.
     pub(super) fn recalls(&self) -> RoaringBitmap {
-        let is_stopped =
-            |rollout: &Rollout| matches!(rollout.state, State::Failed(_) | State::Aborted(_)) && !rollout.is_rollback;
-        if !self.bundle.rollout.as_deref().is_some_and(|rollout| rollout.turns.is_some() && is_stopped(rollout)) {
+        let bundle = self.bundle;
+        let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_some()) else {
             return RoaringBitmap::new();
-        }
-        let unapplied = (self.holds.of(Reason::Observing) & &self.members.deployed)
-            - &self.members.off_goal
-            - &self.bundle.installed.0;
-        unapplied
-            .into_iter()
-            .filter(|cluster| self.bundle.proven.get(cluster) != self.bundle.assigned.get(cluster))
-            .collect()
+        };
+        let is_stopped = matches!(rollout.state, State::Failed(_) | State::Aborted(_));
+        let is_withdrawn = |cluster: &u32| {
+            let Some(pair) = bundle.assigned.get(cluster) else { return false };
+            if rollout.is_rollback {
+                return !bundle.has_goal(*cluster);
+            }
+            bundle.proven.get(cluster) != Some(pair)
+                && if bundle.has_goal(*cluster) { is_stopped } else { bundle.rejected_in.contains(&(*cluster, *pair)) }
+        };
+        (self.holds.of(Reason::Observing) - &bundle.installed.0).into_iter().filter(is_withdrawn).collect()
     }
 
     pub(super) fn moves_in(&self, cluster: u32) -> bool {
@@ -306,7 +327,8 @@ impl<'a> BundlePlan<'a> {
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
         let proven = proven.collect();
         let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
-        let recalls = self.holds.admit(Route::Recall, &self.recalls().into_iter().filter(is_synced).collect());
+        let recalls =
+            self.holds.admit(Route::Recall, &self.recalls().into_iter().filter(is_synced).collect()).without(&moving);
         AdmittedMoves::new(moving.within(clusters), proven, self.head_start.clusters.clone(), recalls, moves)
     }
 }

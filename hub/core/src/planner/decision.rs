@@ -70,6 +70,7 @@ impl Route {
             Self::EarlyTransfer => Self::Transfer,
             Self::EarlyHandover => Self::Handover,
             Self::FirstObserve => Self::Observe,
+            Self::Recall => Self::ClusterRemoval,
             other => other,
         }
     }
@@ -139,8 +140,10 @@ macro_rules! decision_table {
 decision_table! {
     /// The hub was restored, and lacks `hub resume`, the source or the cluster's report
     Recovery: Defers, Runs, [];
+    /// The cluster is new to a stage that has promoted nothing since a hub restore
+    Unpromoted: Defers, Runs, [FirstInstall];
     /// The deletion guard needs an approval
-    Guard: WaitsUnlessRollback, Runs, [Prepull];
+    Guard: WaitsUnlessRollback, Runs, [Recall, Prepull];
     /// The cluster's generated values are not rendered yet
     Rendering: Waits, Runs, [];
     /// The cluster's late values are not checked yet
@@ -164,9 +167,9 @@ decision_table! {
     /// Updated and working, and then offline before the end of its soak
     Interrupted: WaitsBeyondBudget, Stops, [];
     /// The spoke runs with `--observe`
-    Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Recall];
+    Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
     /// The spoke runs with `--observe`, and the release is still being tried in other clusters
-    Unproven: Defers, Runs, [FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, Recall];
+    Unproven: Defers, Runs, [FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval];
     /// The target of the rollback failed in the cluster, or cut it off
     FailedHere: LeavesOut, Runs, [ClusterRemoval];
     /// The cluster already runs a queued commit
@@ -174,9 +177,9 @@ decision_table! {
     /// An operator skipped the cluster
     Skipped: LeavesOut, Runs, [FirstInstall, Handover, Relabel, ClusterRemoval, Observe];
     /// The release is withdrawn: it was aborted or rolled back, or repeats one that was or that failed
-    Withdrawn: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Recall];
+    Withdrawn: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// The rollout has exceeded its failure budget, or a rollback was aborted
-    Stopped: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Recall];
+    Stopped: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// The rollout is paused
     Paused: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Prepull];
     /// The release may have been rolled back before a hub restore
@@ -190,7 +193,7 @@ decision_table! {
     /// The head has taken the change back, and nobody has approved it since
     Reverted: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// A freeze covers the cluster, and the change is no step back
-    Frozen: WaitsUnlessRollback, Stops, [];
+    Frozen: WaitsUnlessRollback, Stops, [Recall];
     /// The hub itself may be the cause of disconnections
     Impaired: Waits, Runs, [Rollback, FirstInstall, CatchUp, ClusterRemoval, Observe, Prepull];
     /// The spoke is not connected
@@ -199,8 +202,8 @@ decision_table! {
     Wave: Waits, Runs, [FirstInstall, CatchUp, EarlyTransfer, EarlyHandover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The release has begun to fail in an earlier wave, beyond that wave's failure budget
     Relapse: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
-    /// The maintenance window is closed
-    Window: Waits, Runs, [Rollback, EarlyTransfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The maintenance window is closed, and the change is no step back
+    Window: WaitsUnlessRollback, Runs, [EarlyTransfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The nodes do not have the images yet
     Images: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// A dependency lacks its part of the commit

@@ -64,7 +64,11 @@ pub(super) fn hold(
         let unready = unready(fleet, dependency, other, behind(fleet, name, bundle, &dependency.bundle, other));
         let joint =
             moving_together(fleet, facts, [(name, bundle), (&dependency.bundle, other)], &(&unready & other.settled()));
-        let unready = unready - joint;
+        let mut unready = unready - joint;
+        // A site that has undone a transfer has it ahead again, and the dependency fails on the objects until then.
+        if bundle.transfer_partners().any(|partner| partner == dependency.bundle) {
+            unready -= (&bundle.reverted.0 & other.apply_failed()) - &other.reverted.0;
+        }
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
 
@@ -74,7 +78,9 @@ pub(super) fn hold(
             newcomers -= at_sites_of(fleet, dependency, &(unready - other.settled()), &newcomers);
         }
         let clusters = clusters - (installing() & &newcomers);
-        holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &clusters));
+        let can_install = |cluster: &u32| bundle.starts_with_proven(*cluster) && bundle.proven.contains_key(cluster);
+        let updating = &clusters - newcomers.iter().filter(can_install).collect::<RoaringBitmap>();
+        holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &updating));
         holds.add(Reason::SiteDependency, &clusters - &newcomers);
         holds.add(Reason::Dependency, newcomers & &clusters);
         waits.push(DependencyWait {
@@ -127,8 +133,13 @@ fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &
     let has_same_source = name.split('/').next() == other_name.split('/').next();
     let own = bundle.current_revision().filter(|_| has_same_source && !outdated.is_empty());
     let is_due = |commit: &str| own.is_none_or(|own| fleet.commit_order(name, commit, &own.commit).is_le());
-    let candidate =
-        other.stage.as_ref().and_then(|stage| stage.waiting().rfind(|candidate| is_due(candidate.commit())));
+    // A force-push drops the waiting candidates. The first one since has the changes that remain.
+    let candidate = other.stage.as_ref().and_then(|stage| {
+        let is_behind = || !other.behind_since.clusters_where(|commit| is_due(commit)).is_disjoint(&outdated);
+        let was_dropped = stage.get(stage.promoted).is_some_and(|promoted| promoted.content.is_none());
+        let due = stage.waiting().rfind(|candidate| is_due(candidate.commit()));
+        due.or_else(|| stage.waiting().next().filter(|_| was_dropped && is_behind()))
+    });
     let content = candidate.and_then(|candidate| candidate.content.as_ref());
     let due = content.map_or(other.wanted().0, |content| &content.goal);
     outdated &= due.changed_keys(&other.assigned).collect::<RoaringBitmap>();

@@ -85,6 +85,10 @@ impl Facts for InMemoryFacts {
         Some(Arc::new(known.meta.removals(variables).ok()?))
     }
 
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        self.variables(digest)
+    }
+
     fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
         self.variant(&pair.variant)?.contents(self.variables.get(&pair.variables)?).ok()
     }

@@ -18,6 +18,7 @@ use super::decision::Route;
 use super::holds::stored_holds;
 use super::inputs::PlannerInputs;
 use super::rollout;
+use super::succession::RevertFinder;
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::state::rollout::{Rollout, State};
@@ -41,8 +42,10 @@ pub(super) fn plan_fallback(
     plan: &BundlePlan<'_>,
 ) -> Fallback {
     let bundle = plan.bundle;
-    let is_unfinished =
-        |one: &&Rollout| one.is_in_progress() && !one.is_rollback || matches!(one.state, State::Aborted(_));
+    // The goal of a restored stage reaches nobody, even if its rollout had ended.
+    let is_unfinished = |rollout: &&Rollout| {
+        bundle.stale || rollout.is_in_progress() && !rollout.is_rollback || matches!(rollout.state, State::Aborted(_))
+    };
     let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Fallback::default() };
     if bundle.proven.is_empty() {
         return Fallback::default();
@@ -78,7 +81,12 @@ pub(super) fn plan_fallback(
 /// Variants that failed or were aborted in some cluster and are healthy in none. `proven` can contain them: a manual
 /// rollback proves its release without waiting for healthy clusters, and a proven release can fail later.
 fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
-    let rejected = bundle.rejected_in.iter().filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
+    // A new cluster's own variant is healthy nowhere, and only its variables may have been withdrawn.
+    let has_other_proof = |(cluster, pair): &(u32, u32)| {
+        !bundle.assigned.contains_key(cluster) && bundle.proven.get(cluster).is_some_and(|proven| proven != pair)
+    };
+    let rejected = bundle.rejected_in.iter().filter(|rejection| !has_other_proof(rejection));
+    let rejected = rejected.filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
     let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
     if !variants.is_empty() {
         // After a rename, the peers still run the bundle under its old name.
@@ -101,6 +109,10 @@ fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool
 
 /// Whether a first installation leaves no object with two owners. Objects of another bundle may be newer than `pair`.
 fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
+    // The bundle's former name is still to be installed there.
+    if fleet.delivery().renamed_from(plan.bundle).any(|(_, old)| old.goal.contains_key(&cluster)) {
+        return false;
+    }
     owners(fleet, facts, plan.name, cluster, pair).all(|(name, owner)| {
         // The earlier stage gives way as soon as the bundles of the new one have all the objects that it hands over.
         let gives_way = || {
@@ -134,6 +146,7 @@ fn for_reconnected_clusters(
     }
     let groups = plan.members.groups();
     let mut eligible = Vec::new();
+    let mut reverts = RevertFinder::default();
     for (group, members) in groups {
         // These clusters are about to get the goal.
         let is_current = rollout.current.as_ref() == Some(group) && rollout.state == State::Running;
@@ -150,7 +163,9 @@ fn for_reconnected_clusters(
         };
         let busy = members.iter().filter(is_busy).count() as u64;
         let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
-        eligible.extend((members & reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
+        let is_wanted = |cluster: &u32| !reverts.is_taken_back(fleet, facts, bundle, &bundle.proven, *cluster);
+        eligible
+            .extend((members & reconnected).iter().filter(is_wanted).take(usize::try_from(free).unwrap_or(usize::MAX)));
     }
     eligible.truncate(limits::FALLBACKS_PER_ENTRY_MAX);
     let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());

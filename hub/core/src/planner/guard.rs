@@ -62,6 +62,11 @@ pub trait Facts {
         None
     }
 
+    /// `None` while the table is missing.
+    fn variable_table(&self, _: &Digest) -> Option<Arc<proto_model::Variables>> {
+        None
+    }
+
     /// The template that the variable table of a pending goal names; `None` while the table is missing.
     fn pending_template(&self, _table: &Digest) -> Option<Digest> {
         None

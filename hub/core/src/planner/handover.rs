@@ -217,6 +217,11 @@ fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize,
                 && plan.try_joint_move(cluster, pull)
         });
         if follows {
+            if plans.get(waiting).is_some_and(|plan| plan.exceeds_concurrency_in(cluster)) {
+                for at in connected(links, moving) {
+                    plans.get_mut(at).into_iter().for_each(|plan| plan.postpone(cluster));
+                }
+            }
             continue;
         }
         if !plans.get_mut(moving).is_some_and(|plan| plan.hold(Reason::Transfer, cluster)) {

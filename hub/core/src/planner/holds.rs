@@ -57,7 +57,10 @@ impl Subject<'_> {
         // A goal from before a hub recovery would redeploy old content.
         hold(Reason::Recovery, if fleet.recovery().is_some() { off_goal } else { &clusters.unsynced });
         if bundle.stale {
-            hold(Reason::Recovery, &off_goal.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
+            let newcomers = fleet.newcomers_before_promotion(bundle);
+            let others = off_goal - &newcomers;
+            hold(Reason::Recovery, &others.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
+            hold(Reason::Unpromoted, &newcomers);
         }
         hold(Reason::Rendering, &(&members.pending - &members.unchecked));
         hold(Reason::LateCheck, &members.unchecked);
@@ -101,7 +104,9 @@ impl Subject<'_> {
     fn observers_of_tried_release(&self, rollout: &Rollout) -> RoaringBitmap {
         let observing = &self.clusters.observing;
         // A bundle that has taken objects over, as from a renamed folder, has only its name for the first time.
-        if !self.bundle.proven.is_empty() || !self.bundle.past_transfers.is_empty() {
+        let has_past = !self.bundle.past_transfers.is_empty()
+            || self.bundle.last_completed_revision().is_some() && !self.bundle.installed.is_empty();
+        if !self.bundle.proven.is_empty() || has_past {
             rollout.without_exempt(observing)
         } else if self.bundle.installed.is_empty() && rollout.moved.is_empty() {
             RoaringBitmap::new()
@@ -142,7 +147,9 @@ impl Subject<'_> {
             return false;
         }
         let is_new = !other.assigned.contains_key(&cluster) && other.latest_goal().contains_key(&cluster);
-        if is_new && self.bundle.starts_with_proven(cluster) {
+        if is_new
+            && (self.bundle.starts_with_proven(cluster) || other.pinned.is_some() && self.bundle.assigned.is_empty())
+        {
             // It goes through the transfer like its peers.
             return true;
         }

@@ -185,7 +185,8 @@ impl BundleIndex {
         for cluster in before.changed_keys(latest).collect::<RoaringBitmap>() | changed {
             let is_outdated = latest.get(&cluster) != bundle.goal.get(&cluster);
             set_membership(&mut self.outdated, cluster, is_outdated);
-            let is_taken_back = is_outdated && finder.is_taken_back(cache.fleet(), cache.facts(), bundle, cluster);
+            let is_taken_back =
+                is_outdated && finder.is_taken_back(cache.fleet(), cache.facts(), bundle, &bundle.goal, cluster);
             set_membership(&mut self.taken_back, cluster, is_taken_back);
         }
     }

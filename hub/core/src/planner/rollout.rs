@@ -40,6 +40,8 @@ pub struct RolloutInputs<'a> {
     pub apply_failed: &'a RoaringBitmap,
     /// Clusters that reported that their goal does not work.
     pub failing: &'a RoaringBitmap,
+    /// Offline canaries whose goal has a new value that no updated cluster has.
+    pub with_untried_values: &'a RoaringBitmap,
     /// Whether a fix waits for this rollback.
     pub has_waiting_fix: bool,
     pub window_closed: &'a RoaringBitmap,
@@ -65,6 +67,8 @@ pub struct Evaluation {
     pub steps: Vec<Step>,
     /// Clusters that may be assigned the goal now.
     pub start: RoaringBitmap,
+    /// The slots that will become free, because their clusters have a running deadline.
+    pub busy_slots: u64,
     /// With the gates of the rollout after the steps.
     pub holds: Holds,
     /// The fleet time at which to evaluate again if nothing else changes.
@@ -80,24 +84,27 @@ pub fn evaluate(rollout: &Rollout, inputs: &RolloutInputs<'_>) -> Evaluation {
         now.apply_step(&step, inputs.now_millis);
         steps.push(step);
     }
-    let evaluator = Evaluator { rollout: &now, inputs };
+    let evaluator = Evaluator::new(&now, inputs);
     let RolloutInputs { off_goal, groups, window_closed, connectivity, .. } = *inputs;
     let mut holds = inputs.holds.clone();
     add_gates(&mut holds, &now, GateInputs { off_goal, groups, window_closed, connectivity });
     let start = evaluator.with_free_slot(holds.admit(holds.goal_route(), off_goal).clusters());
     steps.extend(step_if_any((&start & holds.without_deadline()) - &now.blocked.0, Step::Blocked));
-    Evaluation { steps, start, holds, again_at_millis: evaluator.next_timer() }
+    let busy_slots = evaluator.all_in_flight().difference_len(&now.blocked.0);
+    Evaluation { steps, start, busy_slots, holds, again_at_millis: evaluator.next_timer() }
 }
 
 /// Each step makes progress, so repeated calls end with `None`.
 fn next_step(rollout: &Rollout, inputs: &RolloutInputs<'_>) -> Option<Step> {
-    let evaluator = Evaluator { rollout, inputs };
+    let evaluator = Evaluator::new(rollout, inputs);
     evaluator.health_step().or_else(|| evaluator.failure_step()).or_else(|| evaluator.progress_step())
 }
 
 struct Evaluator<'a> {
     rollout: &'a Rollout,
     inputs: &'a RolloutInputs<'a>,
+    /// The keys of [`Rollout::unhealthy`], which most rules need as a set.
+    unhealthy: RoaringBitmap,
 }
 
 fn step_if_any(clusters: RoaringBitmap, step: fn(Bits) -> Step) -> Option<Step> {
@@ -105,8 +112,12 @@ fn step_if_any(clusters: RoaringBitmap, step: fn(Bits) -> Step) -> Option<Step> 
 }
 
 impl<'a> Evaluator<'a> {
+    fn new(rollout: &'a Rollout, inputs: &'a RolloutInputs<'a>) -> Self {
+        Self { rollout, inputs, unhealthy: rollout.unhealthy.keys().copied().collect() }
+    }
+
     fn unhealthy(&self) -> RoaringBitmap {
-        self.rollout.unhealthy.keys().copied().collect()
+        self.unhealthy.clone()
     }
 
     /// Detects changes in the health of updated clusters and in the availability of deferred ones.
@@ -454,7 +465,7 @@ pub enum WaveState {
 /// The progress and the concurrency limit of a group.
 #[must_use]
 pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGroup) -> (WaveState, u64) {
-    let evaluator = Evaluator { rollout, inputs };
+    let evaluator = Evaluator::new(rollout, inputs);
     let empty = RoaringBitmap::new();
     let members = inputs.groups.get(group).unwrap_or(&empty);
     let slots = evaluator.slots(group, members);
@@ -483,7 +494,7 @@ pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGro
 /// Offline or suspended clusters that keep a group from completing.
 #[must_use]
 pub fn awaited(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGroup) -> RoaringBitmap {
-    let evaluator = Evaluator { rollout, inputs };
+    let evaluator = Evaluator::new(rollout, inputs);
     let is_current_group = rollout.state == State::Running && rollout.current.as_ref() == Some(group);
     let Some(members) = inputs.groups.get(group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
     let pending = evaluator.pending(members);

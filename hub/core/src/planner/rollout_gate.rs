@@ -14,11 +14,16 @@ use super::inputs::{PlannerInputs, Windowed};
 use super::succession;
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
+use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
+
+/// A rollout that has passed more clusters is beyond its canaries, and reading all their variables would be costly.
+const VALUE_WITNESSES_MAX: u64 = 100;
 
 /// Evaluates the bundle's rollout, if it has one, and returns the fleet time at which to do so again.
 pub(super) fn evaluate_plan(
     fleet: &Fleet,
+    facts: &impl Facts,
     inputs: &PlannerInputs,
     clusters: &ClusterIndex,
     plan: &mut BundlePlan<'_>,
@@ -32,6 +37,12 @@ pub(super) fn evaluate_plan(
     let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
     let observing = plan.holds.of(Reason::Observing);
     let Windowed { open, closed } = inputs.windowed(&rollout.policy, members.waves());
+    let closed = bundle.awaiting_window(&closed);
+    if rollout.is_rollback {
+        // The evaluation must know that its wave goes on without these.
+        plan.holds.set(Reason::Window, &closed & &members.off_goal);
+    }
+    let absent = plan.holds.of(Reason::Recovery) | &inputs.connectivity.offline;
     let rollout_inputs = RolloutInputs {
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
@@ -42,11 +53,13 @@ pub(super) fn evaluate_plan(
         healthy: &((bundle.passing() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
         failing: &bundle.failing(),
+        with_untried_values: &with_untried_values(fleet, facts, plan, rollout, &absent),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };
-    let Evaluation { mut steps, start, holds, again_at_millis } = rollout::evaluate(rollout, &rollout_inputs);
+    let Evaluation { mut steps, start, busy_slots, holds, again_at_millis } =
+        rollout::evaluate(rollout, &rollout_inputs);
     steps.extend(succession::revert_step(rollout, reverted));
     let mut first_observed = (&observing & &members.off_goal) - &members.deployed;
     if rollout.turns.is_some() && !bundle.proven.is_empty() {
@@ -62,14 +75,51 @@ pub(super) fn evaluate_plan(
         (Route::Relabel, relabelled.map(|(cluster, _)| *cluster).collect()),
         (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
         // It is compared with what the old tool has already deployed from the same commit.
-        (Route::Observe, observing & &members.off_goal),
+        (Route::Observe, (observing & &members.off_goal) - (plan.recalls() - &members.targeted)),
         (Route::FirstObserve, first_observed),
     ]);
     plan.holds = holds;
+    plan.busy_slots = busy_slots;
     // A rollout from before a hub recovery takes no steps.
     plan.steps = if bundle.stale || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
+}
+
+/// A lab that has run a new image says nothing about a new value that only production gets. This looks at one cluster of
+/// each group that has a soak and is offline.
+fn with_untried_values(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    plan: &BundlePlan<'_>,
+    rollout: &Rollout,
+    offline: &RoaringBitmap,
+) -> RoaringBitmap {
+    let bundle = plan.bundle;
+    if offline.is_empty() || rollout.moved.0.union_len(&rollout.passed.0) > VALUE_WITNESSES_MAX {
+        return RoaringBitmap::new();
+    }
+    let table = |pair: Option<Pair>| facts.variable_table(&pair.filter(|pair| !pair.is_withheld())?.variables);
+    let has_untried_value = |cluster: &u32| {
+        let tables = table(fleet.assigned(bundle, *cluster)).zip(table(fleet.goal(bundle, *cluster)));
+        let Some((before, goal)) = tables else { return false };
+        let witnesses = &rollout.moved.0 | &rollout.passed.0;
+        goal.0.iter().filter(|(name, value)| before.0.get(*name) != Some(value)).any(|(name, value)| {
+            let updated = witnesses.iter().filter(|other| bundle.has_goal(*other) || rollout.is_ahead(*other));
+            let mut tried = updated.filter_map(|other| table(fleet.goal(bundle, other)));
+            tried.all(|other| other.0.get(name) != Some(value))
+        })
+    };
+    let soaking = plan.members.groups().iter().filter(|(group, _)| {
+        !rollout.has_passed(group)
+            && rollout.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.soak.secs > 0)
+    });
+    let waiting = soaking.map(|(_, members)| (members & &plan.members.off_goal) - &rollout.skipped.0);
+    waiting
+        .filter(|members| members.is_subset(offline))
+        .filter_map(|members| members.min())
+        .filter(has_untried_value)
+        .collect()
 }
 
 /// Checks that a bundle can be rolled back to a revision or release. The error is meant for the operator.

@@ -24,7 +24,7 @@ use super::inputs::PlannerInputs;
 use super::{fallback, rollout};
 use crate::limits;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Column, Fleet};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct HeadStart {
@@ -33,17 +33,24 @@ pub(super) struct HeadStart {
     pub(super) permits: Vec<(u32, Permit, u64)>,
 }
 
-/// Finds the clusters for which the head has taken back a change that the goal in force would make.
+/// Finds the clusters for which the head has taken back a change that a goal would make.
 #[derive(Default)]
-pub(super) struct RevertFinder {
+pub struct RevertFinder {
     /// By the assignment, the goal and the head. Most clusters differ at most in variables that none of them changes.
     known: BTreeMap<[Pair; 3], bool>,
 }
 
 impl RevertFinder {
-    pub(super) fn is_taken_back(&mut self, fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, cluster: u32) -> bool {
+    pub(super) fn is_taken_back(
+        &mut self,
+        fleet: &Fleet,
+        facts: &impl Facts,
+        bundle: &Bundle,
+        goal: &Column<u32>,
+        cluster: u32,
+    ) -> bool {
         let [assigned, goal, latest] =
-            [&bundle.assigned, &bundle.goal, bundle.latest_goal()].map(|pairs| pairs.get(&cluster).copied());
+            [&bundle.assigned, goal, bundle.latest_goal()].map(|pairs| pairs.get(&cluster).copied());
         if goal == latest || goal == assigned || assigned.is_none() {
             return false;
         }
@@ -55,7 +62,12 @@ impl RevertFinder {
         else {
             return false;
         };
-        let pairs = [assigned, goal, latest];
+        self.undoes(facts, [assigned, goal, latest])
+    }
+
+    /// Whether the third pair returns an object to the first, after the second had changed it.
+    pub fn undoes(&mut self, facts: &impl Facts, pairs: [Pair; 3]) -> bool {
+        let [_, goal, _] = pairs;
         let has_same_variables = pairs.iter().all(|pair| pair.variables == goal.variables);
         let key =
             if has_same_variables { pairs.map(|pair| Pair { variables: Digest::default(), ..pair }) } else { pairs };
@@ -78,7 +90,10 @@ pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
     };
     let mut reverted = members.taken_back.clone();
     if !members.outdated.is_empty() && fleet.is_goal_reverted(bundle) {
-        reverted |= &members.outdated & &members.off_goal & &members.deployed;
+        // Until the rollout has ended, that includes the clusters that have its objects in another bundle.
+        let unfinished = bundle.rollout.as_ref().filter(|rollout| rollout.state != State::Done);
+        let arriving = unfinished.map(|rollout| rollout.without_exempt(&members.targeted)).unwrap_or_default();
+        reverted |= &members.outdated & &members.off_goal & (arriving | &members.deployed);
     }
     reverted - &turns.ahead.0 - &bundle.other_stages.0
 }
@@ -109,8 +124,11 @@ pub(super) fn make_way(
         return;
     };
     // The commit that awaits approval in a stage stays, with a warning, so that nobody approves another by mistake.
-    if !plan.holds.of(Reason::Reverted).is_empty() && !rollout.is_awaiting_approval() {
-        return plan.steps.push(Step::MakeWay(false));
+    if let Some(cluster) = plan.holds.of(Reason::Reverted).min().filter(|_| !rollout.is_awaiting_approval()) {
+        // A commit between the change and its revert has the change too.
+        let has_change = bundle.queued.is_none()
+            && RevertFinder::default().is_taken_back(fleet, guard_context.0, bundle, next, cluster);
+        return plan.steps.extend((!has_change).then_some(Step::MakeWay(false)));
     }
     if !only_waits_for_windows(plan, rollout) || *next == bundle.goal || fleet.delivery().is_rejected(bundle, next) {
         return;

@@ -33,7 +33,8 @@ pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Ve
             let latest = bundle.latest_goal().get(&sample.cluster);
             let is_same = latest == Some(&sample.pair)
                 || objects(latest).is_some_and(|now| objects(Some(&sample.pair)) == Some(now));
-            withdrawal.origin.is_some() || !is_same
+            // A relabelled cluster gets what its new stage runs.
+            (withdrawal.origin.is_some() || !is_same) && !bundle.is_in_other_stage(sample.cluster)
         };
         found.extend(withdrawal.samples.iter().filter(has_moved).map(|sample| MovedRelease { bundle: name, sample }));
     }

@@ -26,9 +26,11 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
     let (bodies, digest) = (Arc::clone(bodies), publish.defects);
     let commit = publish.commit.clone();
     let Ok(Some(stored)) = spawn_blocking(move || bodies.defects(&digest)).await else { return };
-    if let Some(notes) = base.and_then(|base| published_notes(&stored.commits, &base.commit, &commit)) {
+    if let Some(base) = base {
+        let last_change = |name: &str| fleet.bundles().get(name)?.changes.last_commit();
+        let policies = |name: &str| image_policies(&stored.commits, name, last_change(name), &base.commit, &commit);
         for command in commands.iter_mut() {
-            set_image_policies(command.bundle_heads_mut(), notes, &commit);
+            set_image_policies(command.bundle_heads_mut(), policies, &commit);
         }
     }
     let Some(Command::Publish(publish)) = commands.last_mut().filter(|_| adds_history) else { return };
@@ -51,16 +53,39 @@ fn published_notes<'a>(notes: &'a [CommitNote], accepted: &str, head: &str) -> O
     found.iter().all(|note| note.is_contiguous).then_some(found)
 }
 
+/// The ImagePolicies whose commits change a bundle in this publish; empty if a person's commit does too.
+///
+/// A bundle that no published commit touches changes because it was rendering or had a defect until now. Its commits
+/// are then those since its `last_change`.
+fn image_policies(
+    notes: &[CommitNote],
+    bundle: &str,
+    last_change: Option<&str>,
+    accepted: &str,
+    head: &str,
+) -> BTreeSet<String> {
+    let touching_since = |base: &str| {
+        let published = published_notes(notes, base, head).unwrap_or_default();
+        Vec::from_iter(published.iter().filter(|note| note.bundles.contains(bundle)))
+    };
+    let mut touching = touching_since(accepted);
+    if touching.iter().any(|note| note.image_policies.is_empty()) {
+        return BTreeSet::new();
+    }
+    if touching.is_empty() {
+        // A person's commit before the hub's is likely to have been published, and to have changed nothing.
+        touching = last_change.map(touching_since).unwrap_or_default();
+    }
+    let by_hub = touching.into_iter().take_while(|note| !note.image_policies.is_empty());
+    by_hub.flat_map(|note| &note.image_policies).cloned().collect()
+}
+
 /// Names that do not fit in the log entry are replaced by the commit. That still marks the change as the hub's, and no
 /// later update counts as its fix.
-fn set_image_policies(heads: &mut [BundleHead], notes: &[CommitNote], commit: &str) {
+fn set_image_policies(heads: &mut [BundleHead], policies_of: impl Fn(&str) -> BTreeSet<String>, commit: &str) {
     let mut free_bytes = limits::ENTRY_IMAGE_POLICIES_BYTES_MAX;
     for head in heads.iter_mut().filter(|head| !head.is_held) {
-        let touching = || notes.iter().filter(|note| note.bundles.contains(&head.bundle));
-        if touching().any(|note| note.image_policies.is_empty()) {
-            continue;
-        }
-        let policies: BTreeSet<String> = touching().flat_map(|note| &note.image_policies).cloned().collect();
+        let policies = policies_of(&head.bundle);
         let bytes: usize = policies.iter().map(|policy| policy.len() + 2).sum();
         if bytes <= free_bytes {
             free_bytes -= bytes;
@@ -89,8 +114,19 @@ mod tests {
     /// The ImagePolicies of the bundles `web` and `db`.
     fn policies(notes: &[CommitNote], accepted: &str, head: &str) -> [String; 2] {
         let mut heads = ["web", "db"].map(|bundle| BundleHead { bundle: bundle.into(), ..BundleHead::default() });
-        set_image_policies(&mut heads, published_notes(notes, accepted, head).unwrap_or_default(), head);
+        set_image_policies(&mut heads, |bundle| image_policies(notes, bundle, None, accepted, head), head);
         heads.map(|head| Vec::from_iter(head.image_policies).join(" "))
+    }
+
+    #[test]
+    fn a_bundle_that_is_published_late_still_names_the_hubs_commit() {
+        let mut notes = [note("4", "db", ""), note("3", "web", "proxy"), note("2", "web", ""), note("1", "web", "app")];
+        for accepted in ["3", "4"] {
+            assert_eq!(Vec::from_iter(image_policies(&notes, "web", Some("1"), accepted, "4")), ["proxy"]);
+        }
+        assert!(image_policies(&notes, "web", Some("3"), "3", "4").is_empty(), "it was published in time");
+        notes.swap(1, 2);
+        assert!(image_policies(&notes, "web", Some("1"), "4", "4").is_empty(), "a person has changed it since");
     }
 
     #[test]

@@ -56,13 +56,13 @@ impl Facts for StatusStore {
     fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {
         self.bodies.reported_identities(body)
     }
-}
 
-impl StatusSource for StatusStore {
     fn variable_table(&self, digest: &Digest) -> Option<Arc<proto_model::Variables>> {
         self.bodies.variables(digest)
     }
+}
 
+impl StatusSource for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let mut connection = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,

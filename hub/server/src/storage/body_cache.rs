@@ -315,6 +315,10 @@ impl Facts for BodyCache {
         })
     }
 
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        self.variables(digest)
+    }
+
     fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
         self.meta(&pair.variant)?.contents(&*self.variables(&pair.variables)?).ok()
     }

@@ -1,5 +1,6 @@
 //! Decides how far one bundle is with a commit, and whether the commit failed in it.
 
+use hub_core::planner::RevertFinder;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
@@ -188,7 +189,10 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
             Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
         };
-        let reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
+        let mut reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
+        if is_replaced {
+            reverted |= self.reached_after_revert(position, bundle, &ready).unwrap_or_default();
+        }
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names().get(&reverted.min()?)?;
@@ -220,6 +224,39 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             failure,
             is_partial: false,
         }
+    }
+
+    /// Those of `clusters` that the commit's rollout never reached, and whose next release lacks one of its changes. Other
+    /// commits lie between it and its revert, so only the objects show that.
+    fn reached_after_revert(
+        &self,
+        position: &Position<'_>,
+        bundle: &Bundle,
+        clusters: &RoaringBitmap,
+    ) -> Option<RoaringBitmap> {
+        let mut attempts = records(self.fleet, bundle);
+        attempts.retain(|record| !record.is_rollback && position.is_included_in(&record.commit));
+        let own =
+            attempts.first().filter(|own| !position.is_before(&own.commit) && own.state != State::Done)?.revision?;
+        let earlier = bundle.revisions.iter().take_while(|revision| revision.id != own).last()?.id;
+        let pairs_of = |id| self.fleet.delivery().retained_pairs(bundle, GoalId::Revision(id));
+        let before = pairs_of(earlier);
+        let changed = pairs_of(own);
+        let mut finder = RevertFinder::default();
+        let mut unreached = clusters.clone();
+        let mut found = RoaringBitmap::new();
+        for record in &attempts {
+            let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
+            unreached -= &reached;
+            let Some(next) = record.revision.filter(|id| *id != own && !reached.is_empty()).map(pairs_of) else {
+                continue;
+            };
+            let pairs = |cluster: &u32| Some([*before.get(cluster)?, *changed.get(cluster)?, *next.get(cluster)?]);
+            found.extend(
+                reached.iter().filter(|cluster| pairs(cluster).is_some_and(|pairs| finder.undoes(self.replica, pairs))),
+            );
+        }
+        Some(found)
     }
 
     /// Like [`Self::outcome`], for a caller who may see only the `covered` clusters of the bundle.

@@ -276,7 +276,7 @@ fn describe(
 ) -> Option<Hold> {
     let number = target.record.number;
     match reason {
-        Reason::Recovery => of_recovery(fleet, target),
+        Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
         Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
         Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),

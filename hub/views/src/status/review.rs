@@ -20,20 +20,27 @@ pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<St
         // The stored set no longer changes once the rollout has been approved despite the revert.
         let is_reverted = |cluster: u32| bundle.latest_goal().get(&cluster) != bundle.goal.get(&cluster);
         return bundle.turns()?.reverted.0.iter().any(is_reverted).then(|| {
-            let way_out = match bundle.queued {
-                Some(_) => format!("`drover rollout supersede {name}` starts the newer commit instead"),
+            let is_head =
+                |next: &&Candidate| next.content.as_ref().is_some_and(|content| content.goal == *bundle.latest_goal());
+            let way_out = match fleet.delivery().next_candidate(bundle).filter(is_head) {
+                Some(next) => deploy_instead(name, next),
+                None if bundle.queued.is_some() => {
+                    format!("`drover rollout supersede {name}` starts the newer commit instead")
+                }
                 None => format!("`drover rollout abort {name}` stops it"),
             };
             format!("warning: the head has reverted a change of commit {:.8}; {way_out}", rollout.commit)
         });
     };
     let way_out = match fleet.delivery().next_candidate(bundle).filter(|next| next.number >= revert.number) {
-        Some(next) => {
-            format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
-        }
+        Some(next) => deploy_instead(name, next),
         None => format!("`drover rollout abort {name}` stops it"),
     };
     Some(format!("warning: commit {:.8} was reverted by commit {:.8}; {way_out}", rollout.commit, revert.commit()))
+}
+
+fn deploy_instead(name: &str, next: &Candidate) -> String {
+    format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
 }
 
 /// Whether some clusters are held because the head has taken their change back.
@@ -133,6 +140,21 @@ pub(super) fn relapse_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
     let listed = list_clusters(fleet, &rollout.relapsed())?;
     Some(format!("the release passed an earlier wave, and is now failing in {listed}"))
+}
+
+/// After the rollback of a merge, names the clusters that lack the merged bundle. Git no longer has it for new ones.
+pub(super) fn merged_bundle_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
+    bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback || rollout.state.is_refused())?;
+    let (other_name, other) = bundle.transfer_partners().find_map(|name| {
+        fleet.bundles().get_key_value(name).filter(|(_, other)| !other.declared && !other.assigned.is_empty())
+    })?;
+    let outdated = bundle.assigned.changed_keys(bundle.latest_goal());
+    let lacks_other = |cluster: &u32| bundle.assigned.contains_key(cluster) && !other.assigned.contains_key(cluster);
+    let listed = list_clusters(fleet, &outdated.filter(lacks_other).collect())?;
+    Some(format!(
+        "warning: the earlier release runs without {other_name} in {listed}, because Git no longer has that bundle; if it is \
+         needed there, revert the merge or push a fix"
+    ))
 }
 
 /// What Git has changed since the current rollout began.

@@ -127,6 +127,7 @@ impl Obstacle {
             Reason::Frozen => Self::Frozen,
             Reason::Offline | Reason::Interrupted => Self::Offline,
             Reason::Recovery
+            | Reason::Unpromoted
             | Reason::ClusterValue
             | Reason::Undeclared
             | Reason::GoneBack

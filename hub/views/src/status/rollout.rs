@@ -149,6 +149,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             apply_failed: &bundle.apply_failed(),
             failing: &bundle.failing(),
             has_waiting_fix: false,
+            with_untried_values: &RoaringBitmap::new(),
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
         };

@@ -95,11 +95,11 @@ impl<'a> RolloutHolds<'a> {
         }
         let connectivity = &self.inputs.connectivity;
         let scope = self.scope.borrow();
-        let off_goal = &scope.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+        let off_goal: &RoaringBitmap = &scope.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
         let mut decision = self.decider.borrow_mut().decide(replica, name, bundle, off_goal, &connectivity.offline);
         if let Some(rollout) = bundle.rollout.as_ref().filter(|_| self.has_gates) {
             let groups = &self.groups(name, bundle, rollout);
-            let window_closed = &self.window_closed(name, rollout, groups);
+            let window_closed = &bundle.awaiting_window(&(&*self.window_closed(name, rollout, groups) & off_goal));
             rollout::add_gates(
                 &mut decision.holds,
                 rollout,
@@ -174,9 +174,11 @@ impl<'a> RolloutHolds<'a> {
                     rollout.commit.get(..12).unwrap_or(&rollout.commit)
                 ),
             ),
-            Reason::Withdrawn | Reason::Stopped | Reason::Paused => {
-                stopped_hold((name, bundle), &with_readable_state(bundle, rollout))?
-            }
+            Reason::Withdrawn | Reason::Stopped | Reason::Paused => stopped_hold(
+                (name, bundle),
+                &with_readable_state(bundle, rollout),
+                self.fleet.delivery().withdrawn_by(bundle),
+            )?,
             Reason::Approval | Reason::Approvers => {
                 let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
                 hold(
@@ -554,7 +556,11 @@ fn has_earlier_release(bundle: &Bundle) -> bool {
 }
 
 /// The hold of a rollout that has failed, is paused or was aborted.
-pub(super) fn stopped_hold((bundle, state): (&str, &Bundle), rollout: &Rollout) -> Option<Hold> {
+pub(super) fn stopped_hold(
+    (bundle, state): (&str, &Bundle),
+    rollout: &Rollout,
+    withdrawn_by: Option<&str>,
+) -> Option<Hold> {
     let by_operator = |kind: HoldKind, by: &Attribution, next_step: String| {
         let message = format!("the rollout was {} {}; {next_step}", kind.as_str(), attributed_to(by));
         Hold { by: Some(by.actor.clone()), ..hold(kind, None, message) }
@@ -576,6 +582,9 @@ pub(super) fn stopped_hold((bundle, state): (&str, &Bundle), rollout: &Rollout) 
         // A retry of a withdrawn commit is refused.
         State::Aborted(by) if by.actor == stored_text::PROMOTION => {
             by_operator(HoldKind::Aborted, by, "the next eligible commit replaces it; see `drover get stages`".into())
+        }
+        State::Aborted(by) if let Some(earlier) = withdrawn_by => {
+            by_operator(HoldKind::Aborted, by, format!("push a fix or retry it in {earlier} first"))
         }
         State::Aborted(by) => {
             by_operator(HoldKind::Aborted, by, format!("push a fix or run `drover rollout retry {bundle}`"))

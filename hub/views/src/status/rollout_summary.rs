@@ -153,6 +153,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let unjudged = &self.availability.unjudged;
         let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
         notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
+        notes.extend(super::review::merged_bundle_note(self.fleet, self.bundle));
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),

@@ -107,7 +107,7 @@ pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
         State::Running if rollout.is_awaiting_approval() => {
             Some(format!("an earlier commit {}", approval_hint(target, rollout)))
         }
-        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout)?.message),
+        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, None)?.message),
         State::Failed(_) | State::Aborted(_) => {
             Some(format!("the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"))
         }

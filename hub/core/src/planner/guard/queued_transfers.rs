@@ -123,6 +123,8 @@ impl QueuedTransfers {
                     other.goal.get(cluster).is_some_and(|pair| declares(*pair))
                         && match other.assigned.get(cluster) {
                             Some(pair) => declares(*pair),
+                            // A new bundle waits for the end of a pin, there as in the other clusters.
+                            None if bundle.pinned.is_some() && other.assigned.is_empty() => false,
                             None => !other.starts_with_proven(*cluster),
                         }
                 };

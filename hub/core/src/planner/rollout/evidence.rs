@@ -62,19 +62,29 @@ impl Evaluator<'_> {
         let Some(turns) = rollout.turns.as_ref().filter(|_| !rollout.skips_gates()) else {
             return RoaringBitmap::new();
         };
-        let updated = rollout.without_exempt(&(&rollout.moved.0 & inputs.targeted)) - self.deferred_after_assignment();
-        let remaining = members & inputs.targeted;
+        let mut updated =
+            rollout.without_exempt(&(&rollout.moved.0 & inputs.targeted)) - self.deferred_after_assignment();
+        // The budget may tolerate a failure, but that is no evidence for the release.
+        if rollout.policy.on_failure != OnFailure::Continue {
+            updated -= &rollout.failed.0 - &rollout.accepted_failures.0;
+        }
+        // A cluster loses its declaration before the goals of that commit are published.
+        let remaining = (members & inputs.targeted) - inputs.holds.of(Reason::Undeclared);
         if !updated.is_disjoint(&remaining) {
             return RoaringBitmap::new();
         }
-        let offline = (&remaining & inputs.off_goal & &inputs.connectivity.offline) - inputs.unenrolled();
+        // A restored hub defers a cluster that has not reported, before that counts as offline.
+        let silent = inputs.holds.of(Reason::Recovery);
+        let offline = (&remaining & inputs.off_goal & (silent | &inputs.connectivity.offline)) - inputs.unenrolled();
         let left = if remaining.is_empty() { members | &turns.departed.0 } else { RoaringBitmap::new() };
         let offline = rollout.without_exempt(&offline) - &rollout.failed.0;
         let absent = (offline | (left - inputs.handed_over - &turns.dropped.0)) - &rollout.skipped.0;
         // A cluster that has left goes on soaking, but only counts while the release works there.
         let witnesses = &rollout.passed.0 | (&turns.departed.0 & inputs.healthy);
         let is_tried = !updated.is_disjoint(&witnesses) || rollout.has_clusters_ahead();
-        if absent.is_empty() || is_tried && rollout.active_gates().is_empty() {
+        if absent.is_empty()
+            || is_tried && rollout.active_gates().is_empty() && absent.is_disjoint(inputs.with_untried_values)
+        {
             return RoaringBitmap::new();
         }
         let changing = rollout.without_exempt(&(inputs.off_goal & inputs.targeted));

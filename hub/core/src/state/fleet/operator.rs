@@ -67,7 +67,7 @@ impl Fleet {
             OperatorAction::Freeze(action) => self.apply_freeze_action(action, by),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             OperatorAction::ReadLog { .. } => self.require(Feature::Logs).map(|()| String::new()),
-            OperatorAction::ResumeHub => self.resume_after_recovery(),
+            OperatorAction::ResumeHub => self.resume_after_recovery(moved),
             OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),
             OperatorAction::RevokeCluster(name) => self.membership_handler().revoke_cluster(name),
             OperatorAction::ApproveRewind { source, commit } => self.source_handler().approve_rewind(source, commit),
@@ -131,9 +131,10 @@ impl Fleet {
         Ok(results::cluster_replaced(name, cluster.incarnation))
     }
 
-    fn resume_after_recovery(&mut self) -> Result<String, Refused> {
+    fn resume_after_recovery(&mut self, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
         self.recovery.resume()?;
         self.delivery_handler().restart_rollout_timers();
+        self.delivery_handler().continue_cluster_removals(moved);
         Ok(match self.unsynced().count() {
             0 => results::hub_resumed(),
             1 => results::hub_resumed_without_one(),

@@ -93,6 +93,11 @@ impl Fleet {
         self.delivery_view().is_goal_reverted(bundle)
     }
 
+    /// The new clusters of a restored stage that can get what their peers run, although it has promoted nothing yet.
+    pub(crate) fn newcomers_before_promotion(&self, bundle: &Bundle) -> RoaringBitmap {
+        self.delivery_view().newcomers_before_promotion(bundle)
+    }
+
     /// A request stays as long as a commit has no content for one of its newcomers.
     #[must_use]
     pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {

@@ -73,3 +73,17 @@ fn nothing_is_requested_below_the_level_or_of_another_source() {
     hub.fleet.edit_for_test().level = hub_desired::feature::Feature::Guarantees.level() - 1;
     assert_eq!(hub.fleet.backfill_requests("main"), []);
 }
+
+#[test]
+fn newcomer_does_not_get_the_earlier_content_of_a_peer_from_another_group() {
+    for [before, now, other] in [["east1", "west2", "east2"], ["one/east", "two/west", "two/east"]] {
+        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        hub.overrides.insert("c", "");
+        hub.waves("", "", "").commit(1, before).settle();
+        hub.overrides.extend([("b", now), ("c", now)]);
+        hub.waves("", APPROVAL, "").commit(2, other).settle();
+        assert_eq!(assigned(&hub), None, "{before}");
+        let command = hub.fleet.backfill_requests("main")[0].commands(|_, _| Some(pair("own"))).remove(0);
+        assert_eq!(assigned(hub.apply(command)), Some(pair("own")));
+    }
+}

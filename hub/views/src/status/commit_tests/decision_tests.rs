@@ -1,7 +1,7 @@
 //! One scenario for each row of the decision table. Each must end as expected with its row, and differently without it.
 
 use hub_core::planner::decision::Reason;
-use hub_desired::goal::SiteDependency;
+use hub_desired::goal::{SiteDependency, StageRole};
 use proto_model::variant::{Dependency, Until};
 use proto_model::verdict::Verdict;
 
@@ -23,7 +23,8 @@ struct Case {
 fn case(reason: Reason) -> Case {
     let case = |play: Scenario, assigned, shown| Case { play, assigned, shown: Some(shown) };
     match reason {
-        Reason::Recovery => case(restore_without_a, GOES_ON, HoldKind::Recovery),
+        Reason::Recovery => case(restore_without_b, ["two", "one", "two"], HoldKind::Recovery),
+        Reason::Unpromoted => case(join_a_restored_stage, ["two", "one", "one"], HoldKind::Recovery),
         Reason::Guard => case(delete_everything, WAITS, HoldKind::Guard),
         Reason::Rendering => case(|hub| release_for_a(hub, "pending/two"), WAITS, HoldKind::Rendering),
         Reason::LateCheck => case(|hub| release_for_a(hub, "unchecked/two"), WAITS, HoldKind::Rendering),
@@ -102,8 +103,32 @@ fn forbid_every_policy(hub: &mut Hub) -> &mut Hub {
     release(hub.apply(Command::PermitPolicies { source: "main".into(), policies: Some(Vec::new()) }))
 }
 
-fn restore_without_a(hub: &mut Hub) -> &mut Hub {
-    release(hub.restore(hub.fleet.clone(), &["b", "c"]).operate(OperatorAction::ResumeHub))
+fn restore_without_b(hub: &mut Hub) -> &mut Hub {
+    release(hub.restore(hub.fleet.clone(), &["a", "c"]).operate(OperatorAction::ResumeHub)).healthy("a")
+}
+
+/// `c` joins the running canary wave. The previous stage has no cluster, so it proves nothing after the restore.
+fn join_a_restored_stage(hub: &mut Hub) -> &mut Hub {
+    let first_wave = r#"{"selector": {"matchExpressions": [{"key": "name", "operator": "NotIn", "values": ["b"]}]}"#;
+    *hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    hub.commit(1, "one").settle();
+    hub.policy = format!(r#"{{"waves": [{first_wave}, "maxConcurrent": 2{SOAK}}}, {{}}]}}"#);
+    let backup = hub.commit(2, "two").settle().fleet.clone();
+    hub.restore(backup, &CLUSTERS).operate(OperatorAction::ResumeHub);
+    let stage = DesiredBundle {
+        goal: vec![(pair("three"), [0, 1, 2].into())],
+        policy: Some(Arc::new(serde_json::from_str(&hub.policy).unwrap())),
+        stage: Some(StageRole::After(DB.into())),
+        ..DesiredBundle::default()
+    };
+    let bundles = [(WEB.to_owned(), stage)].into();
+    let head = publish::Head { source: "main".into(), commit: id(3), bundles, ..Default::default() };
+    for command in publish::publish(&hub.fleet, &head) {
+        hub.queue.push(command);
+    }
+    let request = hub.advance(0).fleet.backfill_requests("main").remove(0);
+    hub.apply(request.commands(|goal, _| Some(pair(if goal.commit == id(1) { "one" } else { "two" }))).remove(0))
 }
 
 fn lose_a_rollback(hub: &mut Hub) -> &mut Hub {
@@ -142,6 +167,7 @@ fn release_unloaded(hub: &mut Hub) -> &mut Hub {
 }
 
 fn undeclare_a(hub: &mut Hub) -> &mut Hub {
+    hub.overrides.insert("a", "");
     release(hub.apply(Command::Declare {
         source: "main".into(),
         declared: BTreeMap::new(),

@@ -153,3 +153,69 @@ fn summary_names_a_wait_for_windows() {
     let waiting = summary(hub.waves("", WINDOW, "").commit(2, "two").settle());
     assert_eq!(waiting.message, "wave \"rest\" is waiting for a maintenance window in 2 clusters");
 }
+
+#[test]
+fn restored_hub_names_no_commit_for_content_that_it_has_never_seen() {
+    for lost in ["one/other", "one"] {
+        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let backup = hub.commit(1, "one/first").settle().fleet.clone();
+        hub.commit(2, lost).settle().restore(backup, &CLUSTERS);
+        let shown = |hub: &Hub| {
+            let view = clusters(&hub.fleet, &hub.replica, &[], &[]).remove(0).bundles.remove(0);
+            [view.commit, view.change_commit]
+        };
+        assert_eq!(shown(&hub), [None, None], "{lost}");
+        assert_eq!(shown(hub.publish(2)), [Some(id(2)), Some(id(2))], "{lost}");
+    }
+}
+
+#[test]
+fn restored_hub_continues_a_removal_only_after_it_is_resumed() {
+    let declare = |hub: &mut Hub, names: &[&str]| {
+        let labels = names.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
+        hub.apply(publish::declare(&hub.fleet, "main", &labels).unwrap());
+    };
+    for is_declared_again in [true, false] {
+        let mut hub = Hub::new();
+        let running = hub.fleet.clone();
+        declare(&mut hub, &["a", "b"]);
+        hub.operate(OperatorAction::Leave { cluster: "c".into(), deletes_objects: false });
+        let backup = std::mem::replace(&mut hub.fleet, running);
+        assert!(hub.restore(backup, &CLUSTERS).assigns(["one"; 3]));
+        if is_declared_again {
+            declare(&mut hub, &CLUSTERS);
+        }
+        hub.publish(2).operate(OperatorAction::ResumeHub);
+        assert!(hub.assigns(["one", "one", if is_declared_again { "one" } else { "" }]));
+        assert_eq!(hub.fleet.bundles()[WEB].permit(2).orphan, !is_declared_again);
+    }
+}
+
+#[test]
+fn canary_that_loses_its_declaration_before_it_counts_as_offline_opens_no_gate() {
+    let mut hub = Hub::new();
+    let connectivity = Connectivity { disconnected: [0].into(), ..Connectivity::default() };
+    hub.queue.update_inputs(&hub.fleet, connectivity, Arc::default(), None);
+    hub.waves("", "", "").commit(2, "two");
+    hub.apply(Command::Declare { source: "main".into(), declared: BTreeMap::new(), undeclared: ["a".into()].into() });
+    hub.overrides.insert("a", "");
+    assert!(hub.publish(3).assigns(["one"; 3]));
+    assert!(hub.act(RolloutAction::Skip { cluster: "a".into() }).assigns(["one", "two", "two"]));
+}
+
+#[test]
+fn new_owner_keeps_its_concurrency_limit_however_fast_the_previous_one_is() {
+    const OLD: &str = "main/old";
+    let mut hub = Hub::new();
+    hub.content("before", &["old", "moved"]);
+    hub.content("after", &["old"]);
+    hub.content("two", &["web", "moved"]);
+    hub.bundles.insert(OLD, "before");
+    hub.publish(2).settle().bundles.insert(OLD, "after");
+    hub.waves("", r#", "maxConcurrent": 1"#, "").commit(3, "two").healthy("a");
+    for cluster in ["a", "b"] {
+        hub.report(cluster, OLD, Sync::Applied, Health::Healthy);
+    }
+    assert!(hub.assigns(["two", "two", "one"]));
+    assert!(hub.healthy("b").assigns(["two"; 3]));
+}

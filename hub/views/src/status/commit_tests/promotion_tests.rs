@@ -279,7 +279,7 @@ fn held_stage_lends_its_old_content_to_no_commit() {
     pipeline.change(2, &[PROD]).pass(0).runs([1; 3]).answers(2, InProgress, "main/dev, which has a defect");
     pipeline.head.held.clear();
     pipeline.publish(2).pass(0).runs([1, 1, 2]).head.held = [PROD.to_owned()].into();
-    pipeline.release(3).runs([3, 3, 2]).refuses(PROD, hotfix(3), "not a candidate");
+    pipeline.release(3).runs([3, 3, 2]).refuses(PROD, hotfix(3), "still rendering for some clusters");
     pipeline.head.held = [DEV.to_owned()].into();
     pipeline.head.unchanged = [DEV.to_owned()].into();
     pipeline.publish(4).pass(0).runs([3; 3]);

@@ -1,6 +1,7 @@
 //! A rollback goes back, and only back.
 
 use anyhow::{Result, ensure};
+use tests_wire::hub::config_map;
 
 use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, single};
 
@@ -43,4 +44,23 @@ fn rename_keeps_the_way_back() -> Result<()> {
     shop.reaches(&STORES, "2")?;
     shop.run("rollback web-stores")?;
     shop.reaches(&STORES, "1")
+}
+
+#[test]
+fn rollback_takes_objects_back_across_a_merge_and_names_the_store_without_them() -> Result<()> {
+    let shop = Shop::new(&single(""))?;
+    shop.write("worker/drover.yaml", &single("").replace("name: web", "name: worker"))?;
+    shop.write("worker/worker.yaml", &config_map("worker", "1"))?;
+    let mut shop = shop.start(AUTOMATIC)?;
+    let before = shop.object("s1", "ConfigMap", "worker")?;
+    shop.fleet.repo.git(&["rm", "-r", "worker"])?;
+    shop.write("web/worker.yaml", &config_map("worker", "2"))?;
+    shop.release("2")?;
+    shop.finish()?;
+    shop.run("rollback web")?;
+    shop.reaches(&STORES, "1")?;
+    shop.until("the earlier worker", || shop.value("s1", "worker"), |value| value == "1")?;
+    assert_eq!(shop.object("s1", "ConfigMap", "worker")?["metadata"]["uid"], before["metadata"]["uid"]);
+    shop.open_store("s3")?;
+    shop.await_output("rollout describe web", "runs without main/worker in s3").map(drop)
 }

@@ -1,8 +1,9 @@
 //! Withdrawn stays withdrawn.
 
 use anyhow::{Result, ensure};
+use tests_wire::hub::config_map;
 
-use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, single};
+use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, document, single};
 
 #[test]
 fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
@@ -57,4 +58,65 @@ fn aborted_release_stays_out_when_it_moves_to_another_bundle() -> Result<()> {
     shop.keeps(&STORES, "1")?;
     shop.run("rollout retry front")?;
     shop.reaches(&STORES, "2")
+}
+
+#[test]
+fn aborted_release_stays_out_beside_another_image_and_without_waves() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
+    shop.release("2")?;
+    shop.await_approval("web")?;
+    shop.run("rollout abort web")?;
+    shop.write("web/templates/proxy.yaml", &config_map("proxy", "2"))?;
+    let image = format!("registry.example.com/proxy:2@sha256:{}", "0".repeat(64));
+    let commit = shop.fleet.repo.commit(&format!("Update proxy\n\nDrover-Image: proxy {image}"))?;
+    shop.await_output("rollout describe web -o json", &commit)?;
+    shop.policy("prod", "waves: [{}]")?;
+    shop.push()?;
+    shop.keeps(&STORES, "1")?;
+    shop.run("rollout retry web")?;
+    shop.reaches(&STORES, "2")
+}
+
+#[test]
+fn returning_store_skips_a_change_that_git_has_reverted_beneath_another() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
+    shop.run("suspend s2 --for 1h --reason away")?;
+    shop.write("web/templates/other.yaml", &config_map("other", "new"))?;
+    shop.release("2")?;
+    shop.approve("web")?;
+    shop.await_output("rollout list", "incomplete")?;
+    shop.release("1")?;
+    shop.await_approval("web")?;
+    shop.run("resume s2")?;
+    shop.keeps(&["s2"], "1")
+}
+
+#[test]
+fn stage_passes_over_the_commit_between_a_change_and_its_revert() -> Result<()> {
+    let shop = Shop::pipeline(MANUAL)?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    shop.write("peak.drover.yaml", &document("Freeze", "peak", "selector: {matchLabels: {env: prod}}, reason: sale"))?;
+    shop.write("web/templates/other.yaml", &config_map("other", "new"))?;
+    let between = shop.push()?;
+    shop.run(&format!("wait --commit {between} --bundle web-dev --timeout 90s"))?;
+    shop.run("rollout approve web-prod")?;
+    let revert = shop.release("1")?;
+    let current = || Ok(shop.json("rollout describe web-prod")?["commit"].take());
+    shop.until("the revert in production", current, |commit| *commit == revert).map(drop)
+}
+
+#[test]
+fn wait_fails_for_a_commit_that_is_reverted_beneath_another() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
+    let reverted = shop.release("2")?;
+    shop.await_approval("web")?;
+    shop.write("web/templates/other.yaml", &config_map("other", "new"))?;
+    let kept = shop.push()?;
+    shop.release("1")?;
+    shop.approve("web")?;
+    shop.finish()?;
+    let answer = shop.output(&format!("wait --commit {reverted} --timeout 60s"))?;
+    ensure!(answer.contains("reverted the change before it reached s1"), "{answer}");
+    shop.run(&format!("wait --commit {kept} --timeout 60s")).map(drop)
 }

@@ -14,7 +14,7 @@ use proto_model::{Digest, Permit};
 use crate::state::command::RolloutAction;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::Attribution;
-use crate::state::{Bundle, Refused, results};
+use crate::state::{Bundle, Cluster, Refused, results};
 
 impl Bundle {
     /// A rollback is exempt, because undoing it would bring the failed release back.
@@ -32,6 +32,15 @@ impl Bundle {
         let kinds = &self.guard.protected_kinds | &self.goal_guard.protected_kinds;
         let protected_kinds = &kinds - &Guard::default().protected_kinds;
         Some(Box::new(RevertPermit { after_secs, attempt, protected_kinds }))
+    }
+
+    /// The target of a rollback is new to a cluster that had missed it, and may cut that cluster off.
+    pub(super) fn grant_revert_in_rollback(&mut self, cluster: &Cluster) {
+        if self.assigned.contains_key(&cluster.number)
+            && cluster.supported_rules() >= Feature::CutOffReverts.apply_rules()
+        {
+            self.set_revert_permit(cluster.number, self.revert_permit(cluster.generation + 1));
+        }
     }
 
     /// Returns whether the cluster's permit changed.

@@ -80,6 +80,9 @@ impl DeliveryHandler<'_> {
             }
             bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
             self.grant_revert(&mut bundle, number, cluster.generation + 1);
+            if known.keeps_track_record() && known.catches_up_in_rollback(number) {
+                bundle.grant_revert_in_rollback(cluster);
+            }
             if moves.transfers.contains(number) {
                 bundle.transferring.0.insert(number);
             }

@@ -78,6 +78,24 @@ impl Bundle {
         self.unrestored.contains_key(&cluster) && (is_rejected || !self.is_older_than(cluster, &rollback.commit))
     }
 
+    /// Whether a rollback updates a working cluster, because that had missed its target.
+    pub(in crate::state::delivery) fn catches_up_in_rollback(&self, cluster: u32) -> bool {
+        let is_working = self.rollout.as_ref().is_some_and(|rollout| !rollout.broken.contains(cluster));
+        is_working && self.is_rolling_back() && self.unrestored.contains_key(&cluster) && !self.goes_back(cluster)
+    }
+
+    /// Those of the clusters with a `closed` maintenance window that wait for it. A step back does not.
+    #[must_use]
+    pub fn awaiting_window(&self, closed: &RoaringBitmap) -> RoaringBitmap {
+        match self.rollout.as_deref() {
+            Some(rollout) if rollout.expedited.is_some() => RoaringBitmap::new(),
+            Some(rollout) if rollout.is_rollback => {
+                closed.iter().filter(|cluster| self.catches_up_in_rollback(*cluster)).collect()
+            }
+            _ => closed.clone(),
+        }
+    }
+
     /// Whether the cluster's assignment is known to be from before a commit.
     pub(in crate::state::delivery) fn is_older_than(&self, cluster: u32, commit: &str) -> bool {
         let age = |commit: &str| self.revisions.iter().rev().position(|one| !commit.is_empty() && one.commit == commit);

@@ -78,25 +78,31 @@ impl Bundle {
 
     /// Call it before a cluster's assignment is replaced.
     pub(in crate::state::delivery) fn record_last_good(&mut self, cluster: u32) {
-        if !self.keeps_track_record() || self.is_rolling_back() {
-            return;
+        let Some(&pair) = self.assigned.get(&cluster).filter(|_| self.keeps_track_record()) else { return };
+        // Its rollout may have been replaced before the deadline, or have ended before the cluster joined.
+        if self.is_failing(cluster) && !self.has_worked(cluster, pair) {
+            return self.track_record.add_failure(cluster, pair);
         }
-        let Some(&pair) = self.assigned.get(&cluster) else { return };
-        if self.rejected_in.contains(&(cluster, pair)) {
+        if self.is_rolling_back() || self.rejected_in.contains(&(cluster, pair)) {
             return;
         }
         // It missed its deadline within the failure budget, and has recovered since.
         if self.is_passing(cluster) {
             self.track_record.clear_failure(cluster, pair);
         }
-        // An outage long after its rollout is not the fault of a release.
-        let has_proven_itself = self.proven.get(&cluster) == Some(&pair)
-            || self.installed.contains(cluster)
-                && !self.unproven.contains(cluster)
-                && !self.track_record.last_good.contains_key(&cluster);
-        if (self.is_passing(cluster) || has_proven_itself) && !self.track_record.has_failed(cluster, pair) {
+        if (self.is_passing(cluster) || self.has_worked(cluster, pair)) && !self.track_record.has_failed(cluster, pair)
+        {
             self.track_record.last_good.insert(cluster, pair);
         }
+    }
+
+    /// Whether a cluster's assignment has proven itself. An outage long after its rollout is not the fault of a release.
+    fn has_worked(&self, cluster: u32, pair: u32) -> bool {
+        self.proven.get(&cluster) == Some(&pair)
+            || match self.track_record.last_good.get(&cluster) {
+                Some(last_good) => *last_good == pair,
+                None => self.installed.contains(cluster) && !self.unproven.contains(cluster),
+            }
     }
 
     /// Records the failure of each cluster's assignment. One that fails in a rollback may only have been left broken.
@@ -108,6 +114,7 @@ impl Bundle {
         for cluster in clusters {
             let is_on_trial = rollout.state != State::Done && rollout.moved.contains(cluster)
                 || self.track_record.last_good.contains_key(&cluster)
+                || !self.installed.contains(cluster)
                 || self.reverted.contains(cluster);
             let has_release = self.has_goal(cluster) || self.reverted.contains(cluster);
             let Some(&pair) = self.assigned.get(&cluster).filter(|_| is_on_trial && has_release) else { continue };

@@ -40,11 +40,7 @@ impl Delivery {
         rollout.turns = Some(Turns::default());
         let failed = &rollout.failed.0 | &bundle.reverted.0;
         bundle.record_failures(&failed);
-        let wanted = bundle.wanted().0;
-        let withdrawn = Vec::from_iter(
-            bundle.rejected_in.iter().copied().filter(|(cluster, pair)| wanted.get(cluster) == Some(pair)),
-        );
-        self.record_withdrawal(bundle, &withdrawn);
+        self.record_wanted_withdrawal(bundle);
     }
 
     /// Brings an unfinished rollout of an earlier level under the approval rules of level 10.

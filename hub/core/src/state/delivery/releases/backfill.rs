@@ -242,8 +242,12 @@ impl DeliveryView<'_> {
             .delivery
             .bundles
             .iter()
-            .filter(|(name, bundle)| name.split('/').next() == Some(source) && !bundle.stale);
+            .filter(|(name, bundle)| name.split('/').next() == Some(source) && self.accepts_backfill(bundle));
         own.filter_map(|(name, bundle)| self.backfill_request(name, bundle)).collect()
+    }
+
+    fn accepts_backfill(&self, bundle: &Bundle) -> bool {
+        !bundle.stale || self.has_confirmed_backup(bundle)
     }
 
     fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
@@ -306,7 +310,9 @@ impl DeliveryView<'_> {
 impl DeliveryHandler<'_> {
     /// Leaves out what has become outdated since the request, which then comes again.
     pub(in crate::state) fn backfill(&mut self, command: &Backfill) {
-        let Some(before) = self.delivery.bundles.get(&command.bundle).filter(|bundle| !bundle.stale).cloned() else {
+        let Some(before) =
+            self.delivery.bundles.get(&command.bundle).filter(|bundle| self.view().accepts_backfill(bundle)).cloned()
+        else {
             return;
         };
         if !before.backfilled_revisions().all(|revision| command.goals.contains(&GoalId::Revision(revision.id))) {

@@ -46,6 +46,17 @@ impl GoalChanges {
         self.list.is_empty()
     }
 
+    #[must_use]
+    pub fn last_commit(&self) -> Option<&str> {
+        Some(&self.list.last()?.commit)
+    }
+
+    /// The change before the last, if `head` made the last and so took it back.
+    pub(super) fn commit_reverted_by(&self, head: &str) -> Option<&str> {
+        let [before, last] = self.list.last_chunk()?;
+        (before.is_reverted && last.commit == head).then_some(&before.commit)
+    }
+
     /// The number of changes up to a commit.
     pub(in crate::state::delivery) fn position(&self, sources: &Sources, commit: &str) -> usize {
         self.list.iter().filter(|change| sources.commit_order(&self.source, &change.commit, commit).is_le()).count()

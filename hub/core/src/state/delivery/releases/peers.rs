@@ -53,6 +53,13 @@ impl Peers {
     }
 }
 
+/// How the clusters with a proven revision differ from each other, in that revision or in the goal.
+#[derive(Default)]
+struct Differences {
+    in_variants: bool,
+    in_variables: bool,
+}
+
 impl Delivery {
     /// The proven revision for clusters that do not have the bundle yet, where it is known.
     pub(crate) fn first_installs(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<(u32, Pair)> {
@@ -60,13 +67,20 @@ impl Delivery {
             return Vec::new();
         }
         let peers = std::cell::LazyCell::new(|| self.proven_peers(bundle, clusters));
+        let differences = std::cell::LazyCell::new(|| self.differences_between_peers(bundle));
         let first_install = |cluster: u32| {
             let goal = self.goal(bundle, cluster)?;
             let derived = || {
                 // The only proven peer may have come from another group since.
                 let is_own =
                     |pair: &Pair| self.completed_variant(bundle, cluster).is_none_or(|then| then == pair.variant);
-                peers.earlier_pair(goal).filter(is_own)
+                // Where peers differ, only the backfill can tell which of them this cluster would have been like.
+                let is_certain = |pair: &Pair| {
+                    *pair == goal
+                        || !bundle.keeps_track_record()
+                        || !differences.in_variants && (pair.variables == goal.variables || !differences.in_variables)
+                };
+                peers.earlier_pair(goal).filter(is_own).filter(is_certain)
             };
             let pair = self.pair_of(bundle.proven.get(&cluster).copied()).or_else(derived)?;
             Some((cluster, pair))
@@ -87,6 +101,20 @@ impl Delivery {
         let installs = self.first_installs(bundle, &unproven).into_iter();
         let derived = installs.filter(|(cluster, pair)| self.goal(bundle, *cluster) == Some(*pair));
         (clusters - &unproven) | derived.map(|(cluster, _)| cluster).collect::<RoaringBitmap>()
+    }
+
+    fn differences_between_peers(&self, bundle: &Bundle) -> Differences {
+        let mut found = Differences::default();
+        for column in [&bundle.proven, &bundle.goal] {
+            let peers = column.iter().filter(|(cluster, _)| bundle.proven.contains_key(cluster));
+            let mut pairs = peers.filter_map(|(_, pair)| self.pairs.pair(*pair)).filter(|pair| !pair.is_withheld());
+            let Some(first) = pairs.next() else { continue };
+            for pair in pairs {
+                found.in_variants |= pair.variant != first.variant;
+                found.in_variables |= pair.variables != first.variables;
+            }
+        }
+        found
     }
 
     /// It can answer only for those of `clusters` that have no proven pair.

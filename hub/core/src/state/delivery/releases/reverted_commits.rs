@@ -63,6 +63,24 @@ impl Bundle {
             self.reverted_changes.pop_front();
         }
     }
+
+    /// The same for clusters that still run the objects under another name, and so have nothing to compare. From level 11.
+    pub(super) fn record_reverted_before_transfer(&mut self, before: &Self, head: &str) {
+        let Some(commit) = self.changes.commit_reverted_by(head) else { return };
+        let awaits_transfer = |cluster: &u32| {
+            !before.assigned.contains_key(cluster) && (before.proven.contains_key(cluster) || before.proven.is_empty())
+        };
+        let changed = before.latest_goal().changed_keys(self.latest_goal());
+        let changed = changed.filter(|cluster| before.latest_goal().contains_key(cluster));
+        let clusters = Bits(changed.filter(awaits_transfer).collect());
+        if !clusters.is_empty() {
+            self.reverted_changes.push_back(RevertedChange {
+                commit: commit.into(),
+                reverted_by: head.into(),
+                clusters,
+            });
+        }
+    }
 }
 
 impl Delivery {

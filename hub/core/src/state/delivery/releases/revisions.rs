@@ -291,7 +291,9 @@ impl Delivery {
         let pair = self.assigned(bundle, cluster)?;
         let recorded = bundle.commits.get(cluster).map(String::as_str);
         let by_release = || bundle.introducing_commit(&pair.variant);
-        recorded.or_else(|| (bundle.revisions.is_empty() || !pair.has_variables()).then(by_release)?)
+        // An assignment that a restored hub has found may be from a commit that it has never seen.
+        let is_known = !pair.has_variables() && !bundle.discovered.contains(cluster);
+        recorded.or_else(|| (bundle.revisions.is_empty() || is_known).then(by_release)?)
     }
 }
 
@@ -367,6 +369,7 @@ impl DeliveryHandler<'_> {
         let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();
         let were_behind: RoaringBitmap = before.latest_goal().changed_keys(&before.assigned).collect();
         bundle.record_reverted(before, &(&changed & &were_behind), commit);
+        bundle.record_reverted_before_transfer(before, commit);
         Arc::make_mut(&mut bundle.behind_since).insert(commit.into(), changed - were_behind);
     }
 }

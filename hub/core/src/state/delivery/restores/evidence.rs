@@ -14,13 +14,40 @@
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
+use roaring::RoaringBitmap;
 
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Cluster};
 
 /// The changes that it takes to get a release and to lose it again.
 const ROUND_TRIP_CHANGES: u64 = 2;
+
+impl DeliveryView<'_> {
+    /// Whether a later stage that has promoted nothing since the recovery still knows what its clusters run: none has
+    /// reported anything but what the backup says, and one is healthy on the proven revision. From level 11.
+    pub(in crate::state::delivery) fn has_confirmed_backup(&self, bundle: &Bundle) -> bool {
+        let runs_proven = |(cluster, pair): (&u32, &u32)| {
+            bundle.assigned.get(cluster) == Some(pair)
+                && self.membership.by_number(*cluster).is_some_and(|(_, known)| self.is_healthy(bundle, known))
+        };
+        bundle.stale
+            && self.header.supports(Feature::TrackRecords)
+            && bundle.published_goal().is_some()
+            && bundle.discovered.is_empty()
+            && !bundle.is_rolling_back()
+            && bundle.proven.iter().any(runs_proven)
+    }
+
+    pub(in crate::state) fn newcomers_before_promotion(&self, bundle: &Bundle) -> RoaringBitmap {
+        if !self.has_confirmed_backup(bundle) {
+            return RoaringBitmap::new();
+        }
+        let is_new =
+            |cluster: &u32| !bundle.assigned.contains_key(cluster) && bundle.latest_goal().contains_key(cluster);
+        bundle.goal.changed_keys(&bundle.assigned).filter(is_new).collect()
+    }
+}
 
 impl DeliveryHandler<'_> {
     /// `bundle` has adopted the cluster's assignment, and is not stored yet.
@@ -58,6 +85,15 @@ impl DeliveryHandler<'_> {
         bundle.rollout = Some(Arc::new(rollout));
     }
 
+    /// An assignment that has changed and come back can differ from the backup in its permit alone. From level 11.
+    pub(super) fn suspect_round_trip(&self, name: &str, bundle: &mut Bundle, cluster: u32, forgotten_changes: u64) {
+        let recorded = self.delivery.bundles.get(name).and_then(|recorded| recorded.assigned.get(&cluster));
+        let is_back = recorded.is_some() && recorded == bundle.assigned.get(&cluster);
+        if is_back && bundle.keeps_track_record() {
+            bundle.suspect_rollback(cluster, forgotten_changes);
+        }
+    }
+
     /// A cluster that has lost the bundle counts for nothing in the rollout until it is assigned the goal again.
     pub(in crate::state::delivery) fn forget_missing(&self, bundle: &mut Bundle, cluster: u32) {
         let is_wanted = self.header.supports(Feature::Guarantees) && bundle.goal.contains_key(&cluster);
@@ -83,11 +119,7 @@ impl DeliveryHandler<'_> {
         for name in names {
             let Some(bundle) = self.delivery.bundles.get_mut(&name).map(Arc::make_mut) else { continue };
             let explained = u64::from(bundle.discovered.contains(cluster.number));
-            // A cluster that returns after the rollout has ended is merely behind.
-            let is_decided = !bundle.stale && bundle.missed.contains(cluster.number);
-            if forgotten_changes >= explained + ROUND_TRIP_CHANGES && !is_decided {
-                bundle.gone_back.0.insert(cluster.number);
-            }
+            bundle.suspect_rollback(cluster.number, forgotten_changes.saturating_sub(explained));
         }
     }
 }
@@ -102,6 +134,14 @@ impl Rollout {
 }
 
 impl Bundle {
+    fn suspect_rollback(&mut self, cluster: u32, unexplained_changes: u64) {
+        // A cluster that returns after the rollout has ended is merely behind.
+        let is_decided = !self.stale && self.missed.contains(cluster);
+        if unexplained_changes >= ROUND_TRIP_CHANGES && !is_decided {
+            self.gone_back.0.insert(cluster);
+        }
+    }
+
     /// Whether the goal may be a release that was rolled back before a hub recovery.
     #[must_use]
     pub fn may_be_rolled_back(&self) -> bool {

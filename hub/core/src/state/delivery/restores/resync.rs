@@ -4,6 +4,7 @@
 //! `mailer`. The hub stores both as they are, and sends nothing. Pair 2 may be taking objects over from another bundle, so
 //! the hub assumes a transfer.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
@@ -38,11 +39,25 @@ impl DeliveryHandler<'_> {
             self.delivery.bundles.iter().map(|(name, bundle)| (name.clone(), restart_timers(bundle))).collect();
     }
 
+    /// Releases the bundles that leaving clusters reported while the hub was paused.
+    pub(in crate::state) fn continue_cluster_removals(&mut self, moved: &mut BTreeSet<u32>) {
+        if !self.header.supports(Feature::TrackRecords) {
+            return;
+        }
+        for cluster in self.membership.clusters().values().filter(|cluster| leaves_its_objects(cluster)) {
+            if self.delivery.bundles.values().any(|bundle| bundle.discovered.contains(cluster.number)) {
+                self.withdraw_from_cluster(cluster, false, moved);
+            }
+        }
+    }
+
     /// Adopts the assignments that the spoke of `known` reported.
     pub(in crate::state) fn apply_resync(&mut self, known: &Cluster, reported: &ResyncedCluster) {
         let number = known.number;
         let generation = known.generation.max(reported.generation);
-        let orphans_objects = known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
+        // Git may have declared the cluster again since the backup, so its removal waits for `drover hub resume`.
+        let is_paused = self.recovery.pending().is_some() && self.header.supports(Feature::TrackRecords);
+        let orphans_objects = leaves_its_objects(known) && !is_paused;
         for one in &reported.held {
             // Git may declare the bundle, but its source has not been published since the recovery.
             let is_unpublished =
@@ -61,6 +76,7 @@ impl DeliveryHandler<'_> {
             bundle.unrestored.extend(unrestored.map(|pair| (number, pair)));
             self.delivery.record_commits(&mut bundle, None, &[number].into());
             self.distrust_adopted(&one.bundle, &mut bundle, number);
+            self.suspect_round_trip(&one.bundle, &mut bundle, number, generation - known.generation);
             bundle.drop_rejected_goal(number);
             // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();
@@ -107,6 +123,10 @@ impl DeliveryHandler<'_> {
             bundle.clear_status(cluster.number);
         }
     }
+}
+
+fn leaves_its_objects(cluster: &Cluster) -> bool {
+    cluster.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects)
 }
 
 impl Bundle {

@@ -34,9 +34,17 @@ impl Delivery {
         let was_moved = |cluster: u32| rollout.moved.contains(cluster);
         let deployed =
             |cluster: u32| if was_moved(cluster) { bundle.assigned.get(&cluster) } else { goal.get(&cluster) };
+        // An observing cluster may have been assigned the goal, but has not applied it.
+        let is_unapplied = |cluster: &u32| {
+            rollout.turns.is_some()
+                && rollout.previous_pairs.contains_key(cluster)
+                && !bundle.installed.contains(*cluster)
+                && bundle.proven.get(cluster) != goal.get(cluster)
+        };
+        let is_to_come = |cluster: &u32| goal.get(cluster) != bundle.assigned.get(cluster) || is_unapplied(cluster);
         let clusters = match &rollout.state {
             State::Failed(_) => rollout.failed.0.clone(),
-            State::Aborted(_) => goal.keys().copied().filter(|one| goal.get(one) != bundle.assigned.get(one)).collect(),
+            State::Aborted(_) => goal.keys().copied().filter(is_to_come).collect(),
             _ => RoaringBitmap::new(),
         };
         let clusters = if matches!(rollout.state, State::Failed(_)) { clusters } else { clusters | &rollout.moved.0 };

@@ -23,6 +23,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
+use crate::state::backfill::GoalId;
 use crate::state::command::BundleMoves;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::Rollout;
@@ -57,6 +58,11 @@ impl Bundle {
     #[must_use]
     pub fn followed_rollback(&self) -> Option<&str> {
         self.turns()?.follows.as_deref()
+    }
+
+    /// The bundles that this one has exchanged objects with.
+    pub fn transfer_partners(&self) -> impl Iterator<Item = &str> {
+        self.past_transfers.iter().map(|transfer| transfer.other.as_str())
     }
 
     pub(super) fn was_installed_by_transfer(&self, cluster: u32) -> bool {
@@ -118,6 +124,15 @@ impl Bundle {
 }
 
 impl Delivery {
+    /// A bundle that follows may have completed its side of the transfer. New clusters must get what it returns to.
+    fn restore_proof(&mut self, bundle: &mut Bundle, target: Digest) {
+        let completed = Vec::from_iter(bundle.revisions.completed().map(|revision| revision.id));
+        let Some(newer) = completed.iter().position(|id| *id == target).filter(|newer| *newer > 0) else { return };
+        completed.into_iter().take(newer).for_each(|id| bundle.unmark_completed(id));
+        let pairs = self.retained_pairs(bundle, GoalId::Revision(target));
+        bundle.proven = pairs.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
+    }
+
     /// For each other bundle, the oldest transfer that a rollback crosses in each cluster.
     fn crossed_transfers<'a>(&self, bundle: &'a Bundle) -> BTreeMap<&'a str, BTreeMap<u32, &'a PastTransfer>> {
         let mut crossed: BTreeMap<&str, BTreeMap<u32, &PastTransfer>> = BTreeMap::new();
@@ -224,7 +239,10 @@ impl DeliveryHandler<'_> {
         let mut goal = bundle.assigned.clone();
         for (cluster, transfer) in transfers {
             goal.remove(cluster);
-            goal.extend(transfer.other_pairs.get(cluster).map(|pair| (*cluster, *pair)));
+            if let Some(&pair) = transfer.other_pairs.get(cluster) {
+                let earlier = bundle.way_back(*cluster).filter(|_| bundle.track_record.has_failed(*cluster, pair));
+                goal.insert(*cluster, earlier.unwrap_or(pair));
+            }
             if bundle.releases.is_empty() {
                 bundle.path.clone_from(&transfer.other_path);
                 bundle.guard = transfer.other_guard.clone();
@@ -241,6 +259,7 @@ impl DeliveryHandler<'_> {
         let own = bundle.rollout.as_deref().cloned().unwrap_or_default();
         let last = Rollout { policy: rollback.policy.clone(), ..own };
         let revision = self.delivery.revision_of(&bundle, &goal);
+        revision.into_iter().for_each(|id| self.delivery.restore_proof(&mut bundle, id));
         self.replace_goal_for_rollback(&mut bundle, &last, goal, revision, &RoaringBitmap::new());
         if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
             rollout.broken.0 |= &rollback.broken.0;

@@ -24,6 +24,11 @@ impl DeliveryHandler<'_> {
         }
     }
 
+    /// Such a cluster has nothing to roll back, and loses a release that it would otherwise have to keep. From level 11.
+    pub(super) fn has_only_observed(&self, bundle: &Bundle, cluster: u32) -> bool {
+        bundle.keeps_track_record() && !bundle.installed.contains(cluster) && self.membership.is_observing(cluster)
+    }
+
     /// Takes the bundle away from clusters that have never applied it.
     pub(in crate::state::delivery) fn recall_from_observers(
         &self,

@@ -52,7 +52,8 @@ impl DeliveryHandler<'_> {
         for (index, wave) in wanted.waves.iter().enumerate().filter(is_added) {
             self.mark_unapproved(bundle, wanted.waves.get(..index).unwrap_or_default());
             let is_open = |rollout: &&mut Arc<Rollout>| {
-                rollout.is_in_progress() && !rollout.is_rollback && wave.approval.approvers().is_none()
+                // An aborted rollout can be retried.
+                rollout.state != State::Done && !rollout.is_rollback && wave.approval.approvers().is_none()
             };
             let Some(rollout) = bundle.rollout.as_mut().filter(is_open).map(Arc::make_mut) else { continue };
             let gated = same_wave(&rollout.policy, index, wave).unwrap_or_default().max(rollout.first_unbegun_wave());

@@ -186,10 +186,13 @@ impl DeliveryHandler<'_> {
         &self,
         bundle: &mut Bundle,
         last: &Rollout,
-        goal: Column<u32>,
+        mut goal: Column<u32>,
         revision: Option<Digest>,
         stranded: &RoaringBitmap,
     ) {
+        for cluster in stranded.iter().filter(|cluster| self.has_only_observed(bundle, *cluster)) {
+            goal.remove(&cluster);
+        }
         let wanted = QueuedGoal {
             goal: std::mem::replace(&mut bundle.goal, goal),
             guard: bundle.goal_guard.clone(),
@@ -239,6 +242,7 @@ impl DeliveryHandler<'_> {
             |cluster: &u32| bundle.assigned.contains_key(cluster) || !bundle.wanted().0.contains_key(cluster);
         let differing =
             bundle.goal.changed_keys(&bundle.assigned).filter(is_installed).chain(stranded).filter(is_served);
+        let differing = differing.filter(|cluster| !self.has_only_observed(bundle, *cluster));
         let differing = differing.map(|cluster| (cluster, bundle.assigned.get(&cluster).copied()));
         bundle.unrestored = pending.chain(differing).collect();
     }

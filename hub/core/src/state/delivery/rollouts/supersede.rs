@@ -172,6 +172,10 @@ impl DeliveryHandler<'_> {
             turns.makes_way = false;
             turns.is_approved_at_head = bundle.turns().is_some_and(|now| now.is_approved_at_head);
         });
+        for transfer in bundle.past_transfers.iter_mut().filter(|transfer| Some(transfer.revision) == rollout.revision)
+        {
+            transfer.revision = revision.unwrap_or(transfer.revision);
+        }
         next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
         bundle.adopt_unproven_clusters(&mut next, self.header.clock_millis());
         let is_changed = changed(self.delivery, before, bundle).next().is_some();
@@ -270,6 +274,9 @@ impl DeliveryHandler<'_> {
             bundle.unrestored.clear();
         }
         bundle.queued = None;
+        if is_blocked {
+            self.delivery.record_wanted_withdrawal(bundle);
+        }
     }
 
     /// From level 10, a skip ends when the cluster's variables change, as it does with new content.

@@ -145,6 +145,14 @@ impl Bundle {
         (&*self.with_health(Health::Degraded) - &passing.0 - &pending.0 - &no_evidence.0) | &failing.0
     }
 
+    /// Whether the cluster is one of [`Self::failing`].
+    pub(in crate::state::delivery) fn is_failing(&self, cluster: u32) -> bool {
+        match self.verdicts.of(cluster) {
+            Some(verdict) => verdict == Verdict::Failing,
+            None => self.health(cluster) == Health::Degraded,
+        }
+    }
+
     /// Whether a failure in an updated cluster can still stop the release. Earlier waves count until the last has ended.
     #[must_use]
     pub fn is_soaking(&self) -> bool {

@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
@@ -110,6 +109,20 @@ impl Delivery {
         }));
     }
 
+    /// Records the withdrawn release that Git asks for, if that is an earlier one than the record describes.
+    pub(in crate::state::delivery) fn record_wanted_withdrawal(&self, bundle: &mut Bundle) {
+        let wanted = bundle.wanted().0;
+        let is_wanted = |(cluster, pair): &(u32, u32)| wanted.get(cluster) == Some(pair);
+        let is_recorded = bundle.withdrawal.as_ref().is_some_and(|withdrawal| {
+            withdrawal.origin.is_some()
+                || withdrawal.samples.iter().any(|sample| is_wanted(&(sample.cluster, sample.pair)))
+        });
+        if !is_recorded {
+            let pairs = Vec::from_iter(bundle.rejected_in.iter().copied().filter(is_wanted));
+            self.record_withdrawal(bundle, &pairs);
+        }
+    }
+
     /// Rejects a goal in the clusters of the withdrawal.
     fn reject_again(&self, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<u32>) {
         for cluster in &withdrawal.clusters.0 {
@@ -168,11 +181,15 @@ impl DeliveryHandler<'_> {
         bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).state = refused());
     }
 
-    /// After a retry, the bundle that the objects came from must not withdraw them again.
+    /// After a retry, no bundle that the objects came through may withdraw them again.
     pub(in crate::state::delivery) fn forget_origin_of(&mut self, withdrawal: Option<&Withdrawal>) {
-        let origin = withdrawal.and_then(|withdrawal| self.delivery.bundles.get_mut(withdrawal.origin.as_ref()?));
-        if let Some(origin) = origin.filter(|_| self.header.supports(Feature::TrackRecords)) {
-            Arc::make_mut(origin).withdrawal = None;
+        let Some(origin) = withdrawal.and_then(|withdrawal| withdrawal.origin.as_ref()) else { return };
+        for (name, bundle) in &self.delivery.bundles.clone() {
+            if bundle.withdrawal.as_ref().is_some_and(|own| name == origin || own.origin.as_ref() == Some(origin)) {
+                self.delivery
+                    .bundles
+                    .insert(name.clone(), Arc::new(Bundle { withdrawal: None, ..Bundle::clone(bundle) }));
+            }
         }
     }
 }

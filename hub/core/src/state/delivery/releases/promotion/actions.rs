@@ -163,6 +163,11 @@ impl DeliveryHandler<'_> {
             format!("bundle {name} is rolling back; wait for that, or run `drover rollout abort {name}`")
         } else if commit.len() < 7 || ids.len() > 1 {
             format!("{commit:?} does not identify one commit; give more digits, at least 7")
+        } else if named.is_empty() && self.is_unrendered_head(name, bundle, commit) {
+            format!(
+                "commit {commit:.8} is not a candidate for {name} yet, because the bundle is still rendering for some clusters \
+                 or has a defect; `drover status {name}` shows which, so repeat this command once it shows neither"
+            )
         } else if named.is_empty() {
             format!(
                 "commit {commit:.8} is not a candidate for {name}; name a commit that the hub has fetched as the head \
@@ -172,6 +177,12 @@ impl DeliveryHandler<'_> {
         } else {
             return Ok(named);
         }))
+    }
+
+    fn is_unrendered_head(&self, name: &str, bundle: &Bundle, commit: &str) -> bool {
+        let head = self.sources.source_of(name).and_then(|source| source.head.as_ref());
+        bundle.stage.as_ref().is_some_and(|stage| stage.is_held)
+            && head.is_some_and(|head| head.commit.starts_with(commit))
     }
 
     fn choose(&mut self, name: &str, bundle: &Bundle, candidate: &Candidate, hotfix: Option<Attribution>) {
