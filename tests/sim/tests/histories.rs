@@ -3,7 +3,7 @@
 
 use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
-use tests_sim::guarantees::git::{App, Env, Image, Labels, Quality, REMOTE_STORE};
+use tests_sim::guarantees::git::{App, Env, Image, Labels, Quality, REMOTE_STORE, Scope};
 use tests_sim::guarantees::setup::{DAY_MILLIS, Layout, Setup};
 use tests_sim::team::{Action, Edit, Month, Place};
 
@@ -27,7 +27,8 @@ fn manifests(setup: Setup, actions: &[Action], cluster: &str) -> Vec<usize> {
     let end = [Action::Settle, Action::BackUp];
     let played = Month { setup, actions: [actions, &end].concat() }.play();
     assert_eq!(played.breaches, []);
-    let events = played.records.iter().map(|record| &record.event).take_while(|event| **event != Event::BackedUp);
+    let end = played.records.iter().rposition(|record| record.event == Event::BackedUp).unwrap();
+    let events = played.records[..end].iter().map(|record| &record.event);
     let mut commits = Vec::from_iter(events.filter_map(|event| match event {
         Event::Deployed(name, workload) if *name == cluster => Some(workload.revision.manifest.commit),
         _ => None,
@@ -134,4 +135,33 @@ fn a_rollback_after_an_automatic_one_returns_to_the_last_completed_release() {
     let setup = Setup { approves_rest: true, rolls_back: true, ..plain() };
     let actions = [GOOD, Action::Settle, release(Quality::Bad), Action::Settle, steer(Verb::RollBack(None))];
     assert_eq!(manifests(setup, &actions, "store1"), [0, 1, 0]);
+}
+
+const OPEN_STORE: Action = Action::Commit(Edit::AddCluster("store4", Labels::STORE));
+
+#[test]
+fn a_new_store_gets_what_its_peers_run_although_the_restored_stage_promotes_nothing() {
+    let before = [GOOD, Action::Ship, release(Quality::Bad), Action::Settle];
+    let actions = [&before[..], &[Action::BackUp, Action::Restore, Action::ResumeHub, OPEN_STORE]].concat();
+    assert_eq!(manifests(Setup { has_store_ids: true, ..Setup::default() }, &actions, "store4"), [1]);
+}
+
+#[test]
+fn a_new_store_gets_the_target_of_a_rollback_that_has_restored_none_of_its_peers() {
+    let offline = ["store1", "store2", REMOTE_STORE].map(Action::Disconnect);
+    let rollback = [&[GOOD, Action::Ship], &offline[..], &[steer(Verb::RollBack(None)), Action::Settle]].concat();
+    for then in [Action::Settle, steer(Verb::Unpin)] {
+        for has_store_ids in [false, true] {
+            let actions = [&rollback[..], &[then, OPEN_STORE]].concat();
+            assert_eq!(manifests(Setup { has_store_ids, ..Setup::default() }, &actions, "store4"), [0], "{then:?}");
+        }
+    }
+}
+
+#[test]
+fn an_approved_commit_that_is_reverted_in_a_freeze_reaches_no_store() {
+    let setup = Setup { approves_canary: true, ..Setup::default() };
+    let frozen = [Action::Freeze(Scope::Env(Env::Prod)), GOOD, Action::Settle, steer(Verb::APPROVE)];
+    let actions = [&frozen[..], &[Action::Revert, Action::Unfreeze, Action::Ship]].concat();
+    assert_eq!(manifests(setup, &actions, "store1"), [0]);
 }

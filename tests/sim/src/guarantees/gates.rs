@@ -29,7 +29,9 @@ fn is_update(past: &Past, delivery: &Delivery) -> bool {
 }
 
 fn window(past: &Past, delivery: &Delivery) -> Verdict {
-    let Some(push) = past.commits_of(delivery).next().filter(|_| is_update(past, delivery)) else { return Ok(()) };
+    // A rollback is no exception where it takes a working cluster forward.
+    let is_forward = is_update(past, delivery) || delivery.is_new && delivery.previous.is_some_and(|run| !run.fails());
+    let Some(push) = past.commits_of(delivery).next().filter(|_| is_forward) else { return Ok(()) };
     let is_closed =
         |at: u64| past.trees_since(push).all(|tree| past.setup.is_window_closed(tree.labels(delivery.cluster), at));
     let is_waived = past.was_ordered(delivery.bundle, push.at, Verb::expedites)
@@ -142,7 +144,10 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
     let is_broken = |other: &Cluster| past.runs_in(other, App::Db).next().is_some_and(|first| !first.is_healthy());
     let cannot_install = past.current(cluster, bundle.app).is_none() && needed.iter().any(is_broken);
     !cannot_install
-        && needed.into_iter().chain([cluster]).all(|cluster| past.is_steady(cluster, since))
+        && needed
+            .into_iter()
+            .chain([cluster])
+            .all(|cluster| past.is_steady(cluster, since) && !past.was_cut_off(cluster, past.now))
         && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
 }

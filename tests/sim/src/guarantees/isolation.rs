@@ -48,24 +48,41 @@ fn was_withdrawn(past: &Past, run: &Run) -> bool {
     undone.chain(named.map(|shown| shown.at)).any(|at| at > run.from && !is_retested(at))
 }
 
+/// Whether a restored hub cannot tell which release a bundle's clusters should run: one has changed since the backup or
+/// cannot report, or a rollback may have ended since.
+fn may_differ_from_backup(past: &Past, bundle: Bundle) -> bool {
+    past.restores.iter().any(|restore| {
+        let from = restore.backed_up_at.saturating_sub(SOAK_MILLIS + LATENCY_MILLIS);
+        let is_in_gap = |at: u64| (from..restore.at + LATENCY_MILLIS).contains(&at);
+        let has_changed = past.runs_of(bundle).any(|run| is_in_gap(run.from) || is_in_gap(run.until));
+        let mut peers = past.runs_of(bundle).filter(|run| run.from < from && run.until > from);
+        let renames = |push: &Push| push.tree.renames != past.head.tree.renames;
+        has_changed
+            || peers.any(|run| !past.is_steady(run.cluster, from) || run.undoes.is_some())
+            || past.was_pinned(bundle, from)
+            || past.pushes.iter().rfind(|push| push.at < from).is_some_and(renames)
+    })
+}
+
 fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
+    // A new store waits for its first window, and may have to wait for a slot there.
+    let since = if past.setup.has_windows { since.saturating_sub(DAY_MILLIS) } else { since };
     if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
         return Ok(());
     }
-    // A new store waits for its first window, and may have to wait for a slot there.
-    let since = if past.setup.has_windows { since.saturating_sub(DAY_MILLIS) } else { since };
     for cluster in past.clusters.iter().copied().filter(|cluster| past.is_steady(cluster, since)) {
         for app in past.setup.apps() {
             let bundle = past.setup.bundle(*app, past.labels(cluster).env);
-            let is_ready =
-                |other| past.current(other, App::Db).is_some_and(Run::is_healthy) && past.is_steady(other, since);
-            // A restored hub cannot know whether the release in its backup has been withdrawn since.
+            let is_ready = |other| {
+                past.current(other, App::Db).is_some_and(|run| run.is_healthy() && !run.is_site_revert)
+                    && past.is_steady(other, since)
+            };
             let is_unknown = |row: &DeploymentRow| {
                 row.cluster == cluster
                     && Bundle::named(&row.bundle) == bundle
                     && row.hold == Some("recovery")
-                    && !past.restores.is_empty()
+                    && may_differ_from_backup(past, bundle)
             };
             // Its peers' revision changed only clusters before the approval, so no two people have approved it. Or a
             // restore has lost the record that they did.
@@ -85,6 +102,8 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
             if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
                 || views.deployments.iter().any(is_unknown)
                 || lacks_people()
+                // The site has undone the installation itself.
+                || past.runs_in(cluster, *app).next_back().is_some_and(|run| past.was_cut_off(cluster, run.until))
                 || past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle)
                 || past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster))
                 || !dependencies(past, cluster, *app).into_iter().all(is_ready)
@@ -127,6 +146,7 @@ fn windows_do_not_hold_the_lab(past: &Past, views: &Views) -> Verdict {
             past.labels(cluster).env != Env::Prod
                 && past.current(cluster, App::Web).is_some()
                 && !past.runs_head(cluster, App::Web)
+                && !past.head.tree.revision(App::Web, cluster).cuts_off(cluster)
         };
         let waits_for_windows = holds().any(|held| held.hold == Some("window"))
             && holds().all(|held| matches!(held.hold, None | Some("window" | "wave")));

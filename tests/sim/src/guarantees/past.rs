@@ -262,20 +262,25 @@ impl Past {
 
     /// Whether an operator has rolled back a bundle that this one has exchanged objects with, or that bundle may have failed.
     pub(super) fn may_follow_rollback(&self, delivery: &Delivery) -> bool {
-        let Some(previous) = delivery.previous else { return false };
+        delivery.previous.is_some_and(|previous| self.may_have_followed(&previous, delivery))
+    }
+
+    pub(super) fn may_have_followed(&self, previous: &Run, run: &Run) -> bool {
         let owner = |commit: &Commit| commit.tree.content(App::Web).has_config_map;
-        let Some(target) = self.commits_of(delivery).next() else { return false };
-        let left = self.commits_of(&previous).next().map_or(0, |push| push.number);
+        let Some(target) = self.commits_of(run).next() else { return false };
+        let left = self.commits_of(previous).next().map_or(0, |push| push.number);
         let crosses_transfer =
             self.pushes.iter().take(left + 1).skip(target.number).any(|push| owner(push) != owner(target));
-        crosses_transfer && self.may_have_gone_back(self.partner(delivery.bundle.app, delivery.cluster), previous.from)
+        crosses_transfer && self.may_have_gone_back(self.partner(run.bundle.app, run.cluster), previous.from)
     }
 
     /// Whether no rollout has ended since the bundle got its name. A folder that is renamed without `replaces` starts anew.
     pub(super) fn is_in_first_rollout(&self, bundle: Bundle) -> bool {
         let tree = &self.head.tree;
         let is_own = |name: &String| !tree.is_folder_renamed || *name == tree.name(bundle);
-        !self.shown(bundle).any(|shown| is_own(&shown.rollout.bundle) && shown.rollout.state == "done")
+        !self
+            .shown(bundle)
+            .any(|shown| is_own(&shown.rollout.bundle) && shown.rollout.state == "done" && !shown.rollout.is_rollback)
     }
 
     /// The bundle that an application exchanges its ConfigMap with in a cluster.
@@ -294,6 +299,12 @@ impl Past {
         disturbances.iter().all(|condition| !self.was(condition(cluster), from))
     }
 
+    /// Whether a workload kept the cluster from opening connections at a time, or just before.
+    pub(super) fn was_cut_off(&self, cluster: Cluster, at: u64) -> bool {
+        let mut runs = self.runs.iter().filter(|run| run.cluster == cluster && run.revision.cuts_off(cluster));
+        runs.any(|run| run.from <= at && run.until >= at.saturating_sub(LATENCY_MILLIS))
+    }
+
     pub(super) fn had_freeze(&self, from: u64) -> bool {
         let is_freeze = |period: &&Period| matches!(period.condition, Condition::Frozen(_) | Condition::FrozenInGit(_));
         self.periods.iter().filter(is_freeze).any(|period| period.until >= from)
@@ -301,8 +312,11 @@ impl Past {
 
     /// Whether a cluster of the bundle was unhealthy or unreachable since `from`, so that a rollout may have failed.
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
-        let is_lost =
-            |cluster| self.was(Condition::Offline(cluster), from) || self.was(Condition::Crashed(cluster), from);
+        let is_lost = |cluster| {
+            self.was(Condition::Offline(cluster), from)
+                || self.was(Condition::Crashed(cluster), from)
+                || self.was_cut_off(cluster, self.now)
+        };
         self.runs_of(bundle).any(|run| run.until >= from && (run.fails() || is_lost(run.cluster)))
             || self.members(bundle).any(is_lost)
     }

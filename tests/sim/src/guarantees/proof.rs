@@ -56,13 +56,24 @@ fn wave_proof(past: &Past, delivery: &Delivery) -> Verdict {
         for_some_commit(past, delivery, |push| {
             let is_skipped = |cluster| past.was_ordered(bundle, since, |verb| verb == Verb::Skip(cluster));
             let mut earlier = earlier_clusters(past, delivery, push).into_iter();
-            match earlier.find(|cluster| is_due(past, bundle, cluster, push, tag) && !is_skipped(*cluster)) {
+            let is_excused = |cluster| is_skipped(cluster) || has_failed_within_budget(past, bundle, cluster, tag);
+            match earlier.find(|cluster| is_due(past, bundle, cluster, push, tag) && !is_excused(*cluster)) {
                 Some(cluster) => Err(format!("although {tag} has not soaked in an earlier wave, such as in {cluster}")),
                 None => Ok(()),
             }
         })?;
     }
     Ok(())
+}
+
+/// Whether a cluster has tried the tag and failed, in a wave of which the policy lets half fail.
+fn has_failed_within_budget(past: &Past, bundle: Bundle, cluster: Cluster, tag: Tag) -> bool {
+    let wave = |cluster: Cluster| past.setup.first_wave(past.labels(cluster));
+    let has_failed = past.runs_in(cluster, bundle.app).any(|run| has_tag(run.revision, tag) && !run.is_healthy());
+    let peers = || past.members(bundle).filter(|peer| wave(peer) == wave(cluster));
+    let works =
+        |peer: &Cluster| past.current(peer, bundle.app).is_some_and(|run| run.is_healthy() && !run.is_site_revert);
+    past.setup.reverts_at_site && has_failed && 2 * peers().filter(works).count() >= peers().count()
 }
 
 /// A lab that leaves its wave before the release has proven itself there does not open the way to the stores.
@@ -77,8 +88,10 @@ fn emptied_wave_proves_nothing(past: &Past, delivery: &Delivery) -> Verdict {
             && past
                 .trees_since(push)
                 .all(|tree| Tree { clusters: push.tree.clusters.clone(), ..tree.clone() } == push.tree);
-        let lab = past.runs_of(bundle).find(|run| has_tag(run.revision, tag) && is_lab(push, run.cluster));
+        let is_tester = |cluster| is_lab(push, cluster) && has_tag(push.tree.revision(bundle.app, cluster), tag);
+        let lab = past.runs_of(bundle).find(|run| has_tag(run.revision, tag) && is_tester(run.cluster));
         if let Some(lab) = lab.filter(|_| is_same_rollout && !is_overridden && !past.was_all_at_once(bundle, push.at))
+            && !has_failed_within_budget(past, bundle, lab.cluster, tag)
             && past.trees_since(push).all(|tree| tree.labels(delivery.cluster).env == Env::Prod)
             && !past.runs_of(bundle).any(|run| proves(past, run, tag))
         {

@@ -58,8 +58,9 @@ fn moves_only_what_the_failure_reached(past: &Past, delivery: &Delivery) -> Verd
     let is_cause = |run: &Run| {
         let failed = past.commits_of(run).next().map_or(0, |push| push.number);
         // A release can be made of several commits, such as those that a stage has passed over.
-        let is_same_release =
-            previous.from >= past.pushes[failed].at && past.commits_of(&previous).any(|push| push.number == failed);
+        // So are all those that a restored hub reads at once.
+        let is_same_release = (previous.from >= past.pushes[failed].at || past.is_forgotten(previous.from))
+            && past.commits_of(&previous).any(|push| push.number == failed);
         run.until >= previous.from && may_have_failed(past, run) && (failed <= own || is_same_release)
     };
     if past.runs_of(delivery.bundle).any(is_cause) {
@@ -75,7 +76,8 @@ fn returns_to_the_last_good_revision(past: &Past, delivery: &Delivery) -> Verdic
         return Ok(());
     };
     // A failure or an operator may have withdrawn it, wherever that happened.
-    let is_withdrawn = past.was_ordered(bundle, last.from, |verb| matches!(verb, Verb::Abort | Verb::RollBack(_)))
+    let first = past.runs_in(delivery.cluster, bundle.app).find(|run| run.revision == last.revision).unwrap_or(last);
+    let is_withdrawn = past.was_ordered(bundle, first.from, |verb| matches!(verb, Verb::Abort | Verb::RollBack(_)))
         || past
             .runs_of(bundle)
             .any(|run| may_have_failed(past, run) && run.from < previous.from && run.until >= last.from);

@@ -1,7 +1,7 @@
 //! Guarantee 6: every view gives the same cause, and the command that it suggests works.
 
 use super::event::{DeploymentRow, Exchange, Views};
-use super::git::{App, Cluster};
+use super::git::{App, Cluster, Env};
 use super::past::{Condition, Past, Run};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
@@ -18,7 +18,7 @@ pub(super) const RULES: &[Rule] = &[
 /// `None` for a cause that cannot be judged from outside.
 fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
     // The hub cannot hear of a change at a site that is offline.
-    let is_offline = past.is(Condition::Offline(cluster));
+    let is_offline = past.is(Condition::Offline(cluster)) || past.was_cut_off(cluster, past.now);
     let since = if is_offline { 0 } else { past.now };
     Some(match cause {
         "offline" => is_offline,
@@ -69,7 +69,7 @@ fn list_and_explain_agree(past: &Past, views: &Views) -> Verdict {
         let is_waiting = |row: &&DeploymentRow| {
             past.is_steady(row.cluster, past.pushes[commit].at)
                 && matches!(row.hold, None | Some("promotion" | "wave" | "slot"))
-                && past.current(row.cluster, app).is_some_and(|run| !includes(past, run, commit))
+                && past.current(row.cluster, app).is_some_and(|run| !includes(past, run, commit) && !run.is_site_revert)
         };
         if let Some(row) = rows().find(is_waiting).filter(|_| rows().all(|row| !row.message.contains(cause))) {
             return Err(format!("{} is {}, but {} is told: {}", row.bundle, rollout.status, row.cluster, row.message));
@@ -116,8 +116,9 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
                 let has_commit = |run: &Run| {
                     run.revision == asked || (!needs_write || run.from >= push.at) && includes(past, run, wait.commit)
                 };
-                // A later commit that cuts the site off has healthy workloads.
-                let works = |run: &Run| run.is_healthy() || run.revision.cuts_off(cluster) && run.revision != asked;
+                // What cuts a site off has healthy workloads, and only production has `revertIfCutOff` to notice it.
+                let is_unnoticed = |run: &Run| run.revision != asked || !run.bundle.targets(Env::Prod);
+                let works = |run: &Run| run.is_healthy() || run.revision.cuts_off(cluster) && is_unnoticed(run);
                 if !past.current(cluster, *app).is_some_and(|run| works(run) && has_commit(run)) {
                     return Err(format!(
                         "wait succeeds for c{:03}, but {cluster} lacks its {}",

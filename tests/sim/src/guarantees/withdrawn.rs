@@ -7,7 +7,7 @@ use super::command::{Command, Verb};
 use super::event::Exchange;
 use super::gates::for_some_commit;
 use super::past::{Delivery, Past, Push, Run};
-use super::setup::Bundle;
+use super::setup::{Bundle, DEADLINE_MILLIS};
 use super::{Rule, Verdict};
 
 pub(super) const RULES: &[Rule] = &[
@@ -51,8 +51,11 @@ fn withdrawals(past: &Past, bundle: Bundle) -> impl Iterator<Item = Withdrawal> 
     // A site that reverts within the failure budget stops nothing, and an application that follows another has no fault.
     let is_withdrawal = move |run: &&Run| {
         let left = past.runs_in(run.cluster, bundle.app).find(|left| left.until == run.from);
-        let has_own_cause =
-            past.was_pinned(bundle, left.map_or(0, |left| left.from)) || past.had_failure(bundle, run.from);
+        let has_failed = match left.filter(|left| past.may_have_followed(left, run)) {
+            Some(left) => past.setup.rolls_back && left.fails() && left.from + DEADLINE_MILLIS <= run.from,
+            None => past.had_failure(bundle, run.from),
+        };
+        let has_own_cause = past.was_pinned(bundle, left.map_or(0, |left| left.from)) || has_failed;
         has_own_cause && !is_by_restored_pin(run) && !run.is_site_revert
     };
     let rollbacks = past.runs_of(bundle).filter(is_withdrawal);
@@ -159,7 +162,7 @@ fn reverted_change_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                 && has_same_clusters
                 && (wanted == previous.revision || push.ancestors.iter().any(is_earlier))
         };
-        let Some(revert) = later.rfind(takes_back) else { return Ok(()) };
+        let Some(revert) = later.rfind(takes_back).map(|last| past.origin(last, app)) else { return Ok(()) };
         let approves = |verb| matches!(verb, Verb::Approve { .. } | Verb::Hotfix(_));
         if past.was_ordered(delivery.bundle, revert.at, approves) {
             return Ok(());

@@ -12,15 +12,21 @@ use super::{Context, Invariant, Occurrence};
 #[derive(Debug, Default)]
 pub struct Recovery {
     is_held: bool,
-    /// Clusters that are leaving the fleet, which may receive changes during recovery.
+    /// Clusters that an operator has removed during the pause.
     leaving: BTreeSet<String>,
 }
 
 impl Recovery {
-    fn update(&mut self, fleet: &Fleet) {
-        self.is_held = fleet.recovery().is_some();
-        let leaving = fleet.clusters().iter().filter(|(_, known)| known.leaving.is_some());
-        self.leaving = leaving.map(|(name, _)| name.clone()).collect();
+    fn update(&mut self, before: &Fleet, after: &Fleet) {
+        self.is_held = after.recovery().is_some();
+        if !self.is_held {
+            return self.leaving.clear();
+        }
+        for (name, known) in after.clusters().iter().filter(|(_, known)| known.leaving.is_some()) {
+            if before.clusters().get(name).is_some_and(|earlier| earlier.leaving != known.leaving) {
+                self.leaving.insert(name.clone());
+            }
+        }
     }
 }
 
@@ -31,7 +37,7 @@ impl Invariant for Recovery {
 
     fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Occurrence::Applied { after, .. } => self.update(after),
+            Occurrence::Applied { before, after, .. } => self.update(before, after),
             Occurrence::Recovered => self.is_held = true,
             Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } if self.is_held => {
                 if self.leaving.contains(*cluster) {

@@ -252,7 +252,9 @@ impl Player {
             if let Some(command) = next.filter(|command| repeats(command) < self.repeats_max()) {
                 followed.push(command.clone());
                 self.world.run_as_colleague(command, true);
-            } else if !has_pushed_fix && self.views.messages().any(|message| message.contains(" a fix")) {
+            } else if self.world.visit_cut_off_site()
+                || !has_pushed_fix && self.views.messages().any(|message| message.contains(" a fix"))
+            {
                 has_pushed_fix = true;
                 followed.clear();
                 self.play(Action::Commit(Edit::ReleaseAll));

@@ -35,6 +35,11 @@ pub(super) struct Script {
     pub(super) offline: BTreeSet<Cluster>,
     suspended_on_site: BTreeSet<Cluster>,
     pub(super) observing: BTreeSet<Cluster>,
+    /// Whether a site was cut off by a change that it cannot undo: in a stage without `revertIfCutOff`, or by a bundle that
+    /// adopted its workload.
+    needs_visit: bool,
+    /// Whether someone has opened a way to the hub at that site.
+    is_visited: bool,
     metrics: metrics::Prometheus,
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
@@ -50,7 +55,7 @@ pub(super) struct Script {
 impl Script {
     /// Whether a workload keeps the cluster from opening connections.
     pub(super) fn is_cut_off(&self, cluster: &str) -> bool {
-        let workloads = self.workloads.get_key_value(cluster);
+        let workloads = self.workloads.get_key_value(cluster).filter(|_| !self.is_visited);
         workloads
             .is_some_and(|(cluster, workloads)| workloads.values().any(|workload| workload.revision.cuts_off(cluster)))
     }

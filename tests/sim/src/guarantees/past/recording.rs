@@ -39,9 +39,8 @@ impl Past {
     /// A site undoes all its unconfirmed changes, whichever of them has cut it off, and also if its link has failed.
     fn is_site_revert(&self, previous: &Run, run: &Run) -> bool {
         let since = self.now.saturating_sub(LATENCY_MILLIS);
-        let is_cut_off =
-            |other: &Run| other.cluster == run.cluster && other.until >= since && other.revision.cuts_off(run.cluster);
-        let is_unreachable = self.was(Condition::Offline(run.cluster), since) || self.runs.iter().any(is_cut_off);
+        let is_unreachable =
+            self.was(Condition::Offline(run.cluster), since) || self.was_cut_off(run.cluster, self.now);
         let may_revert = self.setup.reverts_at_site && run.bundle.targets(Env::Prod) && run.undoes.is_some();
         previous.revision.cuts_off(run.cluster) && !run.revision.cuts_off(run.cluster) || may_revert && is_unreachable
     }

@@ -18,7 +18,7 @@ use hub_desired::source::tree::{File, Mode, Snapshot, is_declaration};
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
-use crate::guarantees::git::{Cluster, Commit, commit_id, commit_number};
+use crate::guarantees::git::{App, Cluster, Commit, commit_id, commit_number};
 use crate::repo::SOURCE;
 use crate::team::files::files;
 use crate::world::World;
@@ -127,12 +127,28 @@ impl World {
         };
         self.script.source.defects = goals.defects;
         commands.extend(publish::publish_updates(&self.hub.committed, head));
-        if let Some(image) = self.script.source.head.updated_image {
-            let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);
-            heads.for_each(|head| head.image_policies = [format!("{image:?}")].into());
-        }
+        let policies = self.image_policies().unwrap_or_default();
+        let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);
+        heads
+            .filter(|head| head.bundle.contains(App::Web.name()))
+            .for_each(|head| head.image_policies.clone_from(&policies));
         self.commit_commands(commands);
         goals.missing
+    }
+
+    /// The ImagePolicies that have changed `web` since the accepted head; `None` if a person has too.
+    fn image_policies(&self) -> Option<std::collections::BTreeSet<String>> {
+        let head = &self.script.source.head;
+        let accepted = commit_number(&self.hub.committed.sources().get(SOURCE)?.head.as_ref()?.commit)?;
+        let branch = Vec::from_iter(self.script.records.iter().filter_map(|record| match &record.event {
+            Event::Pushed(commit) if head.includes(commit.number) => Some(commit),
+            _ => None,
+        }));
+        let steps = branch.iter().zip(branch.iter().skip(1));
+        let published = steps.filter(|(_, commit)| commit.number > accepted || commit.number == head.number);
+        let changes =
+            published.filter(|(parent, commit)| parent.tree.content(App::Web) != commit.tree.content(App::Web));
+        changes.map(|(_, commit)| Some(format!("{:?}", commit.updated_image?))).collect()
     }
 
     fn approve_force_push(&mut self) {

@@ -11,7 +11,8 @@ use super::START_MILLIS;
 use super::commands::DAY_MILLIS;
 use crate::guarantees::command::Command;
 use crate::guarantees::event::{Event, SiteChange};
-use crate::guarantees::git::{App, Cluster, Labels};
+use crate::guarantees::git::{App, Cluster, Env, Labels, REMOTE_STORE};
+use crate::guarantees::setup::Bundle;
 use crate::invariants::written;
 use crate::team::files;
 use crate::world::{SimEvent, World, operators};
@@ -35,6 +36,13 @@ impl World {
         self.kill_spoke(cluster);
         self.run_for(START_MILLIS);
         Some(())
+    }
+
+    /// Repairs the network of a site that is cut off and cannot undo that. Returns whether there is one.
+    pub(crate) fn visit_cut_off_site(&mut self) -> bool {
+        let is_due = self.script.needs_visit && self.script.is_cut_off(REMOTE_STORE);
+        self.script.is_visited |= is_due;
+        is_due
     }
 
     pub(crate) fn lose_connection(&mut self, cluster: Cluster) -> Option<()> {
@@ -153,7 +161,9 @@ impl World {
                 let workload = files::read_workload(&deployment).filter(|found| known.get(&app) != Some(found))?;
                 let fails = !workload.revision.is_healthy_in(cluster) && !workload.revision.cuts_off(cluster);
                 state.set_script(identity, fails.then_some(spoke_memory::Script::Fail));
-                known.insert(app, workload.clone());
+                let is_adopted = known.insert(app, workload.clone()).is_some_and(|last| last.owner != workload.owner);
+                let is_unprotected = is_adopted || !Bundle::named(&workload.owner).targets(Env::Prod);
+                self.script.needs_visit |= is_unprotected && workload.revision.cuts_off(cluster);
                 Event::Deployed(cluster, workload)
             }
             None => known.remove(&app).map(|_| Event::Deleted(cluster, app))?,

@@ -128,6 +128,10 @@ impl Facts for Replica<'_> {
     fn has_all_variables(&self, pair: &Pair) -> bool {
         self.0.bodies.facts.has_all_variables(pair)
     }
+
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        self.0.bodies.facts.variables(digest)
+    }
 }
 
 impl StatusSource for Replica<'_> {
@@ -140,10 +144,6 @@ impl StatusSource for Replica<'_> {
 
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.0.reports(cluster)?.get(bundle).cloned().map(Arc::new)
-    }
-
-    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        self.0.bodies.facts.variables(digest)
     }
 
     fn planner_inputs(&self) -> PlannerInputs {
