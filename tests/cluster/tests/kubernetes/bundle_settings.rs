@@ -80,6 +80,8 @@ fn transfer_waits_for_pinned_new_owner(site: &Site) -> Result<()> {
     site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
     let before = live(site, "giver")?;
     site.fleet.repo.git(&["mv", "giver/all.yaml", "heir/all.yaml"])?;
+    // A move alone would leave the release that was rolled back withdrawn.
+    site.write("heir/own.yaml", &config_map("heir", "fixed"))?;
     let commit = site.fleet.repo.commit("move an object to another bundle")?;
     site.wait_explained("main/giver", &["drover rollback main/heir --unpin"])?;
     site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
