@@ -72,6 +72,14 @@ pub(super) fn hold_repetition(
 /// `None` if a content is unknown.
 fn repeats(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, release: &MovedRelease<'_>) -> Option<bool> {
     let WithdrawnPair { cluster, pair, earlier } = release.sample;
+    // The cluster was given this goal as a fix. What the fix added is deployed now, and would look as if it had moved.
+    if bundle
+        .assigned
+        .get(cluster)
+        .is_some_and(|assigned| assigned != pair && bundle.goal.get(cluster) == Some(assigned))
+    {
+        return Some(false);
+    }
     let contents = |pair: Option<&u32>| match fleet.pair_of(pair.copied()) {
         Some(pair) => facts.contents(&pair),
         None => Some(Contents::new()),
@@ -92,7 +100,10 @@ fn repeats(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, relea
     let mut deployed = Contents::new();
     let mut involved = goal;
     for (other_name, other) in fleet.bundles() {
-        deployed.extend(contents(other.assigned.get(cluster)).unwrap_or_default());
+        // Restoring an object that the failed release deleted is a fix, although the rollback has deployed it again.
+        if other_name != release.bundle || !other.has_failed_without_transfer() {
+            deployed.extend(contents(other.assigned.get(cluster)).unwrap_or_default());
+        }
         let latest = contents(other.latest_goal().get(cluster)).filter(|_| other_name != name).unwrap_or_default();
         if latest.keys().any(|object| withdrawn.contains_key(object) && !object.kind.is_shared()) {
             involved.extend(latest.clone());

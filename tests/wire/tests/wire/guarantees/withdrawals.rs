@@ -120,3 +120,33 @@ fn wait_fails_for_a_commit_that_is_reverted_beneath_another() -> Result<()> {
     ensure!(answer.contains("reverted the change before it reached s1"), "{answer}");
     shop.run(&format!("wait --commit {kept} --timeout 60s")).map(drop)
 }
+
+#[test]
+fn adding_an_object_is_a_fix_in_every_wave() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
+    shop.release("2")?;
+    shop.await_approval("web")?;
+    shop.run("rollout abort web")?;
+    shop.write("web/templates/settings.yaml", &config_map("settings", "1"))?;
+    shop.push()?;
+    shop.approve("web")?;
+    shop.reaches(&STORES, "2")
+}
+
+#[test]
+fn restoring_an_object_that_the_failed_release_deleted_is_a_fix() -> Result<()> {
+    let settings = config_map("settings", "1");
+    let shop = Shop::new(&single(""))?;
+    shop.write("web/templates/settings.yaml", &settings)?;
+    let shop = shop.start(&format!("{DEV_FIRST}, onFailure: rollback"))?;
+    shop.fleet.repo.git(&["rm", "web/templates/settings.yaml"])?;
+    shop.write("web/templates/server.yaml", &crate::policies::SERVER.replace("${size|json}", "many"))?;
+    shop.push()?;
+    shop.await_output("rollout list", "Git still asks")?;
+    let withdrawn = shop.json("rollout describe web")?["number"].as_u64().unwrap_or_default();
+    shop.write("web/templates/settings.yaml", &settings)?;
+    shop.push()?;
+    // The Deployment is still invalid, so three rollouts follow: the attempt, its rollback and its withdrawal.
+    shop.until("another attempt", || shop.json("rollout describe web"), |last| last["number"] == withdrawn + 3)
+        .map(drop)
+}

@@ -76,6 +76,15 @@ pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
     Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() })
 }
 
+impl Bundle {
+    /// Whether the withdrawn release is this bundle's own, has failed in a cluster, and gave no object to another bundle.
+    pub(crate) fn has_failed_without_transfer(&self) -> bool {
+        self.past_transfers.is_empty()
+            && self.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
+            && self.rejected_in.iter().any(|(cluster, pair)| self.track_record.has_failed(*cluster, *pair))
+    }
+}
+
 impl Delivery {
     /// `pairs` have just been rejected in their clusters.
     pub(in crate::state::delivery) fn record_withdrawal(&self, bundle: &mut Bundle, pairs: &[(u32, u32)]) {
