@@ -1,4 +1,4 @@
-//! What a newer commit does to a rollout that would go on by itself. It is the same for plain bundles and for stages.
+//! Decides whether a newer commit replaces a running rollout. The rule is the same for plain bundles and for stages.
 //!
 //! | the rollout | and | result |
 //! |---|---|---|

@@ -157,7 +157,7 @@ pub(super) fn merged_bundle_note(fleet: &Fleet, bundle: &Bundle) -> Option<Strin
     ))
 }
 
-/// What Git has changed since the current rollout began.
+/// The changes in Git since the current rollout began.
 pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
     let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)
     else {

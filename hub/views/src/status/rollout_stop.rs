@@ -85,7 +85,7 @@ pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
     }
 }
 
-/// What releases the bundles that follow the rollback of `leader`.
+/// The action that releases the bundles that follow the rollback of `leader`.
 pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> String {
     match fleet.bundles().get(leader).is_some_and(|bundle| bundle.pinned.is_some()) {
         true => format!("that ends with `drover rollback {leader} --unpin`"),

@@ -65,7 +65,7 @@ pub struct RolloutSummary {
     pub state: RolloutState,
     /// The cause of the state; empty for `Succeeded`.
     pub message: String,
-    /// What the verdicts do not cover, what a rollback has left, and what Git has changed since the rollout began.
+    /// Gaps in the verdicts, objects that a rollback has left, and changes in Git since the rollout began.
     pub notes: Vec<String>,
     /// The wave that is running or has stopped the rollout; otherwise empty.
     pub wave: String,

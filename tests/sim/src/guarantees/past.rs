@@ -274,7 +274,7 @@ impl Past {
         crosses_transfer && self.may_have_gone_back(self.partner(run.bundle.app, run.cluster), previous.from)
     }
 
-    /// Whether no rollout has ended since the bundle got its name. A folder that is renamed without `replaces` starts anew.
+    /// Whether no rollout has ended since the bundle got its name. A rename without `replaces` makes a new bundle.
     pub(super) fn is_in_first_rollout(&self, bundle: Bundle) -> bool {
         let tree = &self.head.tree;
         let is_own = |name: &String| !tree.is_folder_renamed || *name == tree.name(bundle);

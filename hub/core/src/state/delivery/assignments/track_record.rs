@@ -1,4 +1,4 @@
-//! What has worked in each cluster, and what has failed there. Every rollback asks this. From level 11.
+//! The revisions that worked or failed in each cluster. Every rollback uses this record. From level 11.
 //!
 //! | event in one cluster | last good | failed |
 //! |---|---|---|

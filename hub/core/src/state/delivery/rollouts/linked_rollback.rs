@@ -41,7 +41,7 @@ pub struct PastTransfer {
     /// Those that did not have this bundle before.
     installed: Bits,
     other: String,
-    /// What the other bundle was assigned before. It may have left Git since, so its settings are kept too.
+    /// The other bundle's previous assignments. It may have left Git since, so its settings are kept too.
     other_pairs: Column<u32>,
     other_guard: Guard,
     other_path: String,

@@ -63,7 +63,7 @@ impl DeliveryHandler<'_> {
         }
     }
 
-    /// What only the clusters of the `earlier` waves have run does not count as approved for those behind a new approval.
+    /// A revision that ran only in the `earlier` waves does not count as approved for clusters behind a new approval.
     fn mark_unapproved(&self, bundle: &mut Bundle, earlier: &[Wave]) {
         let is_in_earlier_wave = |number: &u32| {
             let labels = self.membership.by_number(*number).map(|(_, known)| known.labels()).unwrap_or_default();

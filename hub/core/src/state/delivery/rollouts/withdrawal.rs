@@ -43,7 +43,7 @@ pub struct Withdrawal {
 pub struct WithdrawnPair {
     pub cluster: u32,
     pub pair: u32,
-    /// What the cluster ran before.
+    /// The cluster's previous content.
     pub earlier: Option<u32>,
 }
 
