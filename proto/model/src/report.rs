@@ -205,9 +205,9 @@ impl Report {
         self.sync == Sync::Applied && works
     }
 
-    /// Whether a workload that ran before this release has Pods of its current revision that keep crashing. False for a
-    /// workload's first installation, for Jobs, and for Pods that cannot start or are not ready. Also true if the
-    /// release has cut a Service off from its Pods, or a DaemonSet from its nodes.
+    /// Whether something that worked before this release is known to be broken, so that `crashGrace` applies: a workload
+    /// or its successor keeps crashing, a Service has lost its endpoints, or a DaemonSet its nodes. False for a first
+    /// installation and for a slow start.
     #[must_use]
     pub fn has_crashing_update(&self) -> bool {
         self.problems.iter().any(|problem| problem.is_crashing_update)

@@ -126,7 +126,7 @@ impl Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 6;
+pub const APPLY_RULES: u32 = 7;
 /// The first apply rules with [`Settings::restarts_on_any_change`] and [`Settings::replaces_stuck_pods`].
 const POD_SETTINGS_RULES: u32 = 5;
 /// The first apply rules with [`Settings::skips_preflight`].

@@ -11,10 +11,13 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::stored::is_default;
 use crate::{Digest, Identity, status_enum};
 
 /// The first apply rules with verdicts, [`RolloutNotice`] and [`Permit::keep`](crate::Permit::keep).
 pub const APPLY_RULES: u32 = 6;
+/// The first apply rules whose verdicts allow for a bundle's dependencies, and stay current outside rollouts.
+pub const APPLICATION_RULES: u32 = 7;
 /// Notes in one report.
 pub const NOTES_MAX: usize = 5;
 /// Images in one report.
@@ -48,6 +51,15 @@ pub struct ReleaseStatus {
     pub has_postponed_deletions: bool,
     /// Whether any object of [`Permit::keep`](crate::Permit::keep) exists.
     pub has_kept_objects: bool,
+    /// Whether a hook of this release has failed for good. This and the following fields are from [`APPLICATION_RULES`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_failed_hook: bool,
+    /// Whether an install or upgrade hook has run that may have changed data, and that no hook of a rollback would revert.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_unreverted_hook: bool,
+    /// Whether no other bundle can have caused the failure, as when a new image cannot be pulled.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_own_fault: bool,
 }
 
 /// Something that the verdict does not cover, or the cause of `NoEvidence`.
@@ -84,8 +96,14 @@ pub struct RolloutNotice {
     pub rollback: Option<Rollback>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollback {
     /// Whether Helm's upgrade hooks run instead of its rollback hooks.
     pub runs_upgrade_hooks: bool,
+    /// False if an operator asked for it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_automatic: bool,
+    /// Whether Git says `replaceStuckPods: false`. The variant does not tell that from the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_stuck_pods: bool,
 }

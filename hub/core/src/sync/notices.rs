@@ -50,6 +50,10 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         release: id(fleet.assigned(bundle, cluster)?),
         compared_with: fleet.pair_of(rollout.previous_pairs.get(&cluster).copied().flatten()).map(id),
         is_soaking: bundle.is_soaking(),
-        rollback: rollout.is_rollback.then_some(Rollback { runs_upgrade_hooks }),
+        rollback: rollout.is_rollback.then_some(Rollback {
+            runs_upgrade_hooks,
+            is_automatic: bundle.pinned.is_none(),
+            keeps_stuck_pods: false,
+        }),
     })
 }

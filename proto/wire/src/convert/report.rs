@@ -29,6 +29,9 @@ impl From<&Report> for msg::Report {
             idle_images: report.release.idle_images.clone(),
             has_postponed_deletions: report.release.has_postponed_deletions,
             has_kept_objects: report.release.has_kept_objects,
+            has_failed_hook: report.release.has_failed_hook,
+            has_unreverted_hook: report.release.has_unreverted_hook,
+            is_own_fault: report.release.is_own_fault,
         }
     }
 }

@@ -17,6 +17,8 @@ impl From<&RolloutNotice> for msg::RolloutNotice {
             soaking: notice.is_soaking,
             rollback: notice.rollback.is_some(),
             upgrade_hooks: notice.rollback.is_some_and(|rollback| rollback.runs_upgrade_hooks),
+            automatic: notice.rollback.is_some_and(|rollback| rollback.is_automatic),
+            keep_stuck_pods: notice.rollback.is_some_and(|rollback| rollback.keeps_stuck_pods),
         }
     }
 }
@@ -31,7 +33,11 @@ impl TryFrom<msg::RolloutNotice> for RolloutNotice {
             release: digest("rollout_notice.release", &notice.release)?,
             compared_with: optional_digest("rollout_notice.compared_with", &notice.compared_with)?,
             is_soaking: notice.soaking,
-            rollback: notice.rollback.then_some(Rollback { runs_upgrade_hooks: notice.upgrade_hooks }),
+            rollback: notice.rollback.then_some(Rollback {
+                runs_upgrade_hooks: notice.upgrade_hooks,
+                is_automatic: notice.automatic,
+                keeps_stuck_pods: notice.keep_stuck_pods,
+            }),
         })
     }
 }
@@ -57,5 +63,8 @@ pub(super) fn read_release(report: &msg::Report) -> Result<ReleaseStatus, WireEr
         idle_images: report.idle_images.iter().cloned().map(read_image).collect::<Result<_, _>>()?,
         has_postponed_deletions: report.has_postponed_deletions,
         has_kept_objects: report.has_kept_objects,
+        has_failed_hook: report.has_failed_hook,
+        has_unreverted_hook: report.has_unreverted_hook,
+        is_own_fault: report.is_own_fault,
     })
 }

@@ -56,6 +56,7 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
             .values()
             .any(|object| matches!(object.leftover, Some(Leftover::InUse(_)))),
         has_kept_objects: bundle.objects.values().any(|object| object.leftover == Some(Leftover::Kept)),
+        ..ReleaseStatus::default()
     }
 }
 

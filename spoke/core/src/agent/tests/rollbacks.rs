@@ -8,7 +8,8 @@ use serde_json::{Value as Json, json};
 use super::fake::{config, permit};
 use super::shop::{SHOP, Shop, deployment, ready, service};
 
-const ROLLBACK: Option<Rollback> = Some(Rollback { runs_upgrade_hooks: false });
+const ROLLBACK: Option<Rollback> =
+    Some(Rollback { runs_upgrade_hooks: false, is_automatic: false, keeps_stuck_pods: false });
 
 fn claim(size: &str) -> Json {
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
@@ -106,7 +107,11 @@ fn helm_hooks_run_as_in_helm_rollback_unless_the_policy_asks_for_upgrade_hooks()
         for _ in 0..2 {
             assert_eq!(hooks_run(shop.release(&with_hooks(2))), ["migrate"]);
             assert_eq!(
-                hooks_run(shop.assign(&with_hooks(1), permit(0), Some(Rollback { runs_upgrade_hooks }))),
+                hooks_run(shop.assign(
+                    &with_hooks(1),
+                    permit(0),
+                    Some(Rollback { runs_upgrade_hooks, ..Rollback::default() })
+                )),
                 [expected]
             );
             assert_eq!(hooks_run(shop.restart()), [""; 0]);
