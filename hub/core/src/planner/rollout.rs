@@ -19,7 +19,6 @@ pub use gates::{GateInputs, add_gates};
 use super::Connectivity;
 use super::decision::{Holds, Reason};
 use crate::limits;
-use crate::state::Relapses;
 use crate::state::rollout::{Rollout, State, Step};
 
 /// The current condition of one bundle's clusters, as sets of cluster numbers.
@@ -177,16 +176,11 @@ impl<'a> Evaluator<'a> {
         if inputs.connectivity.is_impaired {
             return None;
         }
-        let deadline = rollout.policy.deadline.secs * 1_000;
-        let is_overdue = |(cluster, since): &(&u32, &u64)| {
-            !rollout.blocked.contains(**cluster) && inputs.now_millis >= **since + deadline
-        };
-        let mut failed: RoaringBitmap =
-            rollout.unhealthy.iter().filter(is_overdue).map(|(cluster, _)| *cluster).collect();
+        let overdue = self.failure_times().filter(|(_, at)| *at <= inputs.now_millis);
+        let mut failed: RoaringBitmap = overdue.map(|(cluster, _)| cluster).collect();
         // The deadline of such a cluster stops once it counts as offline.
         failed -= (self.disconnected_in_soak() & inputs.healthy) - &inputs.connectivity.offline;
         failed |= (self.unhealthy() & inputs.apply_failed) - &rollout.retried.0;
-        failed.extend(self.crash_deadlines().filter(|(_, at)| *at <= inputs.now_millis).map(|(cluster, _)| cluster));
         if self.offline_policy() == Offline::Fail && !rollout.is_awaiting_approval() {
             let due = self.offline_in_current_group() - inputs.unenrolled() - inputs.holds.of(Reason::Frozen);
             failed |= if rollout.skips_gates() { due } else { due - inputs.window_closed };
@@ -195,17 +189,15 @@ impl<'a> Evaluator<'a> {
             .or_else(|| self.group_over_budget().map(Step::Stop))
     }
 
-    /// The fleet time at which each cluster fails if its update is still crashing. A rollback has nothing better to
-    /// offer, and a retry is a request for more time, so both get the whole deadline.
-    fn crash_deadlines(&self) -> impl Iterator<Item = (u32, u64)> {
-        let (rollout, inputs) = (self.rollout, self.inputs);
-        let counts = move |(cluster, _): &(u32, u64)| {
-            let is_exempt =
-                [&rollout.retried.0, &rollout.blocked.0, &rollout.failed.0, &inputs.connectivity.disconnected];
-            rollout.unhealthy.contains_key(cluster) && !is_exempt.iter().any(|clusters| clusters.contains(*cluster))
-        };
-        let crashing = rollout.relapses.iter().filter(|_| !rollout.is_rollback).flat_map(Relapses::crashing);
-        crashing.filter(counts).map(|(cluster, since)| (cluster, since + rollout.policy.crash_grace().secs * 1_000))
+    /// The fleet time at which each unhealthy cluster fails unless it recovers.
+    fn failure_times(&self) -> impl Iterator<Item = (u32, u64)> {
+        let rollout = self.rollout;
+        let disconnected = &self.inputs.connectivity.disconnected;
+        self.unhealthy.iter().filter_map(move |cluster| {
+            let at =
+                if disconnected.contains(cluster) { rollout.deadline_of(cluster) } else { rollout.fails_at(cluster) };
+            Some((cluster, at?))
+        })
     }
 
     /// The treatment of clusters that are offline before their update. A rollback neither waits for them nor fails
@@ -404,15 +396,11 @@ impl<'a> Evaluator<'a> {
     /// The next deadline or end of a soak.
     fn next_timer(&self) -> Option<u64> {
         let (rollout, inputs) = (self.rollout, self.inputs);
-        let deadline = rollout.policy.deadline.secs * 1_000;
-        let counts = |cluster: &u32| !rollout.blocked.contains(*cluster) && !rollout.failed.contains(*cluster);
-        let unhealthy =
-            rollout.unhealthy.iter().filter(|(cluster, _)| counts(cluster)).map(|(_, since)| since + deadline);
         let soaked = self.soaks_until(&rollout.members.0).filter(|_| rollout.state == State::Running);
-        unhealthy
+        self.failure_times()
+            .map(|(_, at)| at)
             .chain(soaked)
             .chain(self.stuck_at())
-            .chain(self.crash_deadlines().map(|(_, at)| at))
             .filter(|at| *at > inputs.now_millis)
             .min()
     }

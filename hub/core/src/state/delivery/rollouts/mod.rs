@@ -6,6 +6,7 @@
 
 mod actions;
 pub(in crate::state) mod approvals;
+mod deadlines;
 pub(in crate::state) mod history;
 pub(in crate::state) mod linked_rollback;
 pub(in crate::state) mod metric_gate;

@@ -85,8 +85,8 @@ impl Relapses {
         }
     }
 
-    /// The clusters that are crashing, each with the time since which they have been.
-    pub(crate) fn crashing(&self) -> impl Iterator<Item = (u32, u64)> {
-        self.crashing.0.iter().filter_map(|cluster| Some((cluster, *self.crashing_since.get(&cluster)?)))
+    /// `None` unless the cluster's last report says that it is crashing.
+    pub(super) fn crashing_since(&self, cluster: u32) -> Option<u64> {
+        self.crashing_since.get(&cluster).copied().filter(|_| self.crashing.contains(cluster))
     }
 }
