@@ -9,6 +9,7 @@ use proto_wire::status::GetCommitStatusRequest;
 
 use crate::client::Client;
 use crate::fleet::short;
+use crate::output::failing::Failing;
 use crate::output::rollout::CommitStatus;
 use crate::output::{self, Output, time};
 use crate::rollout::poll::{self, Poller};
@@ -52,14 +53,16 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
                 show_unsuccessful(output, &status);
                 return Ok(poll::fail(&status));
             }
-            poller.progress(&progress_line(&status));
+            if last.as_ref().is_none_or(|last| !is_only_countdown(last, &status)) {
+                poller.progress(&progress_line(&status));
+            }
             last = Some(status);
         }
         if !poller.pause().await {
             if let Some(status) = &last {
                 show_unsuccessful(output, status);
             }
-            return Ok(poller.time_out(last.as_ref().map(|status| status.message.as_str()))?);
+            return Ok(poller.time_out(last.as_ref().map(reason).as_deref())?);
         }
     }
 }
@@ -75,10 +78,22 @@ fn counts(status: &CommitStatus) -> String {
     format!("{} of {deployments} ready{offline}", status.deployments_ready)
 }
 
+fn reason(status: &CommitStatus) -> String {
+    match &status.failing {
+        Some(failing) => format!("{}: {}", failing.bundle, failing.message),
+        None => status.message.clone(),
+    }
+}
+
+fn is_only_countdown(last: &CommitStatus, next: &CommitStatus) -> bool {
+    let failing = |status: &CommitStatus| status.failing.as_ref().map(Failing::by_minute);
+    next.failing.is_some() && failing(last) == failing(next) && counts(last) == counts(next)
+}
+
 fn progress_line(status: &CommitStatus) -> String {
     match status.deployments {
         0 => format!("{}: {}", short(&status.commit), status.message),
-        _ => format!("{}: {}; {}", short(&status.commit), counts(status), status.message),
+        _ => format!("{}: {}; {}", short(&status.commit), counts(status), reason(status)),
     }
 }
 
@@ -87,4 +102,22 @@ fn result_line(status: &CommitStatus) -> String {
     let state = status.state.replace('_', " ");
     output::push_line(&mut text, &format!("commit {} {state}: {}", short(&status.commit), counts(status)));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn countdown_is_printed_once_a_minute_and_a_new_cause_at_once() {
+        let status = |cause: &str, secs: u64| {
+            let message = format!("failing: {cause}; {secs}");
+            let failing = Failing { cause: cause.into(), remaining_secs: Some(secs), message, ..Failing::default() };
+            CommitStatus { failing: Some(failing), deployments: 1, ..CommitStatus::default() }
+        };
+        assert!(progress_line(&status("crash", 100)).ends_with("failing: crash; 100"));
+        assert!(is_only_countdown(&status("crash", 100), &status("crash", 99)));
+        assert!(!is_only_countdown(&status("crash", 61), &status("crash", 60)));
+        assert!(!is_only_countdown(&status("crash", 100), &status("no image", 99)));
+    }
 }

@@ -17,7 +17,7 @@ fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave 
 }
 
 fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
-    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), awaited: false, pulling: false }
+    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), ..Default::default() }
 }
 
 fn running_rollout() -> rollout::Rollout {
@@ -184,4 +184,34 @@ fn deletion_guard_does_not_hide_an_error_in_git() {
             .contains("Blocked: the cause.")
     };
     assert!(shows_cause(true) && !shows_cause(false));
+}
+
+#[test]
+fn failing_rollout_says_so_and_keeps_its_json_status() {
+    let message = "failing: no image (a); rolls back in 1m 40s unless it recovers";
+    let issues = vec![wire::ClusterIssue { cluster: "a".into(), failing: true, ..Default::default() }];
+    let rollout = rollout::Rollout::from(wire::RolloutDetails {
+        bundle: "main/db".into(),
+        state: wire::RolloutState::Running.into(),
+        failing: Some(wire::Failing { message: message.into(), remaining_millis: Some(99_500), ..Default::default() }),
+        waves: vec![wire::Wave { clusters: 1, updating: 1, failing: 1, issues, ..Default::default() }],
+        ..Default::default()
+    });
+    let text = rollouts::text(&rollout, DISPLAY);
+    for part in ["main/db  failing", "Failing: no image (a); rolls back in 1m 40s", "1 failing", "a        failing"] {
+        assert!(text.contains(part), "{text}");
+    }
+    let json = serde_json::to_value(&rollout).unwrap();
+    assert!(json["status"] == "running" && json["failing"]["remaining_secs"] == 100, "{json}");
+    assert!(rollouts::list_table(&[rollout]).text(DISPLAY).contains("failing: no image"));
+}
+
+#[test]
+fn rollback_shows_all_its_notes() {
+    for (status, is_rollback) in [("rolling_back", true), ("rolled_back", false)] {
+        let notes = vec!["a: kept".into(), "a: hook ran".into()];
+        let rollout = rollout::Rollout { status: Some(status.into()), is_rollback, notes, ..running_rollout() };
+        assert!(rollouts::text(&rollout, DISPLAY).contains("Note: a: hook ran."));
+        assert!(rollouts::list_table(&[rollout]).text(DISPLAY).contains("note: a: hook ran"));
+    }
 }

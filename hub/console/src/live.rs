@@ -51,7 +51,11 @@ pub(crate) async fn serve(
         return (StatusCode::SERVICE_UNAVAILABLE, "too many live pages are open on this replica").into_response();
     };
     let request = Location::default().with_form(query.unwrap_or_default().as_bytes());
-    let shown = Shown { versions: request.get("have").split('.').map(str::to_owned).collect(), sent_at: None };
+    let shown = Shown {
+        versions: request.get("have").split('.').map(str::to_owned).collect(),
+        sent_at: None,
+        has_countdown: false,
+    };
     let (out, events) = mpsc::channel(1);
     let (client, prober) = (Client::new(session.clone()), Client::new(session));
     let stream = Stream { client, prober, location: Location::parse(request.get("page")), out };
@@ -72,6 +76,7 @@ struct Shown {
     /// The versions of the page's regions.
     versions: BTreeSet<String>,
     sent_at: Option<Instant>,
+    has_countdown: bool,
 }
 
 struct Stream {
@@ -117,7 +122,7 @@ impl Stream {
     async fn refresh(&self, shown: &mut Shown, changed: &Notify) -> Option<()> {
         let mut start = Instant::now();
         loop {
-            let is_due = timeout(KEEPALIVE, changed.notified()).await.is_ok();
+            let is_due = timeout(KEEPALIVE, changed.notified()).await.is_ok() || shown.has_countdown;
             if !is_due && start.elapsed().as_secs() < limits::CONSOLE_LIVE_IDLE_SECS {
                 self.send(shown, &json!({})).await?;
                 continue;
@@ -154,6 +159,7 @@ impl Stream {
         if error.is_some_and(|error| routes::is_transient(&error) || error.code() == Code::Unauthenticated) {
             return None;
         }
+        shown.has_countdown = page.has_countdown;
         let versions: BTreeSet<String> = page.regions.iter().map(|region| region.version.clone()).collect();
         if versions != shown.versions {
             let region = |Region { id, slot, version, html }: &Region| {

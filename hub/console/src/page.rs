@@ -41,6 +41,8 @@ pub(crate) struct Page {
     pub(crate) watch: Option<WatchRequest>,
     /// The browser asks for no updates.
     pub(crate) is_static: bool,
+    /// The page changes with time alone, so it is rendered again with each keepalive.
+    pub(crate) has_countdown: bool,
     /// A class for `main`, for pages with a layout of their own.
     pub(crate) layout: &'static str,
 }

@@ -6,6 +6,7 @@ mod commit_bundle;
 mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
+mod failing;
 mod freeze;
 mod hold;
 mod host_holds;
@@ -43,6 +44,7 @@ use proto_model::{Digest, Health, Report, Sync};
 
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use commit_scope::commit_status_within;
+pub use failing::{Failing, FailureAction, Outlook, failing_within, fleet_time};
 pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use live_fields::{LiveField, ReceivedFields};
@@ -188,6 +190,8 @@ pub struct BundleView {
     pub since_unix_millis: Option<u64>,
     /// What a rollback has left, if an approval would delete it.
     pub kept_objects: Vec<String>,
+    /// Only [`clusters`] sets it.
+    pub failing: Option<Failing>,
     /// The last report on the current assignment.
     pub report: Option<Arc<Report>>,
 }
@@ -219,6 +223,11 @@ pub fn clusters(
             .map(|(_, known)| known.number)
             .collect(),
     );
+    let connectivity = &holds.inputs().connectivity;
+    let failing: BTreeMap<_, _> = (fleet.bundles().iter())
+        .filter(|(name, _)| wanted(only_bundles, name))
+        .filter_map(|(name, bundle)| Some((name, failing::FailingClusters::of(fleet, name, bundle, connectivity)?)))
+        .collect();
     fleet
         .clusters()
         .iter()
@@ -231,8 +240,10 @@ pub fn clusters(
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
                 .filter_map(|(bundle_name, bundle)| {
                     let (connection, defect) = (connection.as_ref(), defects.get(bundle_name));
-                    ClusterBundle { cluster: name, record: known, name: bundle_name, bundle, connection, defect }
-                        .view(fleet, replica, &holds)
+                    let target =
+                        ClusterBundle { cluster: name, record: known, name: bundle_name, bundle, connection, defect };
+                    let failing = failing.get(bundle_name).and_then(|all| all.in_cluster(replica, known.number));
+                    Some(BundleView { failing, ..target.view(fleet, replica, &holds)? })
                 })
                 .collect();
             ClusterView {
@@ -345,6 +356,7 @@ impl ClusterBundle<'_> {
             suspended: reported_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
             suspensions,
             hold: None,
+            failing: None,
             objects: report.as_ref().map_or(0, |report| report.objects),
             since_unix_millis: since,
             report,

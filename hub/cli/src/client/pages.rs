@@ -32,6 +32,7 @@ pages!(
     ListBundlesResponse,
     ListBundleDeploymentsResponse,
     ListEventsResponse,
+    ListRolloutsResponse,
     ListAssignmentsResponse,
     ListImagePoliciesResponse,
     ListVersionsResponse,

@@ -130,6 +130,9 @@ fn write_state(text: &mut String, bundle: &DeploymentDetails, display: DisplayOp
         let _ = write!(text, " (unchanged at {})", short_or_none(&bundle.newest_commit));
     }
     text.push('\n');
+    if let Some(failing) = &bundle.failing {
+        push_line(text, &format!("  {}", failing.message));
+    }
     if bundle.variant != bundle.goal_variant {
         let cause = match (&*bundle.variant, &*bundle.goal_variant) {
             (_, "") => "Git no longer has this bundle for this cluster",

@@ -162,7 +162,10 @@ pub fn tables(status: &FleetStatus, display: DisplayOptions) -> String {
         );
         return text;
     }
-    text + &table(status, display).text(display)
+    let table = table(status, display).text(display);
+    let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
+    let failing = deployments.filter_map(|deployment| deployment.failing.clone()).map(Into::into);
+    text + &table + &output::failing::cut_from(&table, failing)
 }
 
 fn table(status: &FleetStatus, display: DisplayOptions) -> Table {

@@ -11,7 +11,7 @@ use proto_model::limits;
 use proto_wire::status::get_summary_request::GroupBy as WireGroupBy;
 use proto_wire::status::{
     BundleDeployment, Filter, GetSummaryRequest, GetSummaryResponse, Health, ListBundleDeploymentsRequest,
-    SourceDetails, SyncState,
+    ListRolloutsRequest, SourceDetails, SyncState,
 };
 
 use super::status::source_warnings;
@@ -53,7 +53,8 @@ pub(super) async fn run(
     let pages = fetch(&mut client, filter, group_by).await?;
     let sources = client.sources().await?.sources;
     let summary = Summary::new(pages, &sources);
-    output.show(&summary, |display| text(&summary, &sources, group_by, display))?;
+    let failing = failing_releases(&mut client, filter).await?;
+    output.show(&summary, |display| failing + &text(&summary, &sources, group_by, display))?;
     if let (Some(GroupBy::Label(key)), [only]) = (group_by, &summary.groups[..])
         && only.name.is_none()
     {
@@ -79,8 +80,24 @@ pub(super) async fn show_overview(client: &mut Client, filter: &Filter, output: 
     };
     let worst = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await?;
     let summary = Summary::new(pages, &sources);
-    output.show(&summary, |display| overview(&summary, &sources, &worst.deployments, display))?;
+    let failing = failing_releases(client, filter).await?;
+    output.show(&summary, |display| failing + &overview(&summary, &sources, &worst.deployments, display))?;
     Ok(true)
+}
+
+/// A paragraph with one line for each selected bundle whose release is failing; empty if there is none.
+async fn failing_releases(client: &mut Client, filter: &Filter) -> Result<String, Error> {
+    let request =
+        |page_token| ListRolloutsRequest { selector: filter.selector.clone(), page_token, ..Default::default() };
+    let pages = client.status_pages(async |mut hub, token| hub.list_rollouts(request(token)).await).await?;
+    let selects = |names: &[String], name: &String| names.is_empty() || names.contains(name);
+    let mut text = String::new();
+    for failing in pages.into_iter().flat_map(|page| page.rollouts).filter_map(|rollout| rollout.failing) {
+        if selects(&filter.bundles, &failing.bundle) && selects(&filter.clusters, &failing.cluster) {
+            output::push_line(&mut text, &format!("{}: {}", failing.bundle, failing.message));
+        }
+    }
+    Ok(if text.is_empty() { text } else { text + "\n" })
 }
 
 async fn fetch(

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::detail::{Suspension, Variable};
+use super::failing::Failing;
 use super::record::Recovery;
 use super::time::rfc3339;
 use super::{non_empty, non_zero, ranking};
@@ -104,6 +105,9 @@ pub struct StatusBundle {
     pub objects: u64,
     /// When sync or health last changed; null if unknown.
     pub since: Option<String>,
+    /// Present while the release is failing in this cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Failing>,
 }
 
 /// The reason why a bundle is blocked from reaching its goal in a cluster.
@@ -433,6 +437,7 @@ impl From<&wire::DeploymentDetails> for StatusBundle {
             hold: bundle.hold.as_ref().map(Hold::from),
             objects: bundle.objects.into(),
             since: rfc3339(millis(bundle.change_time)),
+            failing: bundle.failing.clone().map(Into::into),
         }
     }
 }

@@ -7,6 +7,7 @@ pub mod access;
 pub mod comparison;
 pub mod detail;
 pub mod document;
+pub mod failing;
 pub(crate) mod field_diff;
 pub mod fields;
 pub mod freezes;

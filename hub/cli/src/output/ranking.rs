@@ -5,7 +5,7 @@ use proto_wire::status::{ClusterDetails, DeploymentDetails, Health, HoldKind, Sy
 /// Ordered from most to least urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
-    /// Failed to apply, or Degraded.
+    /// Failed to apply, Degraded, or failing on a new release.
     Failing,
     /// Blocked by a hold other than `offline` or `dependency`.
     Held,
@@ -20,7 +20,7 @@ pub enum Rank {
 #[must_use]
 pub fn bundle_rank(bundle: &DeploymentDetails, is_connected: bool) -> Rank {
     let hold = bundle.hold.as_ref().map(|hold| hold.kind());
-    if bundle.sync() == SyncState::Failed || bundle.health() == Health::Degraded {
+    if bundle.sync() == SyncState::Failed || bundle.health() == Health::Degraded || bundle.failing.is_some() {
         Rank::Failing
     } else if hold.is_some_and(|kind| kind != HoldKind::Offline && kind != HoldKind::Dependency) {
         Rank::Held
@@ -94,7 +94,7 @@ pub fn cluster_reason(cluster: &ClusterDetails) -> String {
         return cluster_hold(cluster).to_owned();
     };
     let reason = match bundle.problems.first() {
-        Some(problem) if rank == Rank::Failing => super::problem_line(problem),
+        Some(problem) if rank == Rank::Failing && bundle.failing.is_none() => super::problem_line(problem),
         _ => main_reason(bundle),
     };
     let reason =
@@ -105,6 +105,12 @@ pub fn cluster_reason(cluster: &ClusterDetails) -> String {
 /// The main reason why a bundle needs attention, in one line; empty if there is none.
 #[must_use]
 pub fn main_reason(bundle: &DeploymentDetails) -> String {
+    // A hold that has stopped the deadline says more.
+    if let Some(failing) = &bundle.failing
+        && (failing.remaining_millis.is_some() || bundle.hold.is_none())
+    {
+        return failing.message.clone();
+    }
     if let Some(hold) = &bundle.hold {
         return hold.message.clone();
     }

@@ -4,6 +4,7 @@ use proto_wire::{millis, status};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failing::Failing;
 use super::non_empty;
 use super::time::rfc3339;
 
@@ -35,6 +36,9 @@ pub struct Rollout {
     pub status: Option<String>,
     /// The cause of `status`; null if there is none.
     pub message: Option<String>,
+    /// Present while updated clusters are failing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Failing>,
     /// Who paused or aborted the rollout, and why; otherwise null.
     pub stopped_by: Option<Attribution>,
     /// Deprecated: use `stopped_by`.
@@ -131,6 +135,9 @@ pub struct Wave {
     pub updating: u64,
     /// Deprecated: use `updating`.
     pub under_way: u64,
+    /// Number of the updating clusters that report a failure; absent if there are none.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub failing: u64,
     /// Number of clusters that failed or missed the deadline.
     pub failed: u64,
     /// Number of clusters that are not reporting.
@@ -178,6 +185,9 @@ pub struct ClusterIssue {
     /// Present and true if the cluster is pulling the release's images, or cannot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pulling: bool,
+    /// Present and true if the cluster reports a failure, and still has time to recover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failing: bool,
     /// The spoke's last report, or a note that it is not reporting.
     pub message: String,
 }
@@ -290,6 +300,9 @@ pub struct CommitStatus {
     pub offline: u32,
     /// The names of up to 20 of them.
     pub offline_clusters: Vec<String>,
+    /// Present while the commit is in progress and selected clusters are failing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Failing>,
 }
 
 /// Output of `drover simulate`.
@@ -337,6 +350,14 @@ impl Rollout {
     pub(crate) fn status_or_state(&self) -> &str {
         self.status.as_deref().unwrap_or(&self.state)
     }
+
+    /// The state for people. Programs keep seeing `running` while clusters are failing.
+    pub(crate) fn shown_state(&self) -> &str {
+        match self.status_or_state() {
+            "running" if self.failing.is_some() => "failing",
+            state => state,
+        }
+    }
 }
 
 impl From<status::GetCommitStatusResponse> for CommitStatus {
@@ -356,6 +377,7 @@ impl From<status::GetCommitStatusResponse> for CommitStatus {
             deployments_ready: response.deployments_ready,
             offline: response.offline,
             offline_clusters: response.offline_clusters,
+            failing: response.failing.map(Into::into),
         }
     }
 }
@@ -373,6 +395,7 @@ impl From<status::ClusterIssue> for ClusterIssue {
             failed: issue.failed,
             awaited: issue.awaited,
             pulling: issue.pulling,
+            failing: issue.failing,
             message: issue.message,
         }
     }
@@ -395,6 +418,7 @@ impl From<status::Wave> for Wave {
             well: wave.healthy.into(),
             updating: wave.updating.into(),
             under_way: wave.updating.into(),
+            failing: wave.failing.into(),
             failed: wave.failed.into(),
             offline: wave.offline.into(),
             silent: wave.offline.into(),
@@ -448,6 +472,7 @@ impl From<status::RolloutDetails> for Rollout {
             unrendered_clusters: rollout.unrendered_clusters.into(),
             awaited_clusters: rollout.awaited_clusters,
             notes: rollout.notes,
+            failing: rollout.failing.map(Into::into),
         }
     }
 }

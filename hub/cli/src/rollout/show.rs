@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::get::BundleArguments;
 use crate::fleet::{qualify_bundle, short};
-use crate::output::rollout::{Attribution, Rollout, Rollouts, STATUSES, Wave};
+use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, STATUSES, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Output};
 
@@ -46,7 +46,14 @@ pub async fn list(mut client: Client, arguments: BundleArguments) -> Result<Exit
     let response = client.rollouts_where(ListRolloutDetailsRequest { bundles, selector, ..Default::default() }).await?;
     let rollouts = response.rollouts.into_iter().map(Into::into).collect();
     let document = Rollouts { applied_index: response.applied_index, rollouts };
-    arguments.output.show(&document, |_| list_table(&document.rollouts))?;
+    let mut countdowns = String::new();
+    arguments.output.show(&document, |display| {
+        let table = list_table(&document.rollouts);
+        let failing = document.rollouts.iter().filter_map(|rollout| rollout.failing.clone());
+        countdowns = output::failing::cut_from(&table.text(display), failing);
+        table
+    })?;
+    output::write(&countdowns)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -60,7 +67,7 @@ fn tone(state: &str) -> Tone {
     match state {
         "done" | "succeeded" => Tone::Good,
         "running" | "soaking" | "paused" | "awaiting_approval" | "incomplete" => Tone::Busy,
-        "failed" | "aborted" | "rolling_back" | "rolled_back" | "blocked" => Tone::Bad,
+        "failing" | "failed" | "aborted" | "rolling_back" | "rolled_back" | "blocked" => Tone::Bad,
         _ => Tone::Faint,
     }
 }
@@ -73,7 +80,7 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
         STATUSES.iter().position(|(_, name)| *name == rollout.status_or_state()).unwrap_or(STATUSES.len())
     };
     let mut sorted: Vec<&Rollout> = rollouts.iter().collect();
-    sorted.sort_by_key(rank);
+    sorted.sort_by_key(|rollout| (rollout.failing.is_none(), rank(rollout)));
     for rollout in sorted {
         // The waves also count clusters that have recovered since.
         let failed = rollout.waves.iter().map(|wave| wave.failed).filter(|_| rollout.status_or_state() != "succeeded");
@@ -81,7 +88,7 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
         let wave = rollout.waves.iter().find(|wave| !matches!(&*wave.status, "pending" | "done"));
         table.push(vec![
             Cell::from(&rollout.bundle),
-            Cell::new(rollout.status_or_state().replace('_', " "), tone(rollout.status_or_state())),
+            Cell::new(rollout.shown_state().replace('_', " "), tone(rollout.shown_state())),
             Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.commit.as_deref().map(short)),
@@ -94,8 +101,11 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 
 fn reason(rollout: &Rollout) -> String {
     let label = |note: &String| if note.starts_with(WARNING) { note.clone() } else { format!("note: {note}") };
-    let note = further_notes(rollout).next().map(label);
-    rollout.message.iter().cloned().chain(note).collect::<Vec<_>>().join("; ")
+    // Any note of a rollback may be the reason why the service is still down.
+    let is_rollback = rollout.is_rollback || rollout.status_or_state() == "rolled_back";
+    let notes = further_notes(rollout).take(if is_rollback { usize::MAX } else { 1 }).map(label);
+    let failing = rollout.failing.iter().map(|failing| &failing.message);
+    failing.chain(&rollout.message).cloned().chain(notes).collect::<Vec<_>>().join("; ")
 }
 
 /// The notes that the hub's message does not quote. Most begin with their cluster.
@@ -115,7 +125,7 @@ fn hub_notes(rollout: &Rollout, shown: &str) -> Vec<String> {
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
 #[must_use]
 pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
-    let state = rollout.status_or_state();
+    let state = rollout.shown_state();
     let state = tone(state).paint(&state.replace('_', " "), display.has_colour);
     // A stage has no release and no waves before its first promotion.
     if rollout.release == proto_model::Digest::default().to_string()
@@ -131,7 +141,8 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
         rollout.bundle, rollout.healthy, rollout.clusters
     );
-    for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
+    let failing = rollout.failing.iter().map(|failing| sentence(&failing.message));
+    for note in failing.chain(cause_note(rollout)).chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
     for note in hub_notes(rollout, &text) {
@@ -153,13 +164,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     text.push_str(&table.text(display));
     let mut issues = Table::new(&["CLUSTER", "STATE", "REASON"]);
     for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
-        let (label, tone) = match () {
-            () if issue.failed => ("failed", Tone::Bad),
-            () if issue.awaited => ("waiting", Tone::Busy),
-            () if issue.pulling => ("pulling", Tone::Busy),
-            () => ("updating", Tone::Busy),
-        };
-        issues.push(vec![Cell::from(&issue.cluster), Cell::new(label, tone), Cell::from(&issue.message)]);
+        issues.push(vec![Cell::from(&issue.cluster), issue_state(issue), Cell::from(&issue.message)]);
     }
     if rollout.waves.iter().any(|wave| !wave.issues.is_empty()) {
         let _ = write!(text, "\n{}", issues.text(display));
@@ -181,6 +186,22 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     text
 }
 
+fn issue_state(issue: &ClusterIssue) -> Cell {
+    match () {
+        () if issue.failed => Cell::new("failed", Tone::Bad),
+        () if issue.failing => Cell::new("failing", Tone::Bad),
+        () if issue.awaited => Cell::new("waiting", Tone::Busy),
+        () if issue.pulling => Cell::new("pulling", Tone::Busy),
+        () => Cell::new("updating", Tone::Busy),
+    }
+}
+
+fn sentence(message: &str) -> String {
+    let mut sentence = format!("{message}.");
+    sentence.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+    sentence
+}
+
 pub(super) fn attribution(action: &Attribution) -> String {
     match &action.reason {
         Some(reason) => format!("by {}: {reason}", action.actor),
@@ -193,11 +214,7 @@ fn cause_note(rollout: &Rollout) -> Option<String> {
     let message = rollout.message.as_deref()?;
     let label = match rollout.status.as_deref()? {
         // The message of a rollback says how far it is, so it needs no label.
-        "rolled_back" | "rolling_back" if rollout.pinned.is_none() => {
-            let mut sentence = format!("{message}.");
-            sentence.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
-            return Some(sentence);
-        }
+        "rolled_back" | "rolling_back" if rollout.pinned.is_none() => return Some(sentence(message)),
         "failed" => "Failed",
         "blocked" if rollout.blocked_by_defect || rollout.waves.iter().all(|wave| wave.held == 0) => "Blocked",
         "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR) => "Blocked",
@@ -309,6 +326,7 @@ fn row(wave: &Wave) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let approvals = || format!("approved {}", wave.approvers.iter().map(attribution).collect::<Vec<_>>().join(" and "));
     let note = match &*wave.status {
+        _ if wave.failing > 0 => format!("{} failing", wave.failing),
         "soaking" if wave.metric_gate.is_some() => "waiting for metrics".into(),
         "soaking" => format!("{} left", format_duration(wave.soak_remaining_secs)),
         "awaiting_approval" => match wave.approvals_required {

@@ -85,10 +85,14 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             };
             let is_live = screen.is_live() && matches!(arguments.output.format, Format::Table | Format::Wide);
             let frame = (seen.rollout.clone(), note.clone().filter(|_| is_live));
-            if shown.as_ref() != Some(&frame) {
+            let mut compared = frame.clone();
+            if !is_live && let Some(failing) = compared.0.as_mut().and_then(|rollout| rollout.failing.as_mut()) {
+                *failing = failing.by_minute();
+            }
+            if shown.as_ref() != Some(&compared) {
                 // Without its cause, a closed pipe does not end the program with exit code 0.
                 draw(&mut screen, arguments.output.format, &frame).map_err(|error| anyhow!("{error:#}"))?;
-                shown = Some(frame);
+                shown = Some(compared);
             }
             if let Some(note) = note.as_ref().filter(|_| !is_live) {
                 poller.progress(note);

@@ -78,7 +78,7 @@ impl Overview {
         ];
         let section = if is_rollout { "Rollouts" } else { "Bundles" };
         html! {
-            (view::item_header(section, &rollout.bundle, state::rollout(rollout.state()), details, controls))
+            (view::item_header(section, &rollout.bundle, state::current_rollout(rollout.state(), rollout.failing.as_ref()), details, controls))
             (view::tabs("Bundle", tabs))
         }
     }

@@ -49,6 +49,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, name: 
         "history" => cluster_history::fill(page, client, at, cluster).await?,
         _ => {
             let commits = client.commits(deployments.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
+            page.has_countdown = cluster.deployments.iter().any(|deployment| deployment.failing.is_some());
             page.add(Slot::Main, "bundles", bundles(cluster, &deployments, &commits, !grants.is_empty()));
             page.add(Slot::Main, "fields", super::live_fields::of_cluster(&deployments));
         }
@@ -140,6 +141,9 @@ fn causes(deployment: &BundleDeployment, details: Option<&DeploymentDetails>) ->
     let is_held = deployment.hold.as_ref().is_some_and(|hold| hold.kind() == HoldKind::Suspended);
     let suspensions = details.into_iter().flat_map(|details| &details.suspensions).skip(usize::from(is_held));
     html! {
+        @if let Some(failing) = details.and_then(|details| details.failing.as_ref()) {
+            p { strong { (view::message(&failing.message)) } }
+        }
         @for problem in problems {
             p { @if !problem.object.is_empty() { code { (problem.object) } " " } (view::message(&problem.message)) }
         }

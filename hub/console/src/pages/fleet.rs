@@ -52,6 +52,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.add(Slot::Main, "map-names", map.names());
     page.add(Slot::Side, "approvals", approvals(&rollouts, &bundles, &sources, &commits));
     page.add(Slot::Side, "errors", errors(&summary, &list.with("only", "")));
+    page.has_countdown = rollouts.iter().any(|rollout| rollout.failing.is_some());
     page.add(Slot::Side, "rollouts", unfinished(&rollouts));
     page.layout = "side-first";
     Ok(())
@@ -171,8 +172,9 @@ fn unfinished(rollouts: &[Rollout]) -> Markup {
             ul.entries {
                 @for one in shown {
                     li data-key=(one.bundle) { div {
-                        p.spread { (view::bundle_link("rollouts", &one.bundle)) (state::rollout(one.state())) }
+                        p.spread { (view::bundle_link("rollouts", &one.bundle)) (state::current_rollout(one.state(), one.failing.as_ref())) }
                         (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters))
+                        @if let Some(failing) = &one.failing { p { (view::message(&failing.message)) } }
                     } }
                 }
             }

@@ -77,7 +77,8 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
     let (badge, awaiting_window) = (state::wave(current.state()), sum(|wave| wave.awaiting_window));
     let counts = [
         (sum(|wave| wave.failed), Tone::Bad, "failing", "failed"),
-        (sum(|wave| wave.updating), Tone::Busy, "progressing", "updating"),
+        (sum(|wave| wave.failing), Tone::Bad, "failing", "failing"),
+        (sum(|wave| wave.updating.saturating_sub(wave.failing)), Tone::Busy, "progressing", "updating"),
         (sum(|wave| wave.held), Tone::Wait, "alert", "blocked by the deletion guard"),
         (sum(|wave| wave.offline), Tone::Off, "offline", "offline"),
     ];

@@ -29,6 +29,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
         client.list_events(ListEventsRequest { bundles: names(bundle), page_size: 8, ..<_>::default() }),
     )?;
     let window = waiting.iter().map(|one| &one.example.1).find(|hold| hold.kind() == HoldKind::Window);
+    page.has_countdown = overview.rollout.failing.is_some();
     page.add(Slot::Top, "notices", notices(&overview));
     if let Some(frozen) = waiting.iter().find(|one| one.example.1.kind() == HoldKind::Frozen) {
         let notice = super::freezes::of_rollout(client, &overview.rollout, frozen.clusters, &frozen.example.1).await?;
@@ -56,6 +57,9 @@ fn notices(overview: &Overview) -> Markup {
     let is_manual = rollout.is_rollback && rollout.record.as_ref().is_some_and(|own| own.requested_by.is_some());
     let failure = rollout.history.last().filter(|_| is_manual).and_then(|undone| undone.failed.first());
     html! {
+        @if let Some(failing) = &rollout.failing {
+            (view::notice(Tone::Bad, &format!("Failing in {}", count(failing.clusters, "cluster")), view::message(&failing.message)))
+        }
         @if guarded > 0 {
             (view::notice(Tone::Wait, &format!("The deletion guard is blocking {}", count(guarded, "cluster")), html! {
                 a href={ (Location::of("bundles", &rollout.bundle)) "#deletions" } { "Review the deletions" }
@@ -127,7 +131,7 @@ fn not_rolled_back(rollout: &RolloutDetails) -> Markup {
 fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
     let mut all: Vec<(&str, &ClusterIssue)> =
         rollout.waves.iter().flat_map(|wave| wave.issues.iter().map(|one| (&*wave.title, one))).collect();
-    all.sort_by_key(|(_, one)| !one.failed);
+    all.sort_by_key(|(_, one)| (!one.failed, !one.failing));
     let shown = all.len().min(crate::limits::CONSOLE_ROWS_MAX);
     let more =
         rollout.waves.iter().map(|wave| u64::from(wave.issues_omitted)).sum::<u64>() + (all.len() - shown) as u64;
@@ -137,6 +141,7 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
                 th scope="row" { (view::cluster_link(&one.cluster)) }
                 td {
                     @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
+                    @else if one.failing { (state::FAILING) }
                     @else if one.awaited { (badge(Tone::Off, "offline", "Waiting")) }
                     @else if one.pulling { (badge(Tone::Busy, "progressing", "Pulling images")) }
                     @else { (badge(Tone::Busy, "progressing", "Updating")) }

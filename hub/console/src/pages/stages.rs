@@ -71,7 +71,7 @@ impl Stages {
             div.environment data-key=(stage.bundle) {
                 div.spread {
                     h3 { (view::bundle_link("rollouts", &stage.bundle)) }
-                    @if let Some(rollout) = rollout { (state::rollout(rollout.state())) }
+                    @if let Some(rollout) = rollout { (state::current_rollout(rollout.state(), rollout.failing.as_ref())) }
                 }
                 p.muted { @if stage.promoted_from.is_empty() { "Follows Git" } @else { "From " (stage.promoted_from) } }
                 @if let Some(rollout) = rollout {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render, html};
 use proto_wire::status::{
-    BundleDeployment, ClusterState, Health, HoldKind, RolloutPhase, RolloutState, SyncState, WaveState,
+    BundleDeployment, ClusterState, Failing, Health, HoldKind, RolloutPhase, RolloutState, SyncState, WaveState,
 };
 
 use super::icons::icon;
@@ -128,6 +128,13 @@ pub(crate) fn rollout(state: RolloutState) -> Badge {
         RolloutState::Succeeded => badge(Tone::Good, "healthy", "Succeeded"),
         RolloutState::Unspecified => UNKNOWN,
     }
+}
+
+pub(crate) const FAILING: Badge = badge(Tone::Bad, "failing", "Failing");
+
+/// Like [`rollout`], for one whose clusters may be failing.
+pub(crate) fn current_rollout(state: RolloutState, failing: Option<&Failing>) -> Badge {
+    if state == RolloutState::Running && failing.is_some() { FAILING } else { rollout(state) }
 }
 
 pub(crate) fn wave(state: WaveState) -> Badge {

@@ -71,6 +71,10 @@ impl Indexer {
         versions
     }
 
+    pub(crate) fn fleet_time(&self, index: &StatusIndex) -> u64 {
+        hub_views::status::fleet_time(index.fleet(), &*self.status)
+    }
+
     /// Updates include the rollouts for as long as the result is kept.
     pub(crate) fn demand_rollouts(&self) -> watch::Receiver<()> {
         self.rollout_demand.subscribe()

@@ -9,7 +9,7 @@ use hub_desired::source::catalog::spec::EventType;
 
 use super::{Scan, queue};
 use crate::status::rollout_cause::{
-    Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause,
+    Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause, with_rollback_notes,
 };
 use crate::status::{StatusSource, rollout_records};
 
@@ -222,6 +222,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         if !rollback.commit.is_empty() && rollback.commit != undone.commit {
             text += &format!("; clusters returned to commit {:.8}", rollback.commit);
         }
+        let text = with_rollback_notes(self.scan.fleet, self.scan.replica, self.name, text);
         self.push(EventType::RolledBack, undone.number, &undone.commit, &text);
         true
     }
@@ -233,6 +234,10 @@ impl<S: StatusSource> BundleEvents<'_, S> {
             None => Some(recorded_outcome(record)).filter(|_| record.moved > 0),
         };
         match outcome {
+            Some(Outcome::Failed(cause)) if record.is_rollback => {
+                let text = with_rollback_notes(self.scan.fleet, self.scan.replica, self.name, cause);
+                self.push(EventType::Failed, record.number, &record.commit, &text);
+            }
             Some(Outcome::Failed(cause)) => self.push(EventType::Failed, record.number, &record.commit, &cause),
             Some(Outcome::Succeeded(text)) if next.is_open => {
                 self.push(EventType::Succeeded, record.number, &record.commit, &text);

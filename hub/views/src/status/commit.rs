@@ -12,9 +12,9 @@ use hub_desired::source::selector::Selector;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::commit_bundle::{BundleOutcome, Position, Scope};
 use super::rollout_progress::{Availability, count_clusters};
+use super::{Failing, StatusSource};
 
 /// The maximum number of offline clusters that are named; the rest are only counted.
 const OFFLINE_NAMED_MAX: usize = 20;
@@ -61,6 +61,8 @@ pub struct CommitStatus {
     pub deployments_ready: u64,
     pub offline: u64,
     pub offline_clusters: Vec<String>,
+    /// Set only while the commit is in progress.
+    pub failing: Option<Failing>,
 }
 
 /// The defects of a source's accepted head.
@@ -307,6 +309,7 @@ impl<'a> Findings<'a> {
             deployments_ready,
             offline: offline.len(),
             offline_clusters: named.collect(),
+            failing: if state == CommitState::InProgress { scope.failing(&self.bundles) } else { None },
             ..CommitStatus::default()
         }
     }

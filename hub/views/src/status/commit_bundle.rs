@@ -7,6 +7,7 @@ use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
+use super::failing::{Failing, FailingClusters, fleet_time};
 use super::rollout_progress::{
     Availability, Progress, compare, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
     is_wave_assigned,
@@ -136,7 +137,7 @@ pub(super) struct Scope<'a, S> {
 
 impl<'a, S: StatusSource> Scope<'a, S> {
     pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
-        let now_millis = replica.planner_inputs().now_millis.max(fleet.clock_millis());
+        let now_millis = fleet_time(fleet, replica);
         Self { fleet, replica, availability, selected, now_millis }
     }
 
@@ -349,6 +350,16 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             1 => format!("{name}: {reason}; 1 more bundle is in progress"),
             more => format!("{name}: {reason}; {more} more bundles are in progress"),
         })
+    }
+
+    /// The most urgent failure among the clusters that the commit waits for.
+    pub(super) fn failing(&self, bundles: &[BundleOutcome<'_>]) -> Option<Failing> {
+        let connectivity = self.replica.planner_inputs().connectivity;
+        let failing = bundles.iter().filter(|outcome| outcome.promotion.is_none()).filter_map(|outcome| {
+            FailingClusters::of(self.fleet, outcome.name, outcome.bundle, &connectivity)?
+                .among(self.replica, &outcome.pending)
+        });
+        failing.min_by_key(|failing| failing.outlook.urgency())
     }
 
     fn describe_pending(&self, BundleOutcome { name, bundle, pending, soak, .. }: &BundleOutcome<'_>) -> String {

@@ -44,7 +44,8 @@ pub fn commit_status_within(
         Some(HeadDefects { defects: defects.collect(), since: found.since })
     };
     let status = commit_status_of_parts(&own, replica, read_own, query, &partial)?;
-    Ok(CommitStatus { message: visible.mask(fleet, &status.message), ..status })
+    let failing = status.failing.map(|failing| failing.masked(fleet, visible));
+    Ok(CommitStatus { message: visible.mask(fleet, &status.message), failing, ..status })
 }
 
 fn restrict(fleet: &Fleet, visible: &Visible, defect: Defect) -> Defect {

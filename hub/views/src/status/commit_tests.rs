@@ -4,6 +4,7 @@
 mod backfill_tests;
 mod deadline_tests;
 mod decision_tests;
+mod failing_tests;
 mod freeze_tests;
 mod guarantee_tests;
 mod notification_tests;

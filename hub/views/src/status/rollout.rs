@@ -10,8 +10,8 @@ use hub_desired::waves::{WaveGroup, title};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::rollout_holds::{RolloutHolds, with_readable_state};
+use super::{StatusSource, failing};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -49,6 +49,8 @@ pub struct WaveView {
     pub healthy: u64,
     /// Assigned the goal, but not healthy yet.
     pub in_flight: u64,
+    /// Those of `in_flight` that report a failure.
+    pub failing: u64,
     pub failed: u64,
     pub offline: u64,
     /// Waiting for a maintenance window.
@@ -73,6 +75,8 @@ pub struct WaveView {
 pub struct ClusterProblem {
     pub cluster: String,
     pub has_failed: bool,
+    /// Whether it reports a failure, and still has time to recover.
+    pub is_failing: bool,
     /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
     pub is_awaited: bool,
     /// Whether it is pulling images, and is not updated yet.
@@ -153,12 +157,13 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
         };
+        let failing = failing::clusters(bundle, &inputs.connectivity);
         RolloutView {
             bundle: self.name.to_owned(),
             rollout: with_readable_state(bundle, rollout),
             clusters: all().count() as u64,
             healthy: healthy.len(),
-            waves: groups.keys().map(|group| self.wave(group, &rollout_inputs)).collect(),
+            waves: groups.keys().map(|group| self.wave(group, &failing, &rollout_inputs)).collect(),
             has_queued_goal: bundle.queued.is_some(),
             pinned: bundle.pinned.clone(),
             is_impaired: inputs.connectivity.halts(rollout),
@@ -166,7 +171,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         }
     }
 
-    fn wave(&self, group: &WaveGroup, inputs: &RolloutInputs<'_>) -> WaveView {
+    fn wave(&self, group: &WaveGroup, failing: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> WaveView {
         let rollout = self.rollout;
         let mut members = inputs.groups.get(group).cloned().unwrap_or_default();
         self.covered.into_iter().for_each(|covered| members &= covered);
@@ -182,7 +187,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         // List failed clusters first, because operators look for them.
         problems.sort_by_key(|cluster| {
             let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
-            (!failed.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
+            (!failed.contains(*cluster), !failing.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
         });
         let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
         WaveView {
@@ -198,6 +203,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             clusters: members.len(),
             healthy: healthy.len(),
             in_flight: (&in_flight - &failed).len(),
+            failing: in_flight.intersection_len(failing),
             failed: failed.len(),
             offline: members.intersection_len(&inputs.connectivity.offline),
             window_closed: if state == WaveState::InProgress {
@@ -212,7 +218,11 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             approved: rollout.approval_of(group.wave).cloned(),
             approvals_required: rollout.approvers_of(group.wave).map_or(0, |(required, _)| required.count),
             approvers: rollout.approvers_of(group.wave).map(|(_, given)| given.to_vec()).unwrap_or_default(),
-            problems: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
+            problems: problems
+                .iter()
+                .take(NAMED_MAX)
+                .filter_map(|at| self.problem(*at, &awaited, failing, inputs))
+                .collect(),
             problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
             metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
                 .filter(|_| rollout.current.as_ref() == Some(group))
@@ -224,14 +234,24 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         self.rollout.prepulls.progress.get(&cluster).filter(|progress| !progress.is_complete())
     }
 
-    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> Option<ClusterProblem> {
+    fn problem(
+        &self,
+        cluster: u32,
+        awaited: &RoaringBitmap,
+        failing: &RoaringBitmap,
+        inputs: &RolloutInputs<'_>,
+    ) -> Option<ClusterProblem> {
         let (name, _) = self.fleet.by_number(cluster)?;
         Some(ClusterProblem {
             cluster: name.to_owned(),
             has_failed: self.rollout.failed.contains(cluster),
+            is_failing: failing.contains(cluster),
             is_awaited: awaited.contains(cluster),
             is_pulling: self.unfinished_pull(cluster).is_some(),
-            message: self.problem_message(name, cluster, inputs),
+            message: match failing.contains(cluster) && !self.rollout.blocked.contains(cluster) {
+                true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster),
+                false => self.problem_message(name, cluster, inputs),
+            },
         })
     }
 

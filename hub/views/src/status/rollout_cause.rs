@@ -1,12 +1,15 @@
 //! The causes and outcomes that notifications quote, in the words of the other status views.
 
 use hub_core::state::{Bundle, Fleet, RolloutRecord};
+use proto_model::printable::truncate;
 
 use super::StatusSource;
 use super::rollback_progress::{RollbackCheck, unrestored_count};
 use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters};
 use super::rollout_stop::{attributed_to, describe_failure, recorded_stop, with_more};
 use super::rollout_summary::operator_wait;
+use super::verdicts::rollback_notes;
+use crate::limits;
 
 /// Why `records[at]` failed, was aborted or, if a rollback follows it in `records`, was rolled back.
 pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<String> {
@@ -40,6 +43,18 @@ pub(crate) fn rollback_outcome(
     let named = RollbackCheck { fleet, replica, name, bundle, covered: None }.remaining().sentence();
     let remaining = named.unwrap_or_else(|| format!("not rolled back: {}", count_clusters(unrestored)));
     Some(format!("partly rolled back{cause}; {remaining}"))
+}
+
+/// Appends the spokes' notes to the outcome of a rollback. A long outcome makes room for them.
+pub(crate) fn with_rollback_notes(fleet: &Fleet, replica: &impl StatusSource, name: &str, outcome: String) -> String {
+    let Some(bundle) = fleet.bundles().get(name) else { return outcome };
+    let notes = rollback_notes(fleet, replica, name, bundle);
+    if notes.is_empty() {
+        return outcome;
+    }
+    let notes = format!("; note: {}", notes.join("; "));
+    let room = limits::NOTIFICATION_TEXT_BYTES_MAX.saturating_sub(notes.len());
+    truncate(outcome, room.max(limits::NOTIFICATION_TEXT_BYTES_MAX / 2)) + &notes
 }
 
 /// The operator action that a bundle waits for, if any.

@@ -7,6 +7,7 @@ use hub_core::state::{Bundle, Candidate, Fleet};
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
 
+use super::failing::{Failing, FailingClusters};
 use super::rollout_progress::{
     Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
     describe_hold, describe_soak, describe_window_wait, is_wave_assigned,
@@ -65,6 +66,7 @@ pub struct RolloutSummary {
     pub state: RolloutState,
     /// The cause of the state; empty for `Succeeded`.
     pub message: String,
+    pub failing: Option<Failing>,
     /// Gaps in the verdicts, objects that a rollback has left, and changes in Git since the rollout began.
     pub notes: Vec<String>,
     /// The wave that is running or has stopped the rollout; otherwise empty.
@@ -154,12 +156,14 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
         notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
         notes.extend(super::review::merged_bundle_note(self.fleet, self.bundle));
+        let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
             commit: commit.unwrap_or_default().to_owned(),
             state,
             message,
+            failing: failing.and_then(|failing| failing.among(self.replica, &self.progress.all)),
             notes,
             wave: wave.unwrap_or_default(),
             awaited_clusters: if absent.is_empty() { awaited.take(AWAITED_CLUSTERS_MAX).collect() } else { absent },

@@ -68,6 +68,7 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
     if let Some(hold) = &mut view.hold {
         restrict_hold(fleet, visible, hold, is_partial);
     }
+    view.failing = view.failing.take().map(|failing| failing.masked(fleet, visible));
     if let Some(report) = view.report.as_mut().filter(|report| !report.problems.is_empty()) {
         for problem in &mut Arc::make_mut(report).problems {
             problem.message = visible.mask(fleet, &problem.message);
@@ -113,7 +114,8 @@ pub fn rollout_summary(
         Coverage::None => return None,
         Coverage::Full => {
             let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
-            return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), notes, ..summary });
+            let failing = summary.failing.map(|failing| failing.masked(fleet, visible));
+            return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), failing, notes, ..summary });
         }
         Coverage::Part(covered) => covered,
     };
@@ -154,6 +156,8 @@ pub fn rollout_summary(
         message,
         wave: if is_own_wave { summary.wave } else { String::new() },
         awaited_clusters: Vec::new(),
+        // Callers that have the reports add it with `failing_within`.
+        failing: None,
         notes: Vec::new(),
         clusters: all.len(),
         healthy_clusters: healthy.len(),

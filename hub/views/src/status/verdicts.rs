@@ -122,6 +122,49 @@ pub(super) fn notes(
     };
     let noted =
         verdicts.no_evidence.0.iter().chain(&verdicts.with_notes.0 - &verdicts.no_evidence.0).filter(is_current);
+    let undone = rolled_back_clusters(bundle);
+    let mut noted: Vec<u32> = noted.collect();
+    // A note that the whole fleet has must not crowd out those of a rollback.
+    noted.sort_by_key(|cluster| !undone.contains(*cluster));
+    let mut notes = reported_notes(fleet, replica, name, noted.into_iter());
+    if verdicts.with_kept_objects.0.iter().any(|cluster| bundle.deletable_kept(cluster).is_some()) {
+        notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
+    }
+    let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
+    if let Some(cluster) = old.min().and_then(|number| fleet.names().get(&number)) {
+        notes.push(format!("{}: {OLD_SPOKE}", with_more(cluster.clone(), old.len() - 1)));
+    }
+    notes
+}
+
+/// The notes of the clusters that the last rollback has reached.
+pub(super) fn rollback_notes(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle) -> Vec<String> {
+    let noted = rolled_back_clusters(bundle) & &bundle.verdicts.with_notes.0;
+    reported_notes(fleet, replica, name, noted.iter())
+}
+
+/// Empty unless the current rollout is a rollback, or directly follows one.
+fn rolled_back_clusters(bundle: &Bundle) -> RoaringBitmap {
+    if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback) {
+        return rollback.moved.0.clone();
+    }
+    let mut earlier = bundle.history.iter().rev().filter(|record| !record.state.is_refused());
+    if earlier.next().is_none_or(|last| !last.is_rollback) {
+        return RoaringBitmap::new();
+    }
+    match earlier.find(|record| !record.is_rollback) {
+        Some(undone) if !undone.reached.is_empty() => undone.reached.0.clone(),
+        _ => bundle.assigned.keys().copied().collect(),
+    }
+}
+
+/// Each distinct note of the first of these clusters, with a cluster that has it.
+fn reported_notes(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    noted: impl Iterator<Item = u32>,
+) -> Vec<String> {
     let mut found: Vec<(String, &str, bool)> = Vec::new();
     for cluster in noted.take(NOTED_CLUSTERS_MAX).filter_map(|number| fleet.names().get(&number)) {
         for note in
@@ -136,15 +179,7 @@ pub(super) fn notes(
     let line = |(note, cluster, is_shared): (String, &str, bool)| {
         format!("{cluster}{}: {note}", if is_shared { " and others" } else { "" })
     };
-    let mut notes: Vec<String> = found.into_iter().take(proto_model::verdict::NOTES_MAX).map(line).collect();
-    if verdicts.with_kept_objects.0.iter().any(|cluster| bundle.deletable_kept(cluster).is_some()) {
-        notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
-    }
-    let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
-    if let Some(cluster) = old.min().and_then(|number| fleet.names().get(&number)) {
-        notes.push(format!("{}: {OLD_SPOKE}", with_more(cluster.clone(), old.len() - 1)));
-    }
-    notes
+    found.into_iter().take(proto_model::verdict::NOTES_MAX).map(line).collect()
 }
 
 const OLD_SPOKE: &str = "judged by health alone, because the spoke is older than 0.3.0";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hub_core::state::Bundle;
 use hub_desired::source::selector::Selector;
 use hub_views::status::{
-    self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary, scoped,
+    self, CommitQuery, CommitQueryError, CommitState, Failing, HeadDefects, RolloutState, RolloutSummary, scoped,
 };
 use proto_model::Digest;
 use proto_wire::status as wire;
@@ -46,11 +46,12 @@ impl RolloutQueries {
             let mut summaries = select(caller, &store, &request.bundles, &selector)?;
             let is_wanted = |one: &RolloutSummary| request.states.contains(&state_to_wire(one.state).into());
             summaries.retain(|one| request.states.is_empty() || is_wanted(one));
+            let now_millis = status::fleet_time(caller.state.fleet(), &*store);
             // The sort is stable, and the summaries are sorted by name.
             summaries.sort_by_key(|one| one.state);
             let keyed = summaries.iter().map(|one| ((one.state as u8, one.bundle.clone()), one));
             let rest = keyed.filter(|(key, _)| page.after.as_ref().is_none_or(|after| key > after));
-            let (rollouts, next_page_token) = page.fill(rest.map(|(key, one)| (key, to_wire(one))));
+            let (rollouts, next_page_token) = page.fill(rest.map(|(key, one)| (key, to_wire(one, now_millis))));
             let total_size = i32::try_from(summaries.len()).unwrap_or(i32::MAX);
             Ok(wire::ListRolloutsResponse { rollouts, next_page_token, total_size })
         })
@@ -75,7 +76,7 @@ impl RolloutQueries {
                 None => status::commit_status(caller.state.fleet(), &*store, defects, &query),
             };
             match found {
-                Ok(status) => Ok(commit_to_wire(status)),
+                Ok(status) => Ok(commit_to_wire(status, status::fleet_time(caller.state.fleet(), &*store))),
                 Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
                 Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),
             }
@@ -106,12 +107,16 @@ pub(super) fn select(
     let Some(visible) = visible else { return Ok(summaries) };
     let disconnected = store.planner_inputs().connectivity.disconnected;
     let restrict = |summary: RolloutSummary| {
-        scoped::rollout_summary(fleet, (&visible, &visible.coverage(fleet, &summary.bundle)), &disconnected, summary)
+        let failing =
+            summary.failing.as_ref().and_then(|_| status::failing_within(fleet, store, &summary.bundle, &visible));
+        let coverage = visible.coverage(fleet, &summary.bundle);
+        let own = scoped::rollout_summary(fleet, (&visible, &coverage), &disconnected, summary)?;
+        Some(RolloutSummary { failing, ..own })
     };
     Ok(summaries.into_iter().filter_map(restrict).collect())
 }
 
-fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {
+fn commit_to_wire(status: status::CommitStatus, now_millis: u64) -> wire::GetCommitStatusResponse {
     wire::GetCommitStatusResponse {
         state: commit_state(status.state).into(),
         message: status.message,
@@ -121,10 +126,11 @@ fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse
         deployments_ready: count(status.deployments_ready),
         offline: count(status.offline),
         offline_clusters: status.offline_clusters,
+        failing: status.failing.map(|failing| failing_to_wire(failing, now_millis)),
     }
 }
 
-pub(crate) fn to_wire(summary: &RolloutSummary) -> wire::Rollout {
+pub(crate) fn to_wire(summary: &RolloutSummary, now_millis: u64) -> wire::Rollout {
     wire::Rollout {
         bundle: summary.bundle.clone(),
         number: summary.number,
@@ -138,6 +144,20 @@ pub(crate) fn to_wire(summary: &RolloutSummary) -> wire::Rollout {
         failed_clusters: count(summary.failed_clusters),
         start_time: proto_wire::timestamp(summary.start_unix_millis),
         end_time: proto_wire::timestamp(summary.end_unix_millis),
+        failing: summary.failing.clone().map(|failing| failing_to_wire(failing, now_millis)),
+    }
+}
+
+/// `now_millis` is fleet time.
+pub(super) fn failing_to_wire(failing: Failing, now_millis: u64) -> wire::Failing {
+    wire::Failing {
+        message: failing.message(now_millis),
+        remaining_millis: failing.outlook.remaining_millis(now_millis),
+        action: failing.outlook.action.as_str().into(),
+        bundle: failing.bundle,
+        cluster: failing.cluster,
+        clusters: count(failing.clusters),
+        cause: failing.cause,
     }
 }
 

@@ -109,8 +109,10 @@ impl Watches {
             // Wait for room first, so that a slow client gets the rows as they are then.
             let slot = out.reserve().await.ok()?;
             let (builder, indexer) = (self.builders.acquire().await.ok()?, Arc::clone(&self.indexer));
-            let built =
-                spawn_blocking(move || (indexer.read(|index| next_message(&mut watcher, index)), watcher)).await;
+            let built = spawn_blocking(move || {
+                (indexer.read(|index| next_message(&mut watcher, index, indexer.fleet_time(index))), watcher)
+            })
+            .await;
             drop(builder);
             let Ok(((mut message, changes, progress), returned)) = built else {
                 return Some(Status::internal(panicked("a watch")));
@@ -132,7 +134,7 @@ impl Watches {
 }
 
 /// The next message without its token, and the number of changes in it.
-fn next_message(watcher: &mut Watcher, index: &StatusIndex) -> (wire::WatchResponse, usize, Progress) {
+fn next_message(watcher: &mut Watcher, index: &StatusIndex, now_millis: u64) -> (wire::WatchResponse, usize, Progress) {
     fn push<T: prost::Message>(items: &mut Vec<T>, item: T) -> usize {
         let bytes = item.encoded_len();
         items.push(item);
@@ -146,7 +148,7 @@ fn next_message(watcher: &mut Watcher, index: &StatusIndex) -> (wire::WatchRespo
             Change::Deployment { cluster, bundle, row } => {
                 push(&mut message.deployments, fleet_wire::deployment(cluster, bundle, row))
             }
-            Change::Rollout(summary) => push(&mut message.rollouts, rollouts::to_wire(summary)),
+            Change::Rollout(summary) => push(&mut message.rollouts, rollouts::to_wire(summary, now_millis)),
             Change::Removed { kind, cluster, bundle } => {
                 let name = wire::ResourceName {
                     kind: fleet_wire::kind(kind).into(),

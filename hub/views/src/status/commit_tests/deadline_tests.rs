@@ -16,7 +16,7 @@ impl Hub {
         self.report("a", WEB, Sync::Applied, Health::Progressing)
     }
 
-    fn crash(&mut self, installed: bool) -> &mut Self {
+    pub(super) fn crash(&mut self, installed: bool) -> &mut Self {
         self.report_with("a", WEB, (Sync::Applied, Health::Degraded), |report| {
             report.installed = installed;
             report.problems[0].is_crashing_update = true;

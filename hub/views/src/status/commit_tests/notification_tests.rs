@@ -105,6 +105,27 @@ fn reports_a_rollback_only_once_it_has_restored_a_cluster() {
 }
 
 #[test]
+fn rollback_shows_the_notes_of_its_clusters_whether_or_not_it_works() {
+    const NOTE: &str = "of the undone release ran, and nothing reverted it";
+    let note = |report: &mut Report| {
+        let object =
+            Identity { kind: GroupKind::of("batch/v1", "Job"), namespace: "shop".into(), name: "migrate".into() };
+        report.release.notes.push(proto_model::verdict::Note { object, message: NOTE.into() });
+    };
+    let is_shown = |hub: &Hub| rollout_summaries(&hub.fleet, &hub.replica)[0].notes.concat().contains(NOTE);
+    for health in [Health::Healthy, Health::Degraded] {
+        let mut hub = Hub::notifying();
+        hub.on_failure("rollback").commit(2, "bad");
+        let long_cause = |report: &mut Report| report.problems[0].message = "long ".repeat(100);
+        hub.report_with("a", WEB, (Sync::Applied, Health::Degraded), long_cause).advance(15);
+        hub.expect(&["started", "failed"], &["2 Failure"]);
+        assert!(is_shown(hub.report_with("a", WEB, (Sync::Applied, Health::Progressing), note)));
+        assert!(is_shown(hub.report_with("a", WEB, (Sync::Applied, health), note).advance(15)));
+        hub.expect(&[NOTE], &[]);
+    }
+}
+
+#[test]
 fn reports_failures_and_what_follows_them() {
     let mut hub = Hub::notifying();
     // No scan sees this rollout before the hub has rolled it back and refused its content.

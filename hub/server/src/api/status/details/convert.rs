@@ -8,6 +8,7 @@ use proto_model::Digest;
 use proto_wire::{status as wire, timestamp};
 
 use crate::api::status::fleet_wire::{backend, count, health, hold, sync};
+use crate::api::status::rollouts::failing_to_wire;
 
 pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire::Recovery> {
     fleet.recovery().map(|recovery| wire::Recovery {
@@ -19,13 +20,13 @@ pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire:
     })
 }
 
-pub(super) fn cluster(view: ClusterView) -> wire::ClusterDetails {
+pub(super) fn cluster(view: ClusterView, now_millis: u64) -> wire::ClusterDetails {
     let connection = view.connection.unwrap_or_default();
     wire::ClusterDetails {
         name: view.cluster,
         connected: view.connected,
         generation: view.generation,
-        deployments: view.bundles.into_iter().map(deployment).collect(),
+        deployments: view.bundles.into_iter().map(|bundle| deployment(bundle, now_millis)).collect(),
         facts: view.facts,
         labels: view.labels.into_iter().collect(),
         hold: view.hold.as_ref().map(hold),
@@ -41,7 +42,7 @@ pub(super) fn cluster(view: ClusterView) -> wire::ClusterDetails {
     }
 }
 
-fn deployment(view: BundleView) -> wire::DeploymentDetails {
+fn deployment(view: BundleView, now_millis: u64) -> wire::DeploymentDetails {
     let text = |digest: Option<Digest>| digest.map(|one| one.to_string()).unwrap_or_default();
     let report = view.report.as_deref();
     let problems = report.into_iter().flat_map(|report| &report.problems);
@@ -60,6 +61,7 @@ fn deployment(view: BundleView) -> wire::DeploymentDetails {
             .unwrap_or_default(),
         notes: report.iter().flat_map(|report| &report.release.notes).map(ToString::to_string).collect(),
         kept_objects: view.kept_objects,
+        failing: view.failing.map(|failing| failing_to_wire(failing, now_millis)),
         drifted: view.drifted,
         suspended: view.suspended,
         hold: view.hold.as_ref().map(hold),

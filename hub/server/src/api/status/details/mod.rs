@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::paging::Page;
-use super::rollouts::{select, state_to_wire};
+use super::rollouts::{failing_to_wire, select, state_to_wire};
 use super::{Reply, names};
 use crate::api::auth::{Authenticator, Caller};
 use crate::api::read::read;
@@ -161,6 +161,7 @@ fn rollouts_with_state(
         head.is_some_and(|head| views.status.defects(&head.defects).contains_key(bundle))
     };
     let mut rollouts = views.rollouts(caller, bundles);
+    let now_millis = hub_views::status::fleet_time(caller.state.fleet(), &*views.status);
     for summary in select(caller, &views.status, bundles, &Selector::default())? {
         let Ok(at) = rollouts.binary_search_by(|rollout| rollout.bundle.cmp(&summary.bundle)) else { continue };
         let rollout = &mut rollouts[at];
@@ -169,6 +170,7 @@ fn rollouts_with_state(
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         rollout.notes = summary.notes;
+        rollout.failing = summary.failing.map(|failing| failing_to_wire(failing, now_millis));
         (rollout.message, rollout.start_time) = (summary.message, timestamp(summary.start_unix_millis));
     }
     Ok(rollouts)

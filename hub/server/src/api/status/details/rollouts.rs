@@ -211,6 +211,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         message: one.message,
         awaited: one.is_awaited,
         pulling: one.is_pulling,
+        failing: one.is_failing,
     });
     Wave {
         title: view.title,
@@ -222,6 +223,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         healthy: count(view.healthy),
         updating: count(view.in_flight),
         failed: count(view.failed),
+        failing: count(view.failing),
         offline: count(view.offline),
         awaiting_window: count(view.window_closed),
         held: count(view.held),
@@ -242,6 +244,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         message: one.reason(),
         awaited: false,
         pulling: false,
+        failing: false,
     };
     let wave = |wave: &hub_core::state::WaveRecord| PastWave {
         title: wave.title.clone(),

@@ -41,11 +41,12 @@ impl Views {
             Some([]) => Vec::new(),
             only => self.clusters(fleet, visible.as_ref(), only.unwrap_or_default(), bundles),
         };
+        let now_millis = status::fleet_time(fleet, &*self.status);
         wire::FleetStatus {
             applied_index: caller.state.index,
             sources: self.sources(caller),
             recovery: convert::recovery(fleet, visible.as_ref()),
-            clusters: clusters.into_iter().map(convert::cluster).collect(),
+            clusters: clusters.into_iter().map(|view| convert::cluster(view, now_millis)).collect(),
         }
     }
 
@@ -91,7 +92,7 @@ impl Views {
             applied_index: state.index,
             variables: variables.unwrap_or_default(),
             notes: [self.notes(fleet, &view), self.window_notes(fleet, known, &view)].concat(),
-            cluster: Some(convert::cluster(view)),
+            cluster: Some(convert::cluster(view, status::fleet_time(fleet, &*self.status))),
         })
     }
 
