@@ -124,6 +124,8 @@ pub const UPGRADE_STEP_POLL_MILLIS: u64 = 10_000;
 pub const CANARY_WAIT_INTERVALS: u64 = 2;
 /// How far Flagger's clock may be ahead of the API server's. It is below Flagger's shortest analysis.
 pub const CANARY_CLOCK_SKEW_SECS: u64 = 5;
+/// How long k3s may take to replace the Job of a changed HelmChart. Some changes start no Job, so the wait has to end.
+pub const CHART_JOB_WAIT_SECS: u64 = 30;
 /// Page size of lists that are read in full: a Service's endpoints, a namespace's autoscalers.
 pub const LIST_OBJECTS_MAX: usize = 500;
 /// Pages of such a list.

@@ -7,6 +7,9 @@ use serde_json::{Value as Json, json};
 
 use super::target::Target;
 
+const SCALE_TO_ZERO: &str = "flagger.app/scale-to-zero";
+const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
+
 const ROLLOUT_SERVICES: [&str; 6] = [
     "/blueGreen/activeService",
     "/blueGreen/previewService",
@@ -26,6 +29,8 @@ pub enum Delegation {
     RevisionSelector,
     /// Flagger points a Service's selector and ports at its copy of the workload.
     PrimaryRouting,
+    /// Flagger holds a ScaledObject at zero replicas with an annotation.
+    ScalerPause,
 }
 
 /// The objects of the same bundle that a Rollout or Canary releases.
@@ -78,6 +83,10 @@ fn delegations(identity: &Identity, manifest: &Json) -> Vec<(Identity, Delegatio
     } else if let Some(workload) = workload(identity, manifest).filter(|workload| workload.kind.group == "apps") {
         let name = manifest["spec"]["service"]["name"].as_str().filter(|name| !name.is_empty());
         found.push((service(name.unwrap_or(&workload.name)), Delegation::PrimaryRouting));
+        let scaler = &manifest["spec"]["autoscalerRef"];
+        if let Some(name) = scaler["name"].as_str().filter(|_| scaler["kind"] == "ScaledObject") {
+            found.push((sibling(identity, "keda.sh/v1alpha1", "ScaledObject", name), Delegation::ScalerPause));
+        }
         if workload.kind.is("apps", "DaemonSet") {
             found.push((workload, Delegation::NodeSelector));
         }
@@ -114,12 +123,46 @@ pub(crate) fn link(targets: &mut BTreeMap<Identity, Target>, bound: &[Json]) {
 }
 
 impl Delegation {
+    /// The part that Flagger would control in an object of this kind.
+    pub(crate) fn of_kind(kind: &GroupKind) -> Option<Self> {
+        match (kind.group.as_str(), kind.kind.as_str()) {
+            ("apps", "Deployment") => Some(Self::Replicas),
+            ("apps", "DaemonSet") => Some(Self::NodeSelector),
+            ("", "Service") => Some(Self::PrimaryRouting),
+            ("keda.sh", "ScaledObject") => Some(Self::ScalerPause),
+            _ => None,
+        }
+    }
+
+    /// Whether the controller's value keeps Pods from running.
+    pub(crate) fn has_stopped(self, live: &Json) -> bool {
+        match self {
+            Self::Replicas => live["spec"]["replicas"] == 0,
+            Self::NodeSelector => live["spec"]["template"]["spec"]["nodeSelector"].get(SCALE_TO_ZERO).is_some(),
+            Self::ScalerPause => live["metadata"]["annotations"][PAUSED_REPLICAS] == "0",
+            Self::RevisionSelector | Self::PrimaryRouting => false,
+        }
+    }
+
+    /// The merge patch that undoes [`Self::has_stopped`]. `stand_in` is the object whose Pods have served meanwhile.
+    pub(crate) fn resume_patch(self, stand_in: Option<&Json>) -> Json {
+        match self {
+            Self::Replicas => {
+                let replicas = stand_in.and_then(|object| object["spec"]["replicas"].as_u64());
+                json!({"spec": {"replicas": replicas.unwrap_or(1).max(1)}})
+            }
+            Self::NodeSelector => json!({"spec": {"template": {"spec": {"nodeSelector": {SCALE_TO_ZERO: null}}}}}),
+            Self::ScalerPause => json!({"metadata": {"annotations": {PAUSED_REPLICAS: null}}}),
+            Self::RevisionSelector | Self::PrimaryRouting => json!({}),
+        }
+    }
+
     /// Copies the controller's live values into a manifest. Returns a field that the update must treat as ignored.
     pub(crate) fn keep(self, manifest: &mut Json, live: &Json) -> Option<&'static str> {
         let (pointer, key) = match self {
-            // They count as autoscaled.
-            Self::Replicas => return None,
-            Self::NodeSelector => ("/spec/template/spec/nodeSelector", "flagger.app/scale-to-zero"),
+            // The replicas count as autoscaled, and an apply leaves another manager's annotation alone.
+            Self::Replicas | Self::ScalerPause => return None,
+            Self::NodeSelector => ("/spec/template/spec/nodeSelector", SCALE_TO_ZERO),
             Self::RevisionSelector => ("/spec/selector", "rollouts-pod-template-hash"),
             Self::PrimaryRouting => return keep_primary_routing(manifest, live),
         };

@@ -13,7 +13,6 @@ use crate::limits;
 use crate::object::health::Assessment;
 use crate::object::health::signal::{CanaryStatus, Signal};
 use crate::object::progressive::{self, Subject};
-use crate::object::target::DesiredObjects;
 
 #[derive(Debug, Default)]
 pub(super) struct CrossCheck {
@@ -48,22 +47,6 @@ impl ObjectState {
 
     fn subject(&self) -> Option<&Subject> {
         self.target.as_ref()?.subject.as_deref()
-    }
-}
-
-/// Applies an object again when its Rollout or Canary leaves the bundle. Otherwise a workload would stay at zero replicas.
-pub(super) fn reclaim_delegated(bundle: &mut Bundle, desired: &DesiredObjects, now: u64) {
-    let mut is_changed = false;
-    for (identity, object) in &mut bundle.objects {
-        let was_delegated = object.target.as_ref().is_some_and(|target| target.delegation.is_some());
-        if was_delegated && desired.targets.get(identity).is_some_and(|target| target.delegation.is_none()) {
-            object.tracked.applied = None;
-            object.is_durable = false;
-            is_changed = true;
-        }
-    }
-    if is_changed {
-        bundle.mark_unsaved(now);
     }
 }
 
@@ -167,7 +150,7 @@ fn is_reverted(status: &CanaryStatus, workload: Option<&Signal>) -> bool {
 impl AnalysisWait {
     /// Returns `None` when the wait is over.
     fn advance(self, status: &CanaryStatus, is_applied: bool, now: u64) -> Option<Self> {
-        if !is_applied || status.is_suspended {
+        if !is_applied || status.is_suspended || status.is_promoting {
             return Some(Self { before: Some(*status), deadline: None });
         }
         let before = self.before.unwrap_or(*status);

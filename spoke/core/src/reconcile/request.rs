@@ -11,6 +11,7 @@ use crate::limits;
 use crate::object::diff::ApplyReason;
 use crate::object::foreign_owner::ForeignOwner;
 use crate::object::health::pods::PodScan;
+use crate::object::health::signal::ChartRevision;
 use crate::port::{Failure, Kind, Live, Outcome, Reason};
 use crate::retry_state::RetryState;
 
@@ -80,6 +81,11 @@ pub(super) enum Action {
     /// The GET before a read-modify-apply.
     GetForUpdate(UpdateMode),
     GetStorageClass,
+    GetChartJob(ChartRevision),
+    /// Reads the replicas of the object whose Pods have served in place of this workload's.
+    GetStandIn(Box<Live>),
+    /// Starts the Pods that a Rollout or Canary has stopped.
+    Resume,
     /// Lists the endpoints of the webhook Service with this index.
     ListEndpoints(usize),
     /// Lists one autoscaler kind; `remaining` are the kinds to try next.

@@ -267,3 +267,82 @@ kind: Canary
 metadata: {name: x, namespace: shop}
 spec: {suspend: true}
 status: {phase: Progressing}
+---
+# Healthy: DeploymentConfig rolled out
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 3, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: NewReplicationControllerAvailable}]}
+---
+# Healthy: DeploymentConfig at zero
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 0}
+status: {observedGeneration: 2, updatedReplicas: 0, availableReplicas: 0,
+  conditions: [{type: Available, status: "False"}, {type: Progressing, status: "True", reason: NewReplicationControllerAvailable}]}
+---
+# Healthy: test DeploymentConfig that has ended
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3, test: true}
+status: {observedGeneration: 2, updatedReplicas: 0, availableReplicas: 0,
+  conditions: [{type: Available, status: "False"}, {type: Progressing, status: "True", reason: NewReplicationControllerAvailable}]}
+---
+# Progressing: DeploymentConfig not observed
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 1, updatedReplicas: 3, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: NewReplicationControllerAvailable}]}
+---
+# Progressing: DeploymentConfig with the condition of its previous update
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 0, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: NewReplicationControllerAvailable}]}
+---
+# Progressing: DeploymentConfig whose deployer is starting
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 0, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: Unknown}]}
+---
+# Progressing: DeploymentConfig with one new Pod
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 1, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: ReplicationControllerUpdated}]}
+---
+# Progressing: DeploymentConfig in its post hook
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 3, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: ReplicationControllerUpdated}]}
+---
+# Degraded: DeploymentConfig that timed out
+apiVersion: apps.openshift.io/v1
+kind: DeploymentConfig
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, updatedReplicas: 0, availableReplicas: 3,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "False", reason: ProgressDeadlineExceeded}]}
+---
+# Degraded: k3s HelmChart whose Job has failed
+apiVersion: helm.cattle.io/v1
+kind: HelmChart
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {chart: web}
+status: {jobName: helm-install-x, conditions: [{type: JobCreated, status: "True", reason: Job created}, {type: Failed, status: "True", reason: Job failed}]}

@@ -278,3 +278,17 @@ kind: Rollout
 metadata: {name: x, namespace: shop}
 spec: {paused: true}
 status: {replicas: 1, updatedReplicas: 1, availableReplicas: 1, currentPodHash: new, stableRS: old, abort: true}
+---
+# Healthy: routed canary in its scale-down delay
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 4, strategy: {canary: {scaleDownDelaySeconds: 3600, trafficRouting: {nginx: {stableIngress: x}}, steps: [{setWeight: 100}]}}}
+status: {observedGeneration: "2", currentPodHash: new, stableRS: new, replicas: 8, updatedReplicas: 4, availableReplicas: 8}
+---
+# Progressing: routed canary at full size before its promotion
+apiVersion: argoproj.io/v1alpha1
+kind: Rollout
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 4, strategy: {canary: {scaleDownDelaySeconds: 3600, trafficRouting: {nginx: {stableIngress: x}}, steps: [{setWeight: 100}]}}}
+status: {observedGeneration: "2", currentPodHash: new, stableRS: old, replicas: 8, updatedReplicas: 4, availableReplicas: 8}

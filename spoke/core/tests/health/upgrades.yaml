@@ -212,3 +212,17 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachinePool
 metadata: {name: x, namespace: shop}
 status: {phase: Running, replicas: 3, upToDateReplicas: 3}
+---
+# Progressing: pool with an old kubelet
+apiVersion: cluster.x-k8s.io/v1beta2
+kind: MachinePool
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3, template: {spec: {version: v1.34.2}}}
+status: {observedGeneration: 2, phase: Running, replicas: 3, upToDateReplicas: 3, versions: [{version: v1.33.6, replicas: 1}, {version: v1.34.2, replicas: 2}]}
+---
+# Healthy: managed pool with a newer patch
+apiVersion: cluster.x-k8s.io/v1beta2
+kind: MachinePool
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 3, template: {spec: {version: v1.34.2}}}
+status: {observedGeneration: 2, phase: Running, replicas: 3, upToDateReplicas: 3, versions: [{version: v1.34.3-eks-113cf36, replicas: 3}]}

@@ -255,6 +255,9 @@ impl World {
         if let Some(list) = patch["metadata"].get("managedFields") {
             stored.manifest["metadata"]["managedFields"] = list.clone();
         }
+        if let Some(spec) = patch.get("spec") {
+            merge_patch(&mut stored.manifest["spec"], spec);
+        }
         Outcome::Patched(live(identity, stored))
     }
 
@@ -304,5 +307,18 @@ pub(super) fn live(identity: &Identity, stored: &StoredObject) -> Live {
         changed_by: crate::object::competing_manager::last_writer(&stored.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",
         object: Some(Arc::new(stored.manifest.clone())),
+    }
+}
+
+fn merge_patch(target: &mut Json, patch: &Json) {
+    let (Some(fields), Some(changes)) = (target.as_object_mut(), patch.as_object()) else {
+        return target.clone_from(patch);
+    };
+    for (name, value) in changes {
+        if value.is_null() {
+            fields.remove(name);
+        } else {
+            merge_patch(fields.entry(name).or_insert(Json::Null), value);
+        }
     }
 }

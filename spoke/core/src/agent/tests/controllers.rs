@@ -1,9 +1,9 @@
-//! Tests bundles that hand a release to Argo Rollouts, Flagger or an upgrade controller. The tests play those controllers.
+//! Tests bundles that hand a release to Argo Rollouts, Flagger, k3s or an upgrade controller. The tests play those controllers.
 
 use proto_model::{Health, HealthCheck, Settings};
 use serde_json::{Value as Json, json};
 
-use super::fake::{World, config, manifest};
+use super::fake::{World, config, manifest, permit};
 use crate::agent::Event;
 
 fn object(api_version: &str, kind: &str, name: &str, spec: Json) -> Json {
@@ -163,6 +163,139 @@ fn flagger_keeps_its_fields_until_the_canary_leaves_git() {
     assign(&mut world, &flagger("2", "a")[..3]);
     assert_eq!(spec(&mut world, "web")["replicas"], 3);
     assert_eq!(spec(&mut world, "front")["selector"]["app"], "web");
+}
+
+#[test]
+fn change_during_a_promotion_waits_for_its_own_analysis() {
+    let mut world = initialized();
+    assign(&mut world, &flagger("2", "a"));
+    analyse(&mut world, "Progressing", "2", "a");
+    analyse(&mut world, "Promoting", "2", "a");
+    assign(&mut world, &flagger("3", "a"));
+    world.advance(180_000);
+    analyse(&mut world, "Finalising", "2", "a");
+    world.advance(180_000);
+    analyse(&mut world, "Succeeded", "2", "a");
+    expect(&mut world, 61, Health::Progressing);
+    analyse(&mut world, "Progressing", "3", "a");
+    analyse(&mut world, "Succeeded", "3", "a");
+    expect(&mut world, 2, Health::Healthy);
+}
+
+/// Adds an object that a controller has created.
+fn create(world: &mut World, mut object: Json) {
+    object["metadata"]["namespace"] = "shop".into();
+    world.put(object);
+}
+
+/// The fake's apply replaces the whole spec, so a patched value shows only before it.
+fn remove_controller(world: &mut World, rest: &[Json], until: &str) {
+    world.is_held = true;
+    world.assign_with("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, rest, permit(1));
+    world.release_until(until);
+}
+
+#[test]
+fn workload_has_the_primarys_pods_before_it_gets_traffic_and_the_canary_is_pruned() {
+    for restart_at in [None, Some("patch Deployment"), Some("apply Service")] {
+        let mut manifests = flagger("1", "a");
+        manifests[0]["spec"].as_object_mut().unwrap().remove("replicas");
+        let mut world = World::new();
+        assign(&mut world, &manifests);
+        analyse(&mut world, "Initialized", "1", "a");
+        create(&mut world, object("apps/v1", "Deployment", "web-primary", json!({"replicas": 4})));
+        take_field(&mut world, "front", "selector", json!({"app": "web-primary"}));
+        world.object_mut("web").manifest["spec"]["replicas"] = 0.into();
+        world.touch("web");
+
+        remove_controller(&mut world, &manifests[..3], "patch Deployment");
+        if restart_at == Some("patch Deployment") {
+            world.restart();
+        }
+        world.release_until("apply Deployment");
+        assert_eq!(spec(&mut world, "web")["replicas"], 4, "{restart_at:?}");
+        world.release();
+        if restart_at == Some("apply Service") {
+            restart(&mut world);
+        }
+        world.advance(60_000);
+        assert_eq!(spec(&mut world, "front")["selector"]["app"], "web-primary", "{restart_at:?}");
+        assert!(world.deletes().is_empty());
+
+        let ready = json!({"observedGeneration": 9, "replicas": 1, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1});
+        world.set_status("web", ready);
+        world.advance(60_000);
+        assert_eq!(spec(&mut world, "front")["selector"]["app"], "web", "{restart_at:?}");
+        assert_eq!(world.deletes().len(), 1, "{restart_at:?}");
+    }
+}
+
+#[test]
+fn daemon_set_and_scaled_object_run_again_without_their_canary() {
+    let daemons = object("apps/v1", "DaemonSet", "web", json!({"template": {"spec": {"nodeSelector": {}}}}));
+    let scaler = object("keda.sh/v1alpha1", "ScaledObject", "web", json!({}));
+    for (stopped, target, map, key, value) in [
+        (daemons, "DaemonSet", "/spec/template/spec/nodeSelector", "flagger.app/scale-to-zero", "true"),
+        (scaler, "Deployment", "/metadata/annotations", "autoscaling.keda.sh/paused-replicas", "0"),
+    ] {
+        let spec = json!({"targetRef": {"kind": target, "name": "web"}, "autoscalerRef": {"kind": "ScaledObject", "name": "web"}});
+        let mut world = World::new();
+        assign(&mut world, &[stopped.clone(), object("flagger.app/v1beta1", "Canary", "canary", spec)]);
+        world.object_mut("web").manifest.pointer_mut(map).unwrap()[key] = value.into();
+        remove_controller(&mut world, &[stopped], "apply ");
+        assert_eq!(world.object_mut("web").manifest.pointer(map).unwrap().get(key), None);
+    }
+}
+
+/// The fake's clock starts at 22:13:20.
+fn install_job(world: &mut World, created: &str, condition: &str) {
+    let mut job = object("batch/v1", "Job", "helm-install-chart", json!({"suspend": condition == "Suspended"}));
+    job["metadata"]["creationTimestamp"] = format!("2023-11-14T{created}Z").into();
+    job["status"] = json!({"conditions": [{"type": condition, "status": "True"}]});
+    create(world, job);
+}
+
+fn helm_chart() -> World {
+    let mut world = World::new();
+    assign(&mut world, &[object("helm.cattle.io/v1", "HelmChart", "chart", json!({"chart": "web"}))]);
+    let conditions = json!([{"type": "JobCreated", "status": "True"}, {"type": "Failed", "status": "False"}]);
+    world.set_status("chart", json!({"jobName": "helm-install-chart", "conditions": conditions}));
+    world
+}
+
+#[test]
+fn helm_chart_has_the_health_of_its_job_and_costs_nothing_once_that_is_complete() {
+    let mut world = helm_chart();
+    expect(&mut world, 60, Health::Progressing);
+    for (condition, health) in [
+        ("Suspended", Health::Progressing),
+        ("", Health::Progressing),
+        ("Failed", Health::Degraded),
+        ("Complete", Health::Healthy),
+    ] {
+        install_job(&mut world, "22:14:20", condition);
+        expect(&mut world, 15, health);
+    }
+    assert!(world.log().iter().any(|line| line.starts_with("get Job")));
+    expect(&mut world, 3600, Health::Healthy);
+    assert!(!world.log().iter().any(|line| line.starts_with("get Job")));
+}
+
+#[test]
+fn changed_helm_chart_does_not_pass_on_its_previous_job() {
+    for is_replaced in [true, false] {
+        let mut world = helm_chart();
+        install_job(&mut world, "22:13:20", "Complete");
+        expect(&mut world, 40, Health::Healthy);
+        world.object_mut("chart").manifest["metadata"]["managedFields"] =
+            json!([{"manager": "drover/main/web", "operation": "Apply", "time": "2023-11-14T22:14:00Z"}]);
+        world.touch("chart");
+        expect(&mut world, 15, Health::Progressing);
+        if is_replaced {
+            install_job(&mut world, "22:14:15", "");
+        }
+        expect(&mut world, 60, if is_replaced { Health::Progressing } else { Health::Healthy });
+    }
 }
 
 fn rollout(scale_down: &str) -> Json {

@@ -13,7 +13,7 @@ use crate::object::target::{self, DesiredObjects, UnboundObjects};
 use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
 use crate::reconcile::object_state::ObjectState;
-use crate::reconcile::{cross_checks, manifest, ownership};
+use crate::reconcile::{manifest, ownership};
 
 impl BundleReconciler<'_> {
     /// Does nothing if the bundle is not assigned or already has a plan.
@@ -81,7 +81,7 @@ impl BundleReconciler<'_> {
 
     pub(super) fn set_desired_state(&mut self, objects: DesiredObjects, manifests: Vec<Json>) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
-        cross_checks::reclaim_delegated(bundle, &objects, self.now);
+        super::reclaim::begin(bundle, &objects, self.now);
         let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
         order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
         bundle.objects.values_mut().for_each(|object| (object.target, object.preflight.single_write) = (None, None));

@@ -6,6 +6,7 @@
 mod adopt;
 mod apply;
 mod autoscaler;
+pub(super) mod chart_job;
 mod desired;
 mod endpoints;
 mod get;
@@ -15,6 +16,7 @@ mod pods;
 mod preflight;
 mod prune;
 mod readiness;
+pub(super) mod reclaim;
 mod revert;
 mod shared_crds;
 mod single_write;
@@ -99,6 +101,7 @@ impl<'a> BundleReconciler<'a> {
                 self.execute(steps);
             }
         }
+        self.check_chart_jobs();
     }
 
     /// Starts queued steps. Returns `false` if the bundle needs a full pass instead.
@@ -129,8 +132,8 @@ impl<'a> BundleReconciler<'a> {
     }
 
     pub(super) fn on_response(&mut self, identity: &Identity, action: Action, outcome: Outcome) {
-        // A StorageClass is read alongside other requests for the claim.
-        if !matches!(action, Action::GetStorageClass)
+        // These are read alongside other requests for the claim or chart.
+        if !matches!(action, Action::GetStorageClass | Action::GetChartJob(_))
             && let Some(object) = self.object_mut(identity)
         {
             object.requests.on_response();
@@ -149,6 +152,9 @@ impl<'a> BundleReconciler<'a> {
             }
             Action::GetForUpdate(mode) => self.on_get_for_update(identity, mode, outcome),
             Action::GetStorageClass => self.on_storage_class(identity, &outcome),
+            Action::GetChartJob(revision) => self.on_chart_job(identity, revision, outcome),
+            Action::GetStandIn(live) => self.on_stand_in(identity, &live, outcome),
+            Action::Resume => self.on_resumed(identity, outcome),
             Action::ListEndpoints(index) => self.on_endpoints(identity, index, outcome),
             Action::ListAutoscalers { remaining, then } => self.on_autoscalers(identity, remaining, then, outcome),
             Action::ListContents(live) => self.on_contents(&live, outcome),

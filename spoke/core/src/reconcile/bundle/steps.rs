@@ -3,7 +3,7 @@
 use proto_model::Identity;
 use proto_model::variant::Drift;
 
-use super::preflight;
+use super::{preflight, reclaim};
 use crate::limits;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::object::hook_run::Role;
@@ -56,6 +56,11 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
             let lacks_health = !all_healthy && target.stage.requires_healthy(&previous);
             bundle.waits_for_health |= may_apply && all_finished && lacks_health;
             may_apply &= all_finished && !lacks_health;
+        }
+        // The workload that this Service waits for is in a later stage, which must go ahead.
+        if object.routes_to_primary() && !inputs.is_revert && reclaim::awaits_pods(bundle) {
+            steps.extend(next_step(identity, object, false, inputs.drift, inputs.now, &mut bundle.timer));
+            continue;
         }
         // An operator who disables reconciliation of an object accepts that later stages proceed without it.
         let is_applied = object.is_applied() || object.is_reconcile_disabled() || object.is_idle_hook();

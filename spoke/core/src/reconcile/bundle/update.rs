@@ -46,6 +46,7 @@ impl BundleReconciler<'_> {
                 || self.bundles.has_autoscaler_for(identity)
                 || object.preflight.rejection.message.is_some()
                 || object.drops_replicas()
+                || object.pending_reclaim().is_some()
                 || kept_values::may_keep(&identity.kind) && !object.is_applied()
                 || object.target.as_ref().is_some_and(|target| !target.ignored.is_empty() || target.has_upgrade_path)
                 || object.target.as_ref().is_some_and(|target| target.delegation.is_some())
@@ -67,6 +68,9 @@ impl BundleReconciler<'_> {
         let has_dropped_version =
             self.object_mut(identity).is_some_and(|object| object.preflight.rejection.take_dropped_version());
         if self.check_crd_copy(identity, &live) || has_dropped_version && self.migrate_managed_fields(&live) {
+            return;
+        }
+        if mode != UpdateMode::Preflight && self.resume_reclaimed(identity, &live) {
             return;
         }
         if self.needs_autoscaler_check(identity, &live) {

@@ -8,6 +8,8 @@ use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::{order, progressive};
 use crate::port::Live;
+use crate::reconcile::bundle::chart_job::ChartJob;
+use crate::reconcile::bundle::reclaim::Reclaim;
 use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
 use crate::reconcile::release::EndpointCheck;
@@ -21,6 +23,10 @@ pub(in crate::reconcile) struct Readiness {
     pub(crate) endpoints_ready: bool,
     /// Set for a Rollout, Canary or Plan.
     pub(in crate::reconcile) cross_check: Option<Box<CrossCheck>>,
+    /// Set for a k3s HelmChart.
+    pub(in crate::reconcile) chart_job: Option<Box<ChartJob>>,
+    /// Set for an object whose Rollout or Canary has left the bundle.
+    pub(in crate::reconcile) reclaim: Option<Box<Reclaim>>,
     endpoint_wait_since: Option<u64>,
     /// When to stop waiting for a controller to write the first status.
     status_deadline: Option<u64>,
@@ -86,6 +92,7 @@ impl ObjectState {
             LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
             LiveState::Foreign => (Health::Degraded, ""),
             LiveState::Live(_) if let Some(found) = self.cross_checked() => (found.health, &found.message),
+            LiveState::Live(_) if let Some(found) = self.chart_health() => found,
             LiveState::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
                 (Health::Progressing, "is waiting for its controller to write a status")
             }

@@ -15,6 +15,28 @@ pub(super) fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) 
     Some(Assessment::progressing(format!("{actual} of {desired} {noun} {state}")))
 }
 
+/// An OpenShift DeploymentConfig. Its old Pods keep it Available during an update, and the condition Progressing describes
+/// the previous update until the deployer Pod exists.
+pub(super) fn deployment_config(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+    if let Some(lag) = generation_lag(object) {
+        return Some(lag);
+    }
+    // A test deployment is scaled to zero when it ends.
+    let desired = if object["spec"]["test"] == true { 0 } else { count(object, "/spec/replicas") };
+    let counts = [
+        ("updated", count(object, "/status/updatedReplicas")),
+        ("available", count(object, "/status/availableReplicas")),
+    ];
+    let shortfall = first_shortfall(desired, "replicas", &counts);
+    match conditions.get("Progressing") {
+        Some(progress) if progress.status == "False" => Some(Assessment::degraded(progress.describe())),
+        Some(progress) if progress.reason != "NewReplicationControllerAvailable" => {
+            shortfall.or_else(|| Some(Assessment::progressing(progress.describe())))
+        }
+        _ => shortfall,
+    }
+}
+
 /// An Argo CD Application: its own health, or the error that prevents Argo CD from computing it.
 pub(super) fn application(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     let health = text(object, "/status/health/status");

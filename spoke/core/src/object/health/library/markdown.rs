@@ -62,7 +62,7 @@ const BUILT_IN: &[[&str; 4]] = &[
 fn describe_custom(kind: &str) -> [&'static str; 3] {
     match kind {
         "Rollout" => [
-            "all replicas are updated and available, a canary has no old replicas, and the newest revision \
+            "all replicas are updated and available, a canary without `trafficRouting` has no old replicas, and the newest revision \
                  is stable",
             "it is aborted, condition InvalidSpec is True, condition Progressing has reason RolloutAborted or ProgressDeadlineExceeded, or phase is Degraded",
             "it is paused, and the newest revision is stable",
@@ -72,7 +72,16 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
             "`phase` is Failed otherwise",
             "",
         ],
-        "MachinePool" => ["`upToDateReplicas`, if present, covers all machines", "", ""],
+        "MachinePool" => [
+            "`upToDateReplicas`, if present, covers all machines, and `versions` has none older than the template's",
+            "",
+            "",
+        ],
+        "DeploymentConfig" => [
+            "all replicas are updated and available, and condition Progressing has reason NewReplicationControllerAvailable",
+            "condition Progressing is False",
+            "",
+        ],
         "Application" => [
             "`health` is Healthy",
             "`health` is Degraded, or not Healthy with a condition whose name ends in Error",

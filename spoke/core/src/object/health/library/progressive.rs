@@ -76,14 +76,17 @@ fn rollout_count(object: &Json) -> Option<Assessment> {
     let desired = number(object, "/spec/replicas").unwrap_or(1);
     let updated = count(object, "/status/updatedReplicas");
     let old = count(object, "/status/replicas") - updated;
-    let is_canary = object.pointer("/spec/strategy/canary").is_some();
+    // With traffic routing, as with blue-green, old Pods get no traffic and stay for `scaleDownDelaySeconds`.
+    let old_pods_serve =
+        object.pointer("/spec/strategy/canary").is_some_and(|canary| canary["trafficRouting"].is_null());
     first_shortfall(
         desired,
         "replicas",
         &[("updated", updated), ("available", count(object, "/status/availableReplicas"))],
     )
     .or_else(|| {
-        (is_canary && old > 0).then(|| Assessment::progressing(counted(old, "old replica") + " pending termination"))
+        (old_pods_serve && old > 0)
+            .then(|| Assessment::progressing(counted(old, "old replica") + " pending termination"))
     })
 }
 

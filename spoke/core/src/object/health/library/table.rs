@@ -13,7 +13,7 @@ use super::rule::{FailureCondition, RequiredCondition, Rule, WhenFalse};
 use data::{CLOUD_NATIVE_PG, STRIMZI};
 use delivery::{ARGO, CERT_MANAGER, FLAGGER, FLUX};
 use network::{GATEWAY, ISTIO, KNATIVE};
-use openshift::{OLM, ROUTES};
+use openshift::{DEPLOYMENT_CONFIGS, OLM, ROUTES};
 use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS, SEALED_SECRETS};
 use storage::{ELASTIC, ROOK, SNAPSHOTS};
 use upgrade::UPGRADES;
@@ -93,6 +93,7 @@ pub(super) const LIBRARY: &[Family] = &[
     Family { name: "Sealed Secrets", rows: SEALED_SECRETS },
     Family { name: "Operator Lifecycle Manager", rows: OLM },
     Family { name: "OpenShift Routes", rows: ROUTES },
+    Family { name: "OpenShift DeploymentConfigs", rows: DEPLOYMENT_CONFIGS },
     Family { name: "Rook", rows: ROOK },
     Family { name: "Elastic Cloud on Kubernetes", rows: ELASTIC },
     Family { name: "Flagger", rows: FLAGGER },

@@ -58,13 +58,23 @@ pub(super) fn machine_config_pool(object: &Json, _: &Conditions<'_>) -> Option<A
         .or_else(|| is_behind.then(|| Assessment::progressing("has not reached its new configuration yet")))
 }
 
-/// A pool stays Running while its machines are replaced. Only newer versions count them.
+/// A pool stays Running while its machines are replaced. `upToDateReplicas` ignores their version, so it shows only
+/// that some are being deleted.
 pub(super) fn machine_pool(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
-    generation_lag(object).or_else(|| {
+    generation_lag(object).or_else(|| outdated_nodes(object)).or_else(|| {
         let updated =
             number(object, "/status/upToDateReplicas").or(number(object, "/status/v1beta2/upToDateReplicas"))?;
         first_shortfall(count(object, "/status/replicas"), "machines", &[("up to date", updated)])
     })
+}
+
+/// Cluster API 1.14 lists the versions of a pool's kubelets. A managed pool may run a newer patch than it asked for.
+fn outdated_nodes(object: &Json) -> Option<Assessment> {
+    let wanted = Version::at(object, "/spec/template/spec/version")?;
+    let versions = object["status"]["versions"].as_array()?;
+    let old =
+        versions.iter().filter_map(|entry| Version::at(entry, "/version")).find(|found| found.is_before(wanted))?;
+    Some(Assessment::progressing(format!("is upgrading from {} to {}", old.text, wanted.text)))
 }
 
 pub(super) fn kubeadm_control_plane(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {

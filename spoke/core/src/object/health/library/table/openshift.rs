@@ -1,7 +1,7 @@
-//! Rules for the Operator Lifecycle Manager and OpenShift Routes.
+//! Rules for the Operator Lifecycle Manager, and OpenShift's Routes and DeploymentConfigs.
 
 use super::super::custom;
-use super::super::rule::{Parts, Phase, Rule};
+use super::super::rule::{Parts, PauseSignal, Phase, Rule};
 use super::{Row, degraded_if, must_be_true, with_rule};
 
 const INSTALL: Phase = Phase {
@@ -44,6 +44,12 @@ pub(super) const OLM: &[Row] = &[
         },
     ),
 ];
+
+pub(super) const DEPLOYMENT_CONFIGS: &[Row] = &[with_rule(
+    "apps.openshift.io",
+    &["DeploymentConfig"],
+    &Rule { paused: &[PauseSignal::Flag("/spec/paused")], custom: Some(custom::deployment_config), ..Rule::NONE },
+)];
 
 pub(super) const ROUTES: &[Row] = &[with_rule(
     "route.openshift.io",
