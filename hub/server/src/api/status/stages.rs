@@ -48,7 +48,7 @@ fn with_rollouts(caller: &Caller, store: &StatusStore, stages: Vec<wire::Stage>)
     }
     let bundles: Vec<String> = stages.iter().map(|stage| stage.bundle.clone()).collect();
     let summaries = rollouts::select(caller, store, &bundles, &Selector::default())?;
-    let now_millis = hub_views::status::fleet_time(caller.state.fleet(), store);
+    let now_millis = status::fleet_time(caller.state.fleet(), store);
     let mut by_name: BTreeMap<_, _> =
         summaries.iter().map(|summary| (summary.bundle.clone(), rollouts::to_wire(summary, now_millis))).collect();
     Ok(stages.into_iter().map(|stage| wire::Stage { rollout: by_name.remove(&stage.bundle), ..stage }).collect())
