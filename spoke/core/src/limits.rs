@@ -83,8 +83,30 @@ pub const SOAK_QUIET_READ_MILLIS: u64 = 30_000;
 pub const BASELINE_WAIT_MILLIS: u64 = 10_000;
 /// How long a Pod must have been starting before a release in order to count as already broken.
 pub const BASELINE_STARTING_SECS: u64 = 60;
-/// How long a release must be passing after a reboot or a lost node before a crash is its own again.
-pub const DISRUPTION_MILLIS: u64 = 120_000;
+/// A container that starts within this time after an outage may still fail for it: endpoints and DNS lag behind.
+pub const OUTAGE_SETTLE_SECS: u64 = 20;
+/// The same time after the spoke has started.
+pub const SPOKE_START_SETTLE_SECS: u64 = 120;
+/// The same time after a reboot, when systems that the spoke cannot see are starting too.
+pub const REBOOT_SETTLE_SECS: u64 = 300;
+/// The further time that a running Pod gets to be ready again.
+pub const OUTAGE_READINESS_SECS: u64 = 40;
+/// How long an outage is remembered if nothing is wrong.
+pub const OUTAGE_MEMORY_SECS_MIN: u64 = 120;
+/// How long it is remembered at most: it settles, the kubelet's longest back-off ends, and the container recovers.
+pub const OUTAGE_MEMORY_SECS_MAX: u64 = 900;
+/// Replaces [`POD_START_FAILURE_SECS`] while a Service has no ready Pod.
+pub const OUTAGE_START_FAILURE_SECS: u64 = 20;
+/// The shortest run that can end with exit code 0 by design.
+pub const PLANNED_RUN_SECS_MIN: u64 = 10;
+/// A release may shorten such runs by this factor.
+pub const PLANNED_RUN_FACTOR: u64 = 4;
+/// Pods of one StatefulSet or DaemonSet that are followed for evictions.
+pub const EVICTION_PODS_MAX: usize = 500;
+/// Interval between two reads of a changed CronJob's Jobs.
+pub const CRON_JOB_READ_MILLIS: u64 = 10_000;
+/// Hooks that are named after a rollback that has not reverted them.
+pub const UNREVERTED_HOOKS_MAX: usize = 3;
 /// How long the endpoints of a Service get to follow a change.
 pub const ENDPOINTS_SETTLE_MILLIS: u64 = 2_000;
 /// Interval between two reads of a Service's endpoints during a soak, or after it has lost them.

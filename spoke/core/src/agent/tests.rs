@@ -5,12 +5,14 @@ mod cluster;
 mod fake;
 mod log;
 
+mod applications;
 mod busy_loops;
 mod controllers;
 mod corruption;
 mod cut_off;
 mod dependents;
 mod drift;
+mod evidence;
 mod external_changes;
 mod health_checks;
 mod lasting_hooks;

@@ -20,6 +20,23 @@ pub struct Release {
     pub needs_baseline: bool,
     /// Its verdict has been `Passing`.
     pub has_passed: bool,
+    /// The hook Jobs and Pods that have run since the last proven release, oldest first. A rollback adds none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hooks_run: Vec<Identity>,
+    /// The last proven release has a rollback hook.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub can_revert_hooks: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub foreign_services: Vec<ForeignService>,
+}
+
+/// Another bundle's Service that had ready endpoints, and that selected a workload which the release changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignService {
+    pub identity: Identity,
+    /// Digest of its selector and ports.
+    pub routing: Digest,
+    pub served_ports: BTreeSet<String>,
 }
 
 /// One object before the release, and what the release did to it.
@@ -40,6 +57,35 @@ pub struct Baseline {
     /// For a Service that had ready endpoints, the names of their ports.
     #[serde(skip_serializing_if = "is_default")]
     pub served_ports: Option<BTreeSet<String>>,
+    /// It is new, and the release removes a workload that worked.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_successor: bool,
+    /// A rollback has found it paused by hand, and has yet to resume it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub must_resume: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub job_failure: Option<Box<JobFailure>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub cron_job: Option<Box<CronJobRuns>>,
+}
+
+/// Why a Job or hook Pod has failed. It is decided once, because the failure outlasts its cause.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobFailure {
+    Own,
+    /// This bundle was down.
+    Dependency(String),
+}
+
+/// The Jobs of a changed CronJob.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CronJobRuns {
+    /// Only Jobs that were created later count, in Unix seconds by the cluster's clock. `None` until they are read.
+    pub counted_after: Option<u64>,
+    /// The last Job before the release had failed.
+    pub was_failing: bool,
+    /// A Job that counts has finished.
+    pub has_run: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +96,9 @@ pub struct WorkloadBefore {
     /// Those of the last template that had Pods.
     pub images: BTreeSet<String>,
     pub had_pods: bool,
+    /// Set if its containers exited with 0 by design: the shortest of those runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub planned_run_secs: Option<u64>,
 }
 
 /// The way in which an object is broken.

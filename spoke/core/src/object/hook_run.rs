@@ -25,6 +25,21 @@ pub enum Role {
     Active(String),
 }
 
+/// A hook that runs a program, and so may change data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HookTask {
+    /// It is a `pre-rollback` or `post-rollback` hook.
+    pub reverts: bool,
+}
+
+impl HookTask {
+    pub(crate) fn of(kind: &GroupKind, manifest: &Json) -> Option<Self> {
+        let hook = runs_to_completion(kind).then(|| Hook::of(manifest))??;
+        let timing = hook.timing(Event::Rollback);
+        Some(Self { reverts: matches!(hook, Hook::Helm(_)) && (timing.pre || timing.post) })
+    }
+}
+
 impl HookRun {
     /// The start of a run. Stages order pre and post hooks within one phase, so a separate `Pre` phase is needed only where
     /// one object runs twice.

@@ -2,6 +2,7 @@
 //!
 //! A list is decoded straight into these types, so the rest of each Pod, including the values of its environment, is never kept.
 
+mod planned_exits;
 mod references;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+pub(crate) use planned_exits::PlannedExits;
 use references::{EnvSource, EnvVariable, Reference, Volume};
 
 /// One page of a Pod list.
@@ -93,11 +95,9 @@ impl Pod {
         matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
     }
 
-    /// Whether the kubelet evicted it for its own storage limits, and not for pressure on the node. Only the message
-    /// tells them apart.
+    /// Whether the kubelet evicted it for its own storage limits, and not for pressure on the node.
     pub(crate) fn has_exceeded_its_limits(&self) -> bool {
-        const MESSAGES: [&str; 3] = ["exceeds the limit", "exceeds the total limit", "exceeded its local ephemeral"];
-        self.status.reason == "Evicted" && MESSAGES.iter().any(|text| self.status.message.contains(text))
+        self.status.reason == "Evicted" && is_about_own_limits(&self.status.message)
     }
 
     pub(crate) fn is_terminating(&self) -> bool {
@@ -112,6 +112,12 @@ impl Pod {
     pub(crate) fn revision(&self) -> &str {
         self.metadata.labels.get(REVISION_LABEL).map_or("", String::as_str)
     }
+}
+
+/// Only its message tells an eviction for a Pod's own limits from one for pressure on the node.
+pub(crate) fn is_about_own_limits(eviction: &str) -> bool {
+    const MESSAGES: [&str; 3] = ["exceeds the limit", "exceeds the total limit", "exceeded its local ephemeral"];
+    MESSAGES.iter().any(|text| eviction.contains(text))
 }
 
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::GroupKind;
+use proto_model::{Digest, GroupKind};
 use serde_json::Value as Json;
 
 use super::order::has_ready_endpoint;
@@ -13,6 +13,8 @@ pub struct Service {
     selector: BTreeMap<String, String>,
     /// Their names. That of a single port may be empty.
     ports: BTreeSet<String>,
+    /// Digest of the selector and the whole ports.
+    pub(crate) routing: Digest,
 }
 
 impl Service {
@@ -20,7 +22,8 @@ impl Service {
     pub(crate) fn of(kind: &GroupKind, manifest: &Json) -> Option<Self> {
         let spec = manifest.get("spec").filter(|spec| kind.is("", "Service") && spec["type"] != "ExternalName")?;
         let selector: BTreeMap<String, String> = serde_json::from_value(spec["selector"].clone()).ok()?;
-        (!selector.is_empty()).then(|| Self { selector, ports: port_names(spec).collect() })
+        let routing = Digest::of_json(&serde_json::json!([spec["selector"], spec["ports"]]));
+        (!selector.is_empty()).then(|| Self { selector, routing, ports: port_names(spec).collect() })
     }
 
     pub(crate) fn selects(&self, labels: &BTreeMap<String, String>) -> bool {

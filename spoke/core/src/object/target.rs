@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use crate::age_keys::AgeKeys;
 use crate::ledger::pack::Content;
 use crate::object::encrypted::{self, Decryptor};
-use crate::object::hook_run::Role;
+use crate::object::hook_run::{HookTask, Role};
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
 use crate::object::progressive::{self, Delegation, Subject};
@@ -47,6 +47,7 @@ pub struct Target {
     pub endpoint_wait_millis: u64,
     /// Its role in the current hook run.
     pub role: Role,
+    pub hook_task: Option<HookTask>,
     /// An idle hook that is meant to stay in the cluster, and is recreated if it disappears.
     pub is_lasting_hook: bool,
     /// JSON pointers of the fields that its bundle ignores.
@@ -214,6 +215,7 @@ impl Target {
             index,
             endpoint_wait_millis: order::endpoint_wait_millis(manifest),
             role: Role::Ordinary,
+            hook_task: HookTask::of(&identity.kind, manifest),
             is_lasting_hook: false,
             ignored: Vec::new(),
             is_strict: false,

@@ -69,6 +69,8 @@ pub(super) struct Bundle {
     pub(super) report: Option<Report>,
     /// The values that dependents last saw for the conditions `installed`, `current` and `healthy`.
     pub(super) dependency_conditions: Option<(bool, bool, bool)>,
+    /// What dependents last saw of [`super::outages::is_down`].
+    pub(super) is_down: bool,
     /// Steps that were computed but did not fit within the request limit.
     pub(super) queued_steps: VecDeque<Step>,
     pub(super) timer: Timer,
@@ -315,6 +317,15 @@ impl Bundle {
     pub(super) fn has_kind(&self, kind: &GroupKind) -> bool {
         let first = Identity { kind: kind.clone(), namespace: String::new(), name: String::new() };
         self.objects.range(first..).next().is_some_and(|(identity, _)| identity.kind == *kind)
+    }
+
+    pub(super) fn of_kind(
+        &self,
+        api_version: &'static str,
+        kind: &'static str,
+    ) -> impl Iterator<Item = (&Identity, &ObjectState)> {
+        let first = Identity { kind: GroupKind::of(api_version, kind), namespace: String::new(), name: String::new() };
+        self.objects.range(&first..).take_while(move |(identity, _)| identity.kind == first.kind)
     }
 
     pub(super) fn has_requests_in_flight(&self) -> bool {

@@ -39,6 +39,28 @@ pub(super) fn enqueue_dependents(queue: &mut WorkQueue, store: &LedgerStore, nam
     }
 }
 
+/// The bundles that `name` depends on, directly or through others.
+pub(super) fn transitive<'a>(store: &'a LedgerStore, name: &str) -> BTreeSet<&'a str> {
+    let direct = |name: &str| store.settings(name).into_iter().flat_map(|settings| &settings.depends_on);
+    let mut found = BTreeSet::new();
+    let mut stack: Vec<&Dependency> = direct(name).collect();
+    while let Some(next) = stack.pop() {
+        if next.bundle != name && found.insert(next.bundle.as_str()) {
+            stack.extend(direct(&next.bundle));
+        }
+    }
+    found
+}
+
+pub(super) fn down(bundles: &Bundles, store: &LedgerStore, name: &str) -> Vec<String> {
+    let is_down = |other: &&str| bundles.get(*other).is_some_and(|bundle| bundle.is_down);
+    transitive(store, name).into_iter().filter(is_down).map(str::to_owned).collect()
+}
+
+pub(super) fn enqueue_transitive_dependents(queue: &mut WorkQueue, store: &LedgerStore, name: &str) {
+    queue.push_all(store.contents().keys().filter(|other| transitive(store, other).contains(name)));
+}
+
 /// Copies the dependencies of newly removed bundles into their inventories, because the commit drops their content.
 pub(super) fn record_for_removal(
     bundles: &mut Bundles,

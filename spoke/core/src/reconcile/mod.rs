@@ -4,10 +4,14 @@
 
 mod bundle;
 mod bundle_state;
+mod cron_jobs;
 mod cross_checks;
 mod dependencies;
 mod discovery;
 mod drift;
+mod exposure;
+mod foreign_services;
+mod hook_effects;
 mod inspect;
 mod inventories;
 mod leftovers;
@@ -17,6 +21,7 @@ mod manifest;
 mod nodes;
 mod object_list;
 mod object_state;
+mod outages;
 mod ownership;
 mod permit;
 mod pod_monitor;
@@ -27,6 +32,7 @@ mod report;
 mod request;
 mod scheduler;
 mod strays;
+mod untried;
 mod verdict;
 mod watches;
 
@@ -95,7 +101,7 @@ impl Backend for Reconciler {
     /// Starts over from the stored inventories. Only the diff policy is kept; responses to earlier requests will be ignored.
     fn on_ledger_loaded(
         &mut self,
-        Loaded { store, inventories, records, now }: Loaded<'_>,
+        Loaded { store, inventories, records, .. }: Loaded<'_>,
     ) -> Result<(), UnreadableRecord> {
         let (ledger, mut bundles) = (store.ledger(), Bundles::default());
         bundles.extend(inventories.into_iter().map(|(name, inventory)| (name, Bundle::from_inventory(inventory))));
@@ -104,7 +110,7 @@ impl Backend for Reconciler {
         }
         for (name, bundle) in bundles.iter_mut() {
             if let Some(bytes) = records.get(&ReleaseRecord::key(name)) {
-                bundle.load_release(bytes, now.mono_millis);
+                bundle.load_release(bytes);
             }
         }
         let (discovery, live_diff) = (Discovery::from_inventories(&bundles), LiveDiff::new(self.live_diff.policy()));
@@ -242,6 +248,9 @@ impl Backend for Reconciler {
             }
             Request::Endpoints { bundle, identity, release } => {
                 self.bundle(env, &bundle).on_service_endpoints(&identity, release, outcome)
+            }
+            Request::Jobs { bundle, identity, desired_digest, scan } => {
+                self.bundle(env, &bundle).on_jobs(identity, desired_digest, scan, outcome)
             }
             Request::Users { bundle, search } => self.bundle(env, &bundle).on_users(search, outcome),
             Request::Object { bundle, identity, action } => {

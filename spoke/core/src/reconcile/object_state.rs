@@ -1,5 +1,6 @@
 //! The desired, recorded and observed state of one object, and the status that follows from them.
 
+mod blame;
 mod preflight;
 mod readiness;
 mod requests;

@@ -1,6 +1,6 @@
 //! Decides when to read a workload's Pods, and what they mean for its health.
 //!
-//! Pods are read only while their workload is not Healthy, or while a rollout soaks its new template.
+//! Pods are read only while their workload is not Healthy, or while a rollout updates it and soaks its new template.
 //! A finding replaces the workload's message, and makes it
 //! Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
 //! database, a Secret or a node.
@@ -11,9 +11,10 @@
 use proto_model::report::truncate_message;
 use proto_model::{Digest, Health, ProblemReason};
 
+use super::exposure::Exposure;
 use crate::effect::Now;
 use crate::limits;
-use crate::object::health::pods::{Cause, Finding, PodFacts, Revision};
+use crate::object::health::pods::{Cause, Evictions, Finding, PodFacts, Revision};
 use crate::object::health::{Assessment, Workload};
 
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub(super) struct PodMonitor {
     /// It worked before the current release was assigned.
     ran_before: bool,
     pub(super) is_reading: bool,
+    /// A rollout has brought a release since the last read.
+    pub(super) is_stale: bool,
     subject: Digest,
     state: SubjectState,
 }
@@ -40,6 +43,11 @@ struct SubjectState {
     pods: Pods,
     facts: PodFacts,
     job: JobProgress,
+    evictions: Evictions,
+    /// The shortest run that has ended by design.
+    planned_run_secs: Option<u64>,
+    /// It lacks ready Pods only because of such exits.
+    is_between_runs: bool,
     /// Why the API server refused to delete a stuck Pod.
     deletion_refusal: Option<String>,
     diagnosis: Option<Diagnosis>,
@@ -86,11 +94,19 @@ pub(super) enum ReadResult {
     Failed { retry_after_millis: Option<u64> },
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct MonitorInputs<'a> {
     pub(super) workload: &'a Workload,
     pub(super) assessment: &'a Assessment,
     /// An earlier process saw the bundle Healthy and tracked this object.
     pub(super) was_installed: bool,
+    /// The release's record says that it, or a workload that it replaces, worked before.
+    pub(super) has_predecessor: bool,
+    /// Its release has passed, and no rollout watches it.
+    pub(super) is_established: bool,
+    /// Someone has paused it after Pods of its template were created.
+    pub(super) runs_behind_pause: bool,
+    pub(super) exposure: Exposure,
     pub(super) replaces_stuck_pods: bool,
     pub(super) is_soaking: bool,
     pub(super) now: Now,
@@ -108,6 +124,30 @@ impl PodMonitor {
 
     pub(super) fn facts(&self) -> &PodFacts {
         &self.state.facts
+    }
+
+    pub(super) fn evictions(&mut self) -> &mut Evictions {
+        &mut self.state.evictions
+    }
+
+    pub(super) fn cannot_count_evictions(&self) -> bool {
+        self.state.evictions.is_forbidden
+    }
+
+    pub(super) fn planned_run_secs(&self) -> Option<u64> {
+        self.state.planned_run_secs
+    }
+
+    pub(super) fn is_between_runs(&self) -> bool {
+        self.state.is_between_runs
+    }
+
+    pub(super) fn ran_before(&self) -> bool {
+        self.ran_before
+    }
+
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.finding().map(|finding| finding.cause)
     }
 
     pub(super) fn has_read(&self) -> bool {
@@ -147,9 +187,27 @@ impl PodMonitor {
 
     /// Recomputes the diagnosis. Returns when the Pods are to be read next.
     pub(super) fn update(&mut self, inputs: &MonitorInputs<'_>) -> Option<u64> {
+        if !inputs.runs_behind_pause || !inputs.workload.is_unfinished() {
+            return self.diagnose(inputs);
+        }
+        // A paused Deployment's own status is always Healthy. Only a failure of its Pods says more than the pause.
+        let due_at = self.diagnose(&MonitorInputs { assessment: &Assessment::progressing("is paused"), ..*inputs });
+        let is_degraded = self.state.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.health == Health::Degraded);
+        let is_failing = match self.cause() {
+            Some(Cause::CrashLoop { .. }) => true,
+            Some(Cause::ImagePull | Cause::Config) => is_degraded,
+            _ => self.state.facts.has_lost_readiness && inputs.workload.is_down(),
+        };
+        let diagnosis = self.state.diagnosis.take().filter(|_| is_failing);
+        self.state.diagnosis = diagnosis.map(|diagnosis| Diagnosis { overrides_healthy: true, ..diagnosis });
+        due_at
+    }
+
+    fn diagnose(&mut self, inputs: &MonitorInputs<'_>) -> Option<u64> {
         let MonitorInputs { workload, assessment, now, .. } = *inputs;
         let now = now.mono_millis;
         let was_healthy = self.record_proof(workload, now);
+        self.ran_before |= inputs.has_predecessor || inputs.is_established && self.is_proven;
         if std::mem::replace(&mut self.subject, workload.subject) != workload.subject {
             self.state = SubjectState::default();
         }
@@ -159,7 +217,9 @@ impl PodMonitor {
         // The limit ends the wait if Pods can no longer be read, or if a node's clock is ahead.
         let has_recovered =
             is_healthy && !inputs.is_soaking && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000;
-        let may_relapse = !(workload.is_job() || workload.is_idle || has_recovered);
+        let is_idle = workload.is_idle && !inputs.runs_behind_pause;
+        let may_relapse = !(workload.is_job() || is_idle || has_recovered);
+        self.state.is_between_runs = !is_healthy && self.state.awaits_planned_restart(workload, unchanged_millis);
         if is_healthy && !(is_crashing && may_relapse) {
             (self.state.diagnosis, self.state.read_due_at) = (None, None);
             if !matches!(self.state.pods, Pods::Forbidden(_)) {
@@ -190,6 +250,8 @@ impl PodMonitor {
         let is_degraded = self.state.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.health == Health::Degraded);
         let delay = match result {
             ReadResult::Found { finding, facts, pages } => {
+                self.state.planned_run_secs =
+                    self.state.planned_run_secs.into_iter().chain(facts.planned_run_secs).min();
                 self.state.facts = facts;
                 self.state.record_finding(finding, had_failed);
                 if is_degraded || pages > 1 { limits::POD_READ_SLOW_MILLIS } else { limits::POD_READ_MILLIS }
@@ -202,6 +264,7 @@ impl PodMonitor {
                 retry_after_millis.unwrap_or(0).clamp(limits::POD_READ_SLOW_MILLIS, limits::RETRY_AFTER_MILLIS_MAX)
             }
         };
+        self.is_stale = false;
         if had_failed {
             self.state.job = JobProgress::Explained;
         }
@@ -228,6 +291,12 @@ impl PodMonitor {
             // `drover wait` ends at the first Degraded report, so that report must have the exit code.
             return Some(Diagnosis { reason: None, ..own(Health::Progressing, "has failed; reading its Pods".into()) });
         }
+        if self.state.is_between_runs {
+            return Some(match inputs.exposure {
+                Exposure::Unselected => Diagnosis { reason: None, ..own(Health::Healthy, String::new()) },
+                _ => own(Health::Progressing, "has exited with code 0, and is waiting for its restart".into()),
+            });
+        }
         let finding = match &self.state.pods {
             Pods::Unread => return None,
             Pods::Forbidden(permission) => {
@@ -247,7 +316,11 @@ impl PodMonitor {
         let is_degraded = is_stalled || assessment.health == Health::Degraded;
         let cannot_create_pods = assessment.reason == Some(ProblemReason::ReplicaFailure);
         let Some(finding) = finding.filter(|finding| !(cannot_create_pods && finding.cause.is_routine())) else {
-            return is_stalled.then(|| own(Health::Degraded, assessment.message.clone()));
+            let is_outage = cannot_create_pods
+                && self.ran_before
+                && inputs.exposure == Exposure::Unserved
+                && unchanged_millis >= limits::OUTAGE_START_FAILURE_SECS * 1_000;
+            return (is_stalled || is_outage).then(|| own(Health::Degraded, assessment.message.clone()));
         };
         if workload.is_failed_job() {
             return Some(own(
@@ -284,13 +357,17 @@ impl PodMonitor {
 /// Whether the trouble is unlikely to pass by itself.
 fn is_lasting(finding: &Finding, inputs: &MonitorInputs<'_>, has_worked: bool) -> bool {
     let secs = finding.since.map_or(0, |since| (inputs.now.unix_millis / 1_000).saturating_sub(since));
+    let start_failure_secs = match inputs.exposure {
+        Exposure::Unserved => limits::OUTAGE_START_FAILURE_SECS,
+        Exposure::Unselected | Exposure::Served => limits::POD_START_FAILURE_SECS,
+    };
     match finding.cause {
         Cause::Evicted | Cause::Exited { .. } => false,
         // A Job's init container may rightly take long.
         Cause::Starting if inputs.workload.is_job() => false,
         Cause::Stuck => !inputs.replaces_stuck_pods,
         Cause::CrashLoop { .. } if has_worked => true,
-        Cause::ImagePull | Cause::Config if has_worked && secs >= limits::POD_START_FAILURE_SECS => true,
+        Cause::ImagePull | Cause::Config if has_worked && secs >= start_failure_secs => true,
         _ => secs >= inputs.workload.deadline_secs,
     }
 }
@@ -307,6 +384,17 @@ impl SubjectState {
                 0
             }
         }
+    }
+
+    fn awaits_planned_restart(&self, workload: &Workload, unchanged_millis: u64) -> bool {
+        let has_all_pods = workload.pods.outdated == 0 && workload.pods.updated >= workload.pods.desired;
+        let is_planned = match self.pods {
+            // Otherwise each exit would interrupt the verdict until the read returns.
+            Pods::Unread => self.planned_run_secs.is_some() && unchanged_millis < limits::POD_READ_MILLIS,
+            Pods::Read(None) => self.facts.planned_run_secs.is_some(),
+            Pods::Read(Some(_)) | Pods::Forbidden(_) => false,
+        };
+        is_planned && workload.is_observed && has_all_pods
     }
 
     fn next_soak_read(&self, unchanged_millis: u64) -> u64 {

@@ -4,13 +4,18 @@
 //! only `web`, then `worker` is not "already broken" for release 3, which would carry the fault to the next wave. A rollback
 //! keeps the baseline too, because that is what it has to restore.
 
+use std::collections::BTreeSet;
+
 use proto_model::Digest;
 use proto_model::hook::Event;
 use proto_model::stored::is_default;
 use proto_model::verdict::RolloutNotice;
 
 use super::bundle_state::Bundle;
+use super::foreign_services::ForeignServices;
+use super::hook_effects;
 use super::object_state::{Loss, ObjectState, Standing};
+use super::outages::Outages;
 use crate::effect::Now;
 use crate::ledger::release::{Baseline, Release, ReleaseRecord, WorkloadBefore};
 use crate::limits;
@@ -21,9 +26,10 @@ use crate::port::Write;
 pub(super) struct ReleaseTracker {
     pub(super) state: Release,
     pub(super) is_soaking: bool,
-    /// Set after a reboot, or after a workload that had run was down for no fault of its own. Others may crash until it is
-    /// back. Holds the last time at which anything was still down.
-    pub(super) disrupted_at: Option<u64>,
+    pub(super) outages: Outages,
+    pub(super) foreign_services: ForeignServices,
+    /// No paused Deployment is resumed before this time, after an attempt has failed.
+    pub(super) resume_due_at: u64,
     baseline_deadline: Option<u64>,
     /// Digest of the record in the ledger.
     stored: Option<Digest>,
@@ -40,8 +46,16 @@ pub(crate) struct EndpointCheck {
     pub(super) is_forbidden: bool,
 }
 
+impl EndpointCheck {
+    pub(super) fn new(release: &Release, now: u64) -> Self {
+        let due_at = Some(if release.needs_baseline { now } else { now + limits::ENDPOINTS_SETTLE_MILLIS });
+        // A release that has passed goes on passing until a read says otherwise.
+        Self { due_at, has_result: release.has_passed, ..Self::default() }
+    }
+}
+
 impl Bundle {
-    pub(super) fn load_release(&mut self, bytes: &[u8], now: u64) {
+    pub(super) fn load_release(&mut self, bytes: &[u8]) {
         self.release.stored = Some(Digest::of(bytes));
         let Some(record) = ReleaseRecord::decode(bytes) else { return };
         for (identity, baseline) in record.objects {
@@ -49,8 +63,9 @@ impl Bundle {
                 object.baseline = baseline;
             }
         }
-        // The spoke may have restarted because the whole site did.
-        self.release.disrupted_at = record.release.has_passed.then_some(now);
+        if record.release.has_passed {
+            self.release.outages.on_spoke_start();
+        }
         self.release.state = record.release;
     }
 
@@ -62,6 +77,7 @@ impl Bundle {
             write.deletes.extend(self.release.stored.take().map(|_| ReleaseRecord::key(name)));
         } else if self.release.stored.is_some()
             || self.release.state.rollback.is_some()
+            || self.has_hook_results()
             || self.objects.values().any(has_content)
         {
             let objects = self.objects.iter().filter(|(_, object)| !is_default(&object.baseline));
@@ -74,13 +90,19 @@ impl Bundle {
         }
     }
 
+    /// A first installation has nothing to be rolled back to.
+    fn has_hook_results(&self) -> bool {
+        let is_upgrade = self.hooks.run.as_ref().is_some_and(|run| run.event == Some(Event::Upgrade));
+        is_upgrade && !self.release.state.hooks_run.is_empty()
+    }
+
     /// Call it if the ledger may lack the last record.
     pub(super) fn distrust_stored_release(&mut self) {
         self.release.stored = self.release.stored.map(|_| Digest::default());
     }
 
     fn mark_release_unsaved(&mut self, now: u64) {
-        if self.release.stored.is_some() {
+        if self.release.stored.is_some() || self.has_hook_results() {
             self.mark_unsaved(now);
         }
     }
@@ -100,18 +122,35 @@ impl Bundle {
         let is_fresh =
             self.installed && rollback.is_none() && follows_proven && (was_applied || previous.rollback.is_none());
         let needs_baseline = !is_under_way && (is_fresh || previous.needs_baseline);
-        self.release.state = Release { id, rollback, needs_baseline, has_passed: false };
-        (self.release.baseline_deadline, self.release.disrupted_at) = (None, None);
+        let mut next = Release { id, rollback, needs_baseline, has_passed: false, ..previous.clone() };
+        if is_under_way || rollback.is_none() && (follows_proven || previous.rollback.is_some()) {
+            next.hooks_run.clear();
+            next.can_revert_hooks = hook_effects::has_rollback_hook(self);
+        }
+        let checks = std::mem::take(&mut self.release.foreign_services);
+        next.foreign_services
+            .retain(|service| !is_under_way && (!needs_baseline || checks.has_lost(&service.identity)));
+        self.release.state = next;
+        self.release.baseline_deadline = None;
+        self.release.outages.on_new_release();
         for object in self.objects.values_mut() {
             let is_healthy = object.is_healthy();
             let is_unserved = object.readiness.loss.take().is_some() || !previous.has_passed;
             object.readiness.endpoints = None;
+            object.readiness.exposure = None;
+            if let Some(monitor) = &mut object.readiness.pods {
+                monitor.is_stale = notice.is_some_and(|notice| notice.is_soaking);
+            }
             let baseline = &mut object.baseline;
+            baseline.must_resume &= rollback.is_some();
             baseline.symptom.take_if(|_| is_healthy);
             if is_under_way {
                 *baseline = Baseline::default();
             } else if needs_baseline {
                 baseline.is_changed = false;
+                baseline.is_successor = false;
+                baseline.cron_job = None;
+                object.readiness.cron_job = None;
                 // Otherwise the release after a failed one could leave the Service down, and pass.
                 baseline.served_ports.take_if(|_| !is_unserved);
             }
@@ -148,7 +187,9 @@ impl Bundle {
         }
         let now = time.mono_millis;
         let deadline = *self.release.baseline_deadline.get_or_insert(now + limits::BASELINE_WAIT_MILLIS);
-        if now < deadline && self.objects.iter().any(|(identity, object)| is_being_read(identity, object)) {
+        let is_reading = self.release.foreign_services.is_unchecked()
+            || self.objects.iter().any(|(identity, object)| is_being_read(identity, object));
+        if now < deadline && is_reading {
             self.timer.wake_at(deadline);
             return false;
         }
@@ -159,6 +200,7 @@ impl Bundle {
             }
             object.readiness.endpoints.take_if(|check| !check.is_forbidden);
         }
+        self.release.foreign_services = ForeignServices::default();
         self.follow_renamed_service();
         self.release.state.needs_baseline = false;
         self.mark_release_unsaved(now);
@@ -181,15 +223,33 @@ impl Bundle {
         }
     }
 
+    /// New workloads succeed a working one that the release removes from their namespace. Their kinds may be discovered
+    /// only after the baseline is taken.
+    fn follow_replaced_workloads(&mut self) {
+        let removed = self.objects.iter().filter(|(_, object)| {
+            object.awaits_pruning() && object.lasting_workload().is_some_and(|workload| workload.pods.ready > 0)
+        });
+        let namespaces: BTreeSet<String> = removed.map(|(identity, _)| identity.namespace.clone()).collect();
+        for (identity, object) in self.objects.iter_mut().filter(|(identity, _)| identity.kind.group == "apps") {
+            object.baseline.is_successor |= !object.exists() && namespaces.contains(&identity.namespace);
+        }
+    }
+
     /// Notes what the release has changed and what has run. Call it after the health of the workloads was updated.
     pub(super) fn observe_release(&mut self, now: u64) {
         let Release { has_passed, needs_baseline, rollback, .. } = self.release.state;
         let is_judging = self.is_judging();
-        let (mut is_disrupted, mut is_down) = (false, false);
+        if self.is_pruning && rollback.is_none() {
+            self.follow_replaced_workloads();
+        }
+        let mut is_changed = false;
         for object in self.objects.values_mut().filter(|object| object.target.is_some()) {
             if !object.is_applied() {
                 object.baseline.is_changed |= !object.is_idle_hook();
                 object.baseline.is_unreverted = false;
+                object.baseline.must_resume = rollback.is_some() && object.manually_paused().is_some();
+                object.baseline.cron_job.iter_mut().for_each(|runs| runs.restart());
+                object.readiness.cron_job = None;
                 continue;
             }
             if object.workload().is_some() && (is_judging || object.readiness.loss.is_some()) {
@@ -201,21 +261,20 @@ impl Bundle {
                 && object.has_new_template()
                 && object.is_scaled_to_zero_by_hand();
             object.readiness.has_run |= has_passed || object.is_healthy() && !object.readiness.is_stopped_by_hand;
-            is_disrupted |= is_interrupted(object);
-            is_down |= matches!(object.standing(), Standing::Waits | Standing::Fails);
+            is_changed |= forget_repaired_symptom(object, is_judging, now);
         }
-        let disrupted_at = &mut self.release.disrupted_at;
-        let is_recent = disrupted_at.is_some_and(|at| now < at + limits::DISRUPTION_MILLIS);
-        if is_disrupted || is_recent && is_down {
-            *disrupted_at = Some(now);
-        } else if !is_recent {
-            *disrupted_at = None;
+        if hook_effects::record(self) || is_changed {
+            self.mark_release_unsaved(now);
         }
     }
 
     /// Whether a new loss of endpoints or nodes is still the release's doing.
     pub(super) fn is_judging(&self) -> bool {
         self.release.is_soaking || !self.release.state.has_passed
+    }
+
+    pub(super) fn only_removes(&self) -> bool {
+        self.targets().all(|(_, object)| !object.baseline.is_changed)
     }
 
     pub(super) fn record_pass(&mut self, now: u64) {
@@ -241,6 +300,7 @@ fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool
         .pods()
         .is_some_and(|(workload, monitor)| workload.is_observed && !monitor.has_read() && !object.is_healthy());
     is_unobserved
+        || object.needs_read_before_update()
         || has_unread_pods && object.target.is_some() && !object.is_paused_by_hand()
         || object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result)
 }
@@ -248,7 +308,10 @@ fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool
 fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
     let workload = object.workload()?;
     let earlier = object.baseline.workload.as_ref().filter(|_| workload.pods.updated == 0);
+    let planned_run_secs = object.pods().and_then(|(_, monitor)| monitor.planned_run_secs());
     Some(Box::new(WorkloadBefore {
+        // Young Pods have not exited yet.
+        planned_run_secs: planned_run_secs.or_else(|| object.baseline.workload.as_ref()?.planned_run_secs),
         subject: workload.subject,
         placement: workload.template.placement,
         images: earlier.map_or(&workload.template.images, |earlier| &earlier.images).clone(),
@@ -256,10 +319,11 @@ fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
     }))
 }
 
-fn is_interrupted(object: &ObjectState) -> bool {
-    let Some((workload, monitor)) = object.pods().filter(|_| object.baseline.symptom.is_none()) else { return false };
-    let is_replacing_pods =
-        monitor.finding().is_some_and(|finding| finding.cause.is_routine()) && !monitor.facts().has_lost_readiness;
-    let is_down = object.readiness.has_run && workload.lacks_ready_pods && workload.pods.ready == 0;
-    monitor.facts().was_rebooted || is_down && is_replacing_pods
+/// After its rollout, an object that has stayed Healthy is no longer "already broken" when it breaks again.
+fn forget_repaired_symptom(object: &mut ObjectState, is_judging: bool, now: u64) -> bool {
+    let has_lasted = object.readiness.repaired_at.is_some_and(|at| now >= at + limits::CRASH_RECOVERY_SECS_MAX * 1_000);
+    let is_forgotten = object.baseline.symptom.take_if(|_| has_lasted && !is_judging).is_some();
+    let is_repaired = object.baseline.symptom.is_some() && object.is_healthy();
+    object.readiness.repaired_at = is_repaired.then(|| object.readiness.repaired_at.unwrap_or(now));
+    is_forgotten
 }

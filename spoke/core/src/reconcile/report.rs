@@ -9,7 +9,7 @@ use super::nodes::NodeMonitor;
 use super::object_state::ObjectState;
 use super::queue::WorkQueue;
 use super::watches::Watches;
-use super::{dependencies, verdict};
+use super::{dependencies, outages, verdict};
 use crate::backend::Env;
 use crate::ledger::suspension::Origin;
 use crate::ledger_store::LedgerStore;
@@ -57,6 +57,10 @@ pub(super) fn refresh(
     let conditions = (bundle.installed, is_current, bundle.is_healthy());
     if bundle.dependency_conditions.replace(conditions) != Some(conditions) {
         dependencies::enqueue_dependents(queue, env.store, name);
+    }
+    let is_down = entry.assignment().is_some() && outages::is_down(bundle);
+    if std::mem::replace(&mut bundle.is_down, is_down) != is_down {
+        dependencies::enqueue_transitive_dependents(queue, env.store, name);
     }
     let mut report = Report {
         bundle: name.to_owned(),
@@ -129,7 +133,13 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
     problems.extend(prune_problems(bundle));
     let (is_unplanned, is_pruning) = (!bundle.is_fully_planned(), bundle.is_pruning || bundle.has_pending_hook_phase());
     let mut summary = report::summarize(&objects, BundleConditions { problems, is_unplanned, is_pruning });
-    if bundle.release.disrupted_at.is_some() || bundle.release.state.needs_baseline {
+    if bundle.release.foreign_services.has_loss() {
+        let (problems, more) =
+            report::cap(bundle.release.foreign_services.problems().chain(summary.problems).collect());
+        summary =
+            Summary { health: Health::Degraded, problems, problems_more: summary.problems_more + more, ..summary };
+    }
+    if bundle.release.state.needs_baseline {
         summary.problems.iter_mut().for_each(|problem| problem.is_crashing_update = false);
     }
     for (identity, object) in bundle.targets().filter(|(_, object)| object.has_only_manual_drift()) {

@@ -47,6 +47,13 @@ pub(super) enum Request {
         identity: Identity,
         release: Digest,
     },
+    /// A page of the Jobs in a CronJob's namespace.
+    Jobs {
+        bundle: String,
+        identity: Identity,
+        desired_digest: Digest,
+        scan: super::cron_jobs::JobScan,
+    },
     /// A page of the Pods that may need obsolete objects.
     Users {
         bundle: String,
@@ -66,6 +73,11 @@ pub(super) struct PodRead {
 pub(super) enum PodStep {
     ListRevisions(GroupKind),
     ListPods(Box<PodScan>),
+    /// Lists the Events that say why Pods have gone since the last scan.
+    ListEvictions {
+        scan: Box<PodScan>,
+        pages: usize,
+    },
     /// Deletes the stuck Pod with this name.
     Delete(String),
 }
@@ -118,6 +130,8 @@ pub(super) enum Action {
     MigrateManagedFields,
     AddOwnerMarks,
     RemoveOwnerMarks,
+    /// Ends the pause of a Deployment.
+    Unpause,
     Delete,
 }
 
@@ -187,6 +201,7 @@ impl Request {
             | Self::Diff(Comparison { bundle, .. })
             | Self::Pods { bundle, .. }
             | Self::Endpoints { bundle, .. }
+            | Self::Jobs { bundle, .. }
             | Self::Users { bundle, .. }
             | Self::Object { bundle, .. } => Some(bundle),
         }

@@ -7,9 +7,13 @@ use proto_model::verdict::{IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus, Verdict};
 use proto_model::{Health, Identity, Sync};
 
 use super::bundle_state::Bundle;
+use super::hook_effects;
 use super::leftovers::Leftover;
 use super::nodes::NodeMonitor;
 use super::object_state::{ObjectState, Obstacle, Standing};
+use super::outages::Outage;
+use super::untried::{UntriedChanges, is_delegated};
+use crate::ledger::release::JobFailure;
 use crate::object::health;
 use crate::object::health::pods::Cause;
 use crate::object::hook_run::Role;
@@ -31,15 +35,16 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
         .iter()
         .filter_map(|(identity, object, standing)| Some((*identity, describe(object, *standing, verdict)?)));
     let leftovers = bundle.objects.iter().filter_map(|(identity, object)| Some((identity, describe_leftover(object)?)));
-    let restarts_nothing = restarts_nothing(bundle);
+    let untried = bundle.release.state.rollback.is_none().then(|| UntriedChanges::of(bundle));
     let gaps = bundle.targets().filter_map(|(identity, object)| {
-        let untried = || {
-            untried_by_design(identity, object, restarts_nothing).filter(|_| bundle.release.state.rollback.is_none())
-        };
-        Some((identity, missing_permission(object, nodes).or_else(|| untried().map(str::to_owned))?))
+        Some((identity, missing_permission(object, nodes).or_else(|| untried.as_ref()?.note(identity, object))?))
     });
     let strays = bundle.strays.keys().map(|identity| (identity, STRAY.to_owned()));
-    let notes = serving.into_iter().chain(causes).chain(leftovers).chain(strays).chain(gaps).take(NOTES_MAX);
+    let mut others = serving.into_iter().chain(causes).chain(leftovers).chain(strays).chain(gaps);
+    let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
+    let notes = obstacle.into_iter().chain(hook_effects::notes(bundle)).chain(others).take(NOTES_MAX);
+    let is_own_fault = bundle.release.foreign_services.has_loss()
+        || troubled.iter().any(|(_, object, standing)| *standing == Standing::Fails && object.is_own_fault());
 
     // Without its Pods, an eviction looks like a crash.
     let is_blind = troubled.iter().any(|(_, object, _)| {
@@ -56,7 +61,9 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
             .values()
             .any(|object| matches!(object.leftover, Some(Leftover::InUse(_)))),
         has_kept_objects: bundle.objects.values().any(|object| object.leftover == Some(Leftover::Kept)),
-        ..ReleaseStatus::default()
+        has_failed_hook: verdict == Verdict::Failing && hook_effects::has_failed_hook(bundle),
+        has_unreverted_hook: hook_effects::would_stay_unreverted(bundle),
+        is_own_fault: verdict == Verdict::Failing && is_own_fault,
     }
 }
 
@@ -67,8 +74,8 @@ fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict
     if bundle.release.state.needs_baseline {
         return Verdict::Pending;
     }
-    if troubled.contains(&Standing::Fails) {
-        return if bundle.release.disrupted_at.is_some() { Verdict::Pending } else { Verdict::Failing };
+    if troubled.contains(&Standing::Fails) || bundle.release.foreign_services.has_loss() {
+        return Verdict::Failing;
     }
     if troubled.contains(&Standing::Waits)
         || summary.health == Health::Unknown
@@ -84,7 +91,7 @@ fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict
     if troubled.iter().any(|standing| matches!(standing, Standing::Untried(_))) {
         return Verdict::NoEvidence;
     }
-    if summary.sync != Sync::Applied {
+    if summary.sync != Sync::Applied || bundle.release.foreign_services.is_unchecked() {
         return Verdict::Pending;
     }
     // A change that no object has tried, such as a ConfigMap's, may be meant for the broken one.
@@ -122,6 +129,11 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
         Standing::Works if verdict == Verdict::NoEvidence => {
             return Some(format!("must be Healthy before the rest is applied: {message}"));
         }
+        Standing::Waits if let Some(Outage::Dependency(name)) = object.readiness.excuse.as_deref() => {
+            return Some(format!(
+                "is not judged until it has had time to recover from an outage of the dependency {name}"
+            ));
+        }
         Standing::Works | Standing::Waits | Standing::Fails => return None,
     };
     Some(match obstacle {
@@ -132,6 +144,11 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
         }
         Obstacle::AlreadyBroken => {
             format!("was already broken before the release ({message}); repair it in the cluster or in Git")
+        }
+        Obstacle::Dependency => {
+            let Some(JobFailure::Dependency(name)) = object.baseline.job_failure.as_deref() else { return None };
+            let way_out = if object.exists() { "delete it" } else { "change it in Git" };
+            format!("failed while the dependency {name} was down; once that is back, {way_out} to run it again")
         }
         Obstacle::Node if is_on_lost_node => format!("{message}; bring the node back, or delete it"),
         Obstacle::Node => match pods.and_then(|monitor| monitor.facts().unusable_node.as_ref()) {
@@ -147,7 +164,10 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
 fn serving_leftover(bundle: &Bundle) -> Option<(&Identity, String)> {
     let mut kept = bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::Kept));
     kept.find_map(|(identity, object)| {
-        let workload = object.workload().filter(|workload| workload.pods.desired > 0 && !workload.is_job())?;
+        let workload = object.lasting_workload().filter(|workload| workload.pods.desired > 0)?;
+        if workload.has_readiness_probe && workload.is_down() {
+            return None;
+        }
         let (service, _) = bundle.targets().find(|(service, other)| {
             let spec = other.target.as_ref().and_then(|target| target.service.as_ref());
             service.namespace == identity.namespace && spec.is_some_and(|spec| spec.selects(&workload.template.labels))
@@ -179,54 +199,18 @@ fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<Strin
     if object.readiness.endpoints.as_ref().is_some_and(|check| check.is_forbidden) {
         return Some("is not checked for endpoints, because listing endpointslices is forbidden".into());
     }
+    if object.readiness.cron_job.as_ref().is_some_and(|check| check.is_forbidden) {
+        return Some("is not checked for failed Jobs, because listing jobs is forbidden".into());
+    }
     let (_, monitor) = object.pods()?;
+    if monitor.cannot_count_evictions() {
+        return Some("has lost a Pod, and is not checked for evictions, because listing events is forbidden".into());
+    }
     let nodes = (nodes.is_forbidden && monitor.facts().needs_nodes).then_some("the spoke is forbidden to list nodes");
     monitor
         .missing_permission()
         .or(nodes)
         .map(|permission| format!("is judged by its health alone, because {permission}"))
-}
-
-/// Whether the bundle has workloads that keep running, and the release gives none of them a new template.
-fn restarts_nothing(bundle: &Bundle) -> bool {
-    let objects = bundle.targets().map(|(_, object)| object);
-    let mut workloads =
-        objects.filter(|object| object.workload().is_some_and(|workload| !workload.is_job())).peekable();
-    workloads.peek().is_some()
-        && workloads.all(|object| object.is_applied() && !object.has_new_template() && !is_delegated(object))
-}
-
-/// A Rollout or Canary runs the Pods of such a workload.
-fn is_delegated(object: &ObjectState) -> bool {
-    object.target.as_ref().is_some_and(|target| target.delegation.is_some())
-}
-
-/// Where Git itself means that nothing tries a change.
-fn untried_by_design(identity: &Identity, object: &ObjectState, restarts_nothing: bool) -> Option<&'static str> {
-    if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() || is_delegated(object) {
-        return None;
-    }
-    if object.readiness.is_stopped_by_hand {
-        return None;
-    }
-    let is_configuration = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
-    match object.workload() {
-        Some(workload) if workload.is_job() || workload.pods.updated > 0 || !object.has_new_template() => None,
-        Some(workload) if workload.pods.desired == 0 => Some("has no Pods, so no Pod has tried the change"),
-        Some(workload) if workload.is_paused => Some("is paused in Git, so no Pod has tried the change"),
-        Some(workload) => workload
-            .keeps_old_pods
-            .then_some("keeps its Pods (OnDelete or a partition), so no Pod has tried the change"),
-        None if identity.kind.is("batch", "CronJob") => {
-            Some("runs on its schedule, so no Pod has tried the change for the rollout")
-        }
-        None if is_configuration && restarts_nothing => {
-            Some("changed without a restart, so no Pod has tried starting with it; see restartOnChange")
-        }
-        None => object.live().is_some_and(|live| !live.assessment.is_understood).then_some(
-            "has a status that no health rule understands, so it counts as Healthy; add a HealthCheck for it",
-        ),
-    }
 }
 
 /// The images that only workloads without a running, updated Pod have.

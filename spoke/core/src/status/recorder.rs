@@ -37,6 +37,7 @@ impl EventReason {
     pub(crate) const HUB_LOST: Self = Self::Warning("HubLost");
     pub(crate) const LEDGER_REWRITTEN: Self = Self::Warning("LedgerRewritten");
     pub(crate) const RESUMED: Self = Self::Normal("Resumed");
+    pub(crate) const ROLLOUT_RESUMED: Self = Self::Normal("RolloutResumed");
     pub(crate) const STUCK_POD_DELETED: Self = Self::Normal("StuckPodDeleted");
     pub(crate) const SUSPENDED: Self = Self::Normal("Suspended");
 }

@@ -224,7 +224,11 @@ impl World {
             stored.managed.values_mut().for_each(|digest| *digest = Digest::of(b"less"));
         }
         let status = stored.manifest.get("status").cloned();
+        let stays_paused = stored.manifest["spec"]["paused"] == true && manifest["spec"]["paused"].is_null();
         stored.manifest = manifest;
+        if stays_paused {
+            stored.manifest["spec"]["paused"] = true.into();
+        }
         if let Some(status) = status {
             stored.manifest["status"] = status;
         }
@@ -234,7 +238,7 @@ impl World {
         live(&identity, stored)
     }
 
-    /// Sets and removes labels and annotations, and stores `managedFields` as given.
+    /// Sets and removes labels and annotations, and stores `paused` and `managedFields` as given.
     fn patch(&mut self, identity: &Identity, uid: &str, resource_version: &str, patch: &Json) -> Outcome {
         let Some(stored) = self.objects.get_mut(identity) else {
             return Outcome::Failed(failure(Reason::Conflict, "not found"));
@@ -251,6 +255,9 @@ impl World {
                     all.extend((!value.is_null()).then(|| (name.clone(), value.clone())));
                 }
             }
+        }
+        if let Some(paused) = patch["spec"].get("paused") {
+            stored.manifest["spec"]["paused"] = paused.clone();
         }
         if let Some(list) = patch["metadata"].get("managedFields") {
             stored.manifest["metadata"]["managedFields"] = list.clone();

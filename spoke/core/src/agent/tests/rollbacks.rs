@@ -5,8 +5,10 @@ use proto_model::verdict::Verdict::{NoEvidence, Passing};
 use proto_model::{Permit, Sync};
 use serde_json::{Value as Json, json};
 
-use super::fake::{config, permit};
-use super::shop::{SHOP, Shop, deployment, ready, service};
+use super::fake::{config, failure, permit};
+use super::shop::{SHOP, Shop, deployment, hook, of_kind, ready, service};
+use crate::object::health::pods::tests::{pod, waiting};
+use crate::port::Reason;
 
 const ROLLBACK: Option<Rollback> =
     Some(Rollback { runs_upgrade_hooks: false, is_automatic: false, keeps_stuck_pods: false });
@@ -117,4 +119,68 @@ fn helm_hooks_run_as_in_helm_rollback_unless_the_policy_asks_for_upgrade_hooks()
             assert_eq!(hooks_run(shop.restart()), [""; 0]);
         }
     }
+}
+
+#[test]
+fn only_an_automatic_rollback_replaces_a_stuck_pod_by_default() {
+    for (is_automatic, keeps_stuck_pods, stays) in [(true, false, false), (true, true, true), (false, false, true)] {
+        let db = |version| [of_kind("StatefulSet", deployment("db", version))];
+        let mut shop = Shop::new(&db(1));
+        shop.release(&db(2)).crash("db").after(30);
+        shop.world.object_mut("db-0").manifest["metadata"]["labels"]["controller-revision-hash"] = "undone".into();
+        let rollback = Rollback { is_automatic, keeps_stuck_pods, ..Rollback::default() };
+        shop.assign(&db(1), permit(0), Some(rollback)).restart().after(15);
+        assert_eq!(shop.has("db-0"), stays);
+    }
+}
+
+#[test]
+fn rollback_resumes_a_deployment_once_if_its_pause_keeps_the_undone_pods() {
+    for (undone_pods, is_forbidden) in [(1, false), (1, true), (0, false)] {
+        let mut shop = Shop::new(&[deployment("web", 1)]);
+        let pause = |web: &mut Json| {
+            web["spec"]["paused"] = true.into();
+            web["status"]["updatedReplicas"] = (1 - undone_pods).into();
+        };
+        if is_forbidden {
+            shop.world.failures.insert("patch".into(), failure(Reason::Forbidden, "forbidden"));
+        }
+        shop.release(&[deployment("web", 2)]).crash("web").edit("web", pause).after(20);
+        shop.assign(&[deployment("web", 1)], permit(0), ROLLBACK).after(10);
+        let is_paused = shop.world.object_mut("web").manifest["spec"]["paused"] == true;
+        assert_eq!(is_paused, is_forbidden || undone_pods == 0);
+        if undone_pods > 0 {
+            shop.edit("web", pause).restart().after(60).is(NoEvidence, "kubectl rollout resume");
+        }
+    }
+}
+
+fn with_migration(value: &str) -> [Json; 2] {
+    [config("settings", value), hook("migrate", "pre-upgrade")]
+}
+
+#[test]
+fn says_that_nothing_reverted_a_hook() {
+    for result in ["Complete", "Failed"] {
+        let mut shop = Shop::new(&with_migration("1"));
+        assert!(!shop.status().has_unreverted_hook);
+        let status = shop.release(&with_migration("2")).end_job("migrate", result).after(10).status();
+        assert!(status.has_unreverted_hook && status.has_failed_hook == (result == "Failed"));
+        shop.restart().after(5).assign(&with_migration("1"), permit(0), ROLLBACK).after(10).restart().after(10);
+        let note = shop.is(Passing, "").status().notes[0].to_string();
+        assert!(note.starts_with("Job.batch shop/migrate of the undone release ran, and nothing reverted it;"));
+        let status = shop.assign(&[config("settings", "3")], permit(1), None).after(10).status();
+        assert!(!status.has_unreverted_hook && status.notes.is_empty());
+    }
+}
+
+#[test]
+fn hook_that_never_started_or_has_a_rollback_hook_needs_no_warning() {
+    let mut shop = Shop::new(&with_migration("1"));
+    shop.world.put(pod("migrate-0", "migrate", shop.now(), waiting("ErrImagePull", "")));
+    assert!(!shop.release(&with_migration("2")).after(60).status().has_unreverted_hook);
+
+    let mut shop = Shop::new(&with_hooks(1));
+    assert!(!shop.release(&with_hooks(2)).pods("web", &[ready()]).after(10).status().has_unreverted_hook);
+    assert_eq!(shop.assign(&with_hooks(1), permit(0), ROLLBACK).after(10).status().notes, []);
 }

@@ -1,13 +1,13 @@
 //! A bundle with Deployments, their Pods and a Service, as the controllers and kubelets would keep them.
 
 use proto_model::delta::ToSpoke;
-use proto_model::variant::Settings;
-use proto_model::verdict::{Rollback, RolloutNotice, Verdict, release_id};
+use proto_model::variant::{Dependency, Settings, Until};
+use proto_model::verdict::{ReleaseStatus, Rollback, RolloutNotice, Verdict, release_id};
 use proto_model::{Digest, Permit, Variables};
 use serde_json::{Value as Json, json};
 
 use super::fake::{World, parts};
-use crate::object::health::pods::tests::{pod, running};
+use crate::object::health::pods::tests::{crash_loop, pod, running, waiting};
 
 pub(super) const SHOP: &str = "main/shop";
 
@@ -27,14 +27,35 @@ pub(super) fn ready() -> Json {
     running(1, true)
 }
 
+pub(super) fn starting() -> Json {
+    waiting("ContainerCreating", "")
+}
+
+pub(super) fn of_kind(kind: &str, mut workload: Json) -> Json {
+    workload["kind"] = kind.into();
+    workload
+}
+
+/// A Job that runs until [`Shop::end_job`].
+pub(super) fn hook(name: &str, events: &str) -> Json {
+    json!({"apiVersion": "batch/v1", "kind": "Job",
+        "metadata": {"name": name, "namespace": "shop", "uid": name, "annotations": {"helm.sh/hook": events}}})
+}
+
 pub(super) struct Shop {
     pub(super) world: World,
     notice: RolloutNotice,
+    settings: Settings,
 }
 
 impl Shop {
     /// Installs the objects, with one ready Pod for each workload, and ends their rollout.
     pub(super) fn new(objects: &[Json]) -> Self {
+        Self::above(&[], objects)
+    }
+
+    /// First installs a chain of dependencies. For each name, `main/NAME` has a Deployment `NAME`.
+    pub(super) fn above(dependencies: &[&str], objects: &[Json]) -> Self {
         let notice = RolloutNotice {
             bundle: SHOP.into(),
             release: Digest::default(),
@@ -42,7 +63,13 @@ impl Shop {
             is_soaking: true,
             rollback: None,
         };
-        let mut shop = Self { world: World::new(), notice };
+        let mut shop = Self { world: World::new(), notice, settings: Settings::default() };
+        for name in dependencies {
+            let bundle = format!("main/{name}");
+            shop.world.assign(&bundle, shop.settings.clone(), &[deployment(name, 1)]);
+            shop.pods(name, &[ready()]).after(200);
+            shop.settings.depends_on = vec![Dependency { bundle, until: Until::Installed }];
+        }
         shop.endpoints(Some("http")).release(objects);
         for workload in objects.iter().filter(|object| object["apiVersion"] == "apps/v1") {
             shop.pods(workload["metadata"]["name"].as_str().unwrap(), &[ready()]);
@@ -56,10 +83,10 @@ impl Shop {
     }
 
     pub(super) fn assign(&mut self, objects: &[Json], permit: Permit, rollback: Option<Rollback>) -> &mut Self {
-        let release = release_id(parts(Settings::default(), objects).variant.digest(), Variables::default().digest());
+        let release = release_id(parts(self.settings.clone(), objects).variant.digest(), Variables::default().digest());
         self.notice = RolloutNotice { release, is_soaking: rollback.is_none(), rollback, ..self.notice.clone() };
         self.world.hub(ToSpoke::RolloutNotice(self.notice.clone()));
-        self.world.assign_with(SHOP, Settings::default(), objects, permit);
+        self.world.assign_with(SHOP, self.settings.clone(), objects, permit);
         self
     }
 
@@ -102,8 +129,29 @@ impl Shop {
             workload["spec"]["replicas"] = all.into();
             workload["status"] = json!({"observedGeneration": workload["metadata"]["generation"], "replicas": all,
                 "updatedReplicas": all, "readyReplicas": ready, "availableReplicas": ready, "numberReady": ready,
-                "desiredNumberScheduled": all, "currentNumberScheduled": all, "updatedNumberScheduled": all});
+                "desiredNumberScheduled": all, "currentNumberScheduled": all, "updatedNumberScheduled": all,
+                "currentRevision": name, "updateRevision": name});
         })
+    }
+
+    /// The workload's only Pod has just failed again.
+    pub(super) fn crash(&mut self, name: &str) -> &mut Self {
+        self.pods(name, &[crash_loop(3, self.now())])
+    }
+
+    pub(super) fn end_job(&mut self, name: &str, condition: &str) -> &mut Self {
+        self.edit(name, |job| job["status"] = json!({"conditions": [{"type": condition, "status": "True"}]}))
+    }
+
+    pub(super) fn status(&self) -> ReleaseStatus {
+        self.world.report(SHOP).release
+    }
+
+    /// Checks that the verdict is `Failing`, and that `crashGrace` applies.
+    #[track_caller]
+    pub(super) fn is_crashing(&mut self, text: &str) -> &mut Self {
+        assert!(self.is(Verdict::Failing, text).world.report(SHOP).has_crashing_update());
+        self
     }
 
     pub(super) fn edit(&mut self, name: &str, edit: impl FnOnce(&mut Json)) -> &mut Self {

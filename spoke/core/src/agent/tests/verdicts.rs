@@ -5,13 +5,9 @@ use proto_model::verdict::Verdict::{Failing, NoEvidence, Passing, Pending};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, failure, permit};
-use super::shop::{SHOP, Shop, deployment, ready, service};
+use super::shop::{SHOP, Shop, deployment, ready, service, starting};
 use crate::object::health::pods::tests::{crash_loop, exit, restarted, running, waiting};
 use crate::port::Reason;
-
-fn starting() -> Json {
-    waiting("ContainerCreating", "")
-}
 
 fn crashing() -> Json {
     crash_loop(3, 100)
@@ -86,7 +82,7 @@ fn reads_end_with_the_rollout_and_with_the_stream() {
 }
 
 #[test]
-fn crashes_after_a_reboot_get_the_deadline() {
+fn back_off_after_a_reboot_is_excused() {
     let mut shop = soaking();
     shop.restart().after(20).pods("web", &[crashing()]).after(400).is(Pending, "CrashLoopBackOff");
     assert!(!shop.world.report(SHOP).has_crashing_update());

@@ -1,6 +1,6 @@
 //! The ConfigMaps, Secrets, claims and service account that a Pod needs in order to restart or be replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::{GroupKind, Identity};
 use serde::Deserialize;
@@ -57,28 +57,45 @@ impl Pod {
             labels.iter().all(|(key, value)| self.metadata.labels.get(key) == Some(value))
         };
         let counts_optional = updating.iter().any(selects);
-        let spec = &self.spec;
-        let projected = spec.volumes.iter().filter_map(|volume| volume.projected.as_ref()?.sources.as_ref()).flatten();
-        let volumes = spec.volumes.iter().chain(projected);
-        let environment = spec.init_containers.iter().chain(&spec.containers).flat_map(|container| {
-            container.env.iter().filter_map(|variable| variable.value_from.as_deref()).chain(&container.env_from)
-        });
         let is_required = |reference: &Reference| {
             *reference.name == object.name && (counts_optional || reference.optional != Some(true))
         };
         match object.kind.kind.as_str() {
-            "ConfigMap" => volumes
-                .flat_map(|volume| &volume.config_map)
-                .chain(environment.flat_map(|source| &source.config_map_ref))
-                .any(is_required),
-            "Secret" => volumes
-                .flat_map(|volume| &volume.secret)
-                .chain(environment.flat_map(|source| &source.secret_ref))
-                .chain(&spec.image_pull_secrets)
-                .any(is_required),
-            "PersistentVolumeClaim" => volumes.flat_map(|volume| &volume.persistent_volume_claim).any(is_required),
-            "ServiceAccount" => spec.service_account_name == object.name,
+            "ConfigMap" => self.config_maps().any(is_required),
+            "Secret" => self.secrets().chain(&self.spec.image_pull_secrets).any(is_required),
+            "PersistentVolumeClaim" => {
+                self.volumes().flat_map(|volume| &volume.persistent_volume_claim).any(is_required)
+            }
+            "ServiceAccount" => self.spec.service_account_name == object.name,
             _ => false,
         }
+    }
+
+    /// The kind and name of each ConfigMap and Secret that its containers read.
+    pub(crate) fn configuration(&self) -> Vec<(&'static str, Box<str>)> {
+        let config_maps = self.config_maps().map(|reference| ("ConfigMap", reference.name.clone()));
+        let secrets = self.secrets().map(|reference| ("Secret", reference.name.clone()));
+        Vec::from_iter(config_maps.chain(secrets).collect::<BTreeSet<_>>())
+    }
+
+    fn config_maps(&self) -> impl Iterator<Item = &Reference> {
+        let mounted = self.volumes().flat_map(|volume| &volume.config_map);
+        mounted.chain(self.environment().flat_map(|source| &source.config_map_ref))
+    }
+
+    fn secrets(&self) -> impl Iterator<Item = &Reference> {
+        let mounted = self.volumes().flat_map(|volume| &volume.secret);
+        mounted.chain(self.environment().flat_map(|source| &source.secret_ref))
+    }
+
+    fn volumes(&self) -> impl Iterator<Item = &Volume> {
+        let volumes = &self.spec.volumes;
+        volumes.iter().chain(volumes.iter().filter_map(|volume| volume.projected.as_ref()?.sources.as_ref()).flatten())
+    }
+
+    fn environment(&self) -> impl Iterator<Item = &EnvSource> {
+        self.spec.init_containers.iter().chain(&self.spec.containers).flat_map(|container| {
+            container.env.iter().filter_map(|variable| variable.value_from.as_deref()).chain(&container.env_from)
+        })
     }
 }

@@ -7,24 +7,31 @@ use proto_model::{Digest, GroupKind, Identity};
 use super::BundleReconciler;
 use crate::limits;
 use crate::object::health::Workload;
-use crate::object::service::{self, Service};
+use crate::object::service;
 use crate::port::{Kind, Op, Outcome};
 use crate::reconcile::bundle_state::Bundle;
+use crate::reconcile::exposure::{self, service_of};
 use crate::reconcile::object_state::{Loss, ObjectState};
 use crate::reconcile::release::EndpointCheck;
 use crate::reconcile::request::{Request, into_failure};
+use crate::reconcile::{dependencies, foreign_services};
 
 impl BundleReconciler<'_> {
     pub(super) fn monitor_endpoints(&mut self) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let release = bundle.release.state.id;
-        for identity in due_services(bundle, self.now) {
+        let mut due = due_services(bundle, self.now);
+        due.extend(foreign_services::due(self.bundles, self.name, self.now));
+        for identity in due {
             if !self.admit() {
                 return;
             }
             self.update_object(&identity, |object| {
                 object.readiness.endpoints.iter_mut().for_each(|check| check.due_at = None)
             });
+            if let Some(bundle) = self.bundle_mut() {
+                bundle.release.foreign_services.on_sent(&identity);
+            }
             let op = list_endpoints(identity.namespace.clone(), identity.name.clone());
             let request = Request::Endpoints { bundle: self.name.to_owned(), identity, release };
             self.requests.send(&mut self.env, self.bundles, request, op);
@@ -37,6 +44,7 @@ impl BundleReconciler<'_> {
         release: Digest,
         outcome: Outcome,
     ) {
+        let has_foreign_pods = self.may_select_foreign_pods(identity);
         let Some(bundle) = self.bundles.get_mut(self.name).filter(|bundle| bundle.release.state.id == release) else {
             return;
         };
@@ -44,7 +52,13 @@ impl BundleReconciler<'_> {
             Outcome::Listed(slices) => Ok(service::served_ports(&slices)),
             other => Err(into_failure(other)),
         };
-        let loss = served.as_ref().ok().and_then(|served| find_loss(bundle, identity, served.as_ref()));
+        if bundle.release.foreign_services.contains(identity) {
+            return foreign_services::on_read(self.bundles, self.name, identity, served, self.now);
+        }
+        let loss = match served.as_ref().ok().and_then(|served| find_loss(bundle, identity, served.as_ref())) {
+            Some(Loss::Selection) if has_foreign_pods => Some(Loss::Endpoints),
+            loss => loss,
+        };
         let Some(object) = bundle.objects.get_mut(identity) else { return };
         let Some(check) = object.readiness.endpoints.as_mut().filter(|check| check.due_at.is_none()) else { return };
         check.due_at = Some(self.now + limits::ENDPOINTS_READ_MILLIS);
@@ -65,6 +79,14 @@ impl BundleReconciler<'_> {
             }
             Ok(_) => (check.has_result, check.is_suspect, object.readiness.loss) = (true, loss.is_some(), loss),
         }
+    }
+
+    /// Whether a Service selects a Pod template of any bundle, or a dependency may be about to apply one.
+    fn may_select_foreign_pods(&self, identity: &Identity) -> bool {
+        let Some(service) = self.object(identity).and_then(service_of) else { return false };
+        let is_updating = |name: &str| self.bundles.get(name).is_some_and(|bundle| !bundle.is_applied());
+        exposure::selected(self.bundles, &identity.namespace, service).next().is_some()
+            || dependencies::transitive(self.env.store, self.name).into_iter().any(is_updating)
     }
 }
 
@@ -97,11 +119,7 @@ fn due_services(bundle: &mut Bundle, now: u64) -> Vec<Identity> {
             (readiness.endpoints, readiness.loss) = (None, None);
             continue;
         }
-        let check = readiness.endpoints.get_or_insert_with(|| {
-            let due_at = Some(if is_before { now } else { now + limits::ENDPOINTS_SETTLE_MILLIS });
-            // A release that has passed goes on passing until a read says otherwise.
-            Box::new(EndpointCheck { due_at, has_result: bundle.release.state.has_passed, ..EndpointCheck::default() })
-        });
+        let check = readiness.endpoints.get_or_insert_with(|| Box::new(EndpointCheck::new(&bundle.release.state, now)));
         match check.due_at {
             Some(at) if at <= now => due.push(identity),
             Some(at) => bundle.timer.wake_at(at),
@@ -109,15 +127,6 @@ fn due_services(bundle: &mut Bundle, now: u64) -> Vec<Identity> {
         }
     }
     due
-}
-
-fn service_of(object: &ObjectState) -> Option<&Service> {
-    object
-        .target
-        .as_ref()
-        .filter(|target| !target.allows_empty && target.delegation.is_none() && !object.is_idle_hook())?
-        .service
-        .as_deref()
 }
 
 /// The bundle's workloads in a Service's namespace.
@@ -129,8 +138,7 @@ fn neighbours<'a>(bundle: &'a Bundle, service: &'a Identity) -> impl Iterator<It
 /// False while another object explains a lack of endpoints, or Git declares it by removing or scaling down the Pods.
 fn must_have_endpoints(bundle: &Bundle, identity: &Identity, object: &ObjectState) -> bool {
     let Some(service) = service_of(object) else { return false };
-    let only_removes = bundle.targets().all(|(_, other)| !other.baseline.is_changed);
-    if only_removes || !bundle.is_applied() || bundle.has_obsolete_objects() {
+    if bundle.only_removes() || !bundle.is_applied() || bundle.has_obsolete_objects() {
         return false;
     }
     let selected: Vec<&Workload> =

@@ -7,11 +7,13 @@ mod adopt;
 mod apply;
 mod autoscaler;
 pub(super) mod chart_job;
+mod cron_jobs;
 mod desired;
 mod endpoints;
 mod get;
 mod hooks;
 mod marks;
+mod paused;
 mod pods;
 mod preflight;
 mod prune;
@@ -39,7 +41,7 @@ use super::queue::WorkQueue;
 use super::request::{Action, Request};
 use super::scheduler::RequestScheduler;
 use super::watches::Watches;
-use super::{cross_checks, dependencies, permit};
+use super::{cross_checks, dependencies, outages, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
 use crate::object::diff::SyncAction;
@@ -100,6 +102,10 @@ impl<'a> BundleReconciler<'a> {
                     steps::read_only(bundle, self.now, self.requests.step_budget(), |object| object.requests.needs_get);
                 self.execute(steps);
             }
+        }
+        let down = dependencies::down(self.bundles, self.env.store, self.name);
+        if let Some(bundle) = self.bundles.get_mut(self.name).filter(|_| self.ledger.is_assigned(self.name)) {
+            outages::observe(bundle, down, self.env.cx.time());
         }
         self.check_chart_jobs();
     }
@@ -169,6 +175,7 @@ impl<'a> BundleReconciler<'a> {
             Action::MigrateManagedFields => self.on_managed_fields_migrated(identity, outcome),
             Action::AddOwnerMarks => self.on_owner_marks_added(identity, outcome),
             Action::RemoveOwnerMarks => self.on_owner_marks_removed(identity, outcome),
+            Action::Unpause => self.on_unpaused(identity, outcome),
             Action::Delete => self.on_deleted(identity, outcome),
         }
     }
@@ -221,7 +228,9 @@ impl<'a> BundleReconciler<'a> {
         self.find_users(&[]);
         if self.bundles.get(self.name).is_some_and(|bundle| !bundle.release.state.needs_baseline) {
             self.monitor_endpoints();
+            self.monitor_cron_jobs();
         }
+        self.resume_paused_deployments();
         self.release_manifests();
     }
 
@@ -257,6 +266,7 @@ impl<'a> BundleReconciler<'a> {
         self.execute(steps);
         if has_baseline {
             self.monitor_endpoints();
+            self.monitor_cron_jobs();
         }
 
         self.release_manifests();

@@ -1,4 +1,4 @@
-//! Reads the Pods of workloads that are soaking or not Healthy, and replaces a StatefulSet's stuck Pod where the bundle asks for it.
+//! Reads the Pods of workloads that are soaking or not Healthy, and replaces a StatefulSet's stuck Pod.
 //!
 //! A read lists the workload's revisions, unless the current one is known, and then its Pods page by page. It runs
 //! alongside other requests for the workload, and its failure never blocks an apply.
@@ -11,18 +11,35 @@ use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::health::pods::{PodFacts, PodScan, Revision, StuckPod};
 use crate::object::pod::PodPage;
-use crate::port::{Failure, Op, Outcome, Reason};
+use crate::port::{Failure, Kind, Op, Outcome, PageQuery, Reason};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::pod_monitor::{MonitorInputs, PodMonitor, ReadResult};
-use crate::reconcile::report;
 use crate::reconcile::request::{PodRead, PodStep, Request, into_failure};
+use crate::reconcile::{exposure, report};
 use crate::status::recorder::EventReason;
+
+/// Which StatefulSets have their stuck Pods replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replacement {
+    Never,
+    IfRolledBack,
+    Always,
+}
+
+impl Replacement {
+    fn covers(self, object: &ObjectState) -> bool {
+        self == Self::Always || self == Self::IfRolledBack && object.baseline.is_changed
+    }
+}
 
 impl BundleReconciler<'_> {
     /// Updates the health of each workload, and starts the reads that are due.
     pub(super) fn monitor_pods(&mut self) {
-        let (now, replaces_stuck_pods) = (self.env.cx.time(), self.replaces_stuck_pods());
+        let now = self.env.cx.time();
+        let replacement = self.stuck_pod_replacement();
+        exposure::refresh(self.bundles, self.name);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let is_established = !bundle.is_judging();
         let (mut due, mut reading) = (Vec::new(), 0);
         let mut needs_nodes = false;
         for (identity, object) in &mut bundle.objects {
@@ -39,16 +56,24 @@ impl BundleReconciler<'_> {
                     workload,
                     assessment: &live.assessment,
                     was_installed,
-                    replaces_stuck_pods,
+                    replaces_stuck_pods: replacement.covers(object),
+                    has_predecessor: object.has_predecessor(),
+                    is_established,
+                    runs_behind_pause: object.manually_paused().is_some() && workload.pods.updated > 0,
+                    exposure: object.exposure(),
                     is_soaking,
                     now,
                 };
+                let needs_read = bundle.release.state.needs_baseline && object.needs_read_before_update();
                 let monitor = object.readiness.pods.get_or_insert_default();
                 reading += usize::from(monitor.is_reading);
                 let mut due_at = monitor.update(&inputs);
                 if bundle.release.state.needs_baseline && monitor.awaits_first_read() {
                     // The release waits for this read.
                     due_at = due_at.map(|at| at.min(self.now));
+                }
+                if needs_read && !monitor.is_reading {
+                    due_at = Some(self.now);
                 }
                 needs_nodes |= monitor.facts().needs_nodes;
                 match due_at {
@@ -101,6 +126,11 @@ impl BundleReconciler<'_> {
         scan.nodes = self.nodes.unusable(self.now);
         scan.is_soaking = self.bundles.get(self.name).is_some_and(|bundle| bundle.release.is_soaking)
             && self.object(identity).is_some_and(ObjectState::has_new_template);
+        let is_judging = self
+            .bundles
+            .get(self.name)
+            .is_some_and(|bundle| bundle.is_judging() && !bundle.release.state.needs_baseline);
+        scan.planned_exits = self.object(identity).and_then(|object| object.planned_exits(is_judging));
         self.list_pods(identity, read, scan, None);
     }
 
@@ -140,6 +170,9 @@ impl BundleReconciler<'_> {
                 self.list_first_pods(identity, read, revision);
             }
             (PodStep::ListPods(scan), Outcome::Pods(page)) => self.on_pod_page(identity, read, scan, page),
+            (PodStep::ListEvictions { scan, pages }, outcome) => {
+                self.on_evictions(identity, read, scan, pages, outcome)
+            }
             (step, other) => {
                 let kind = if let PodStep::ListRevisions(kind) = &step { kind.kind.as_str() } else { "Pod" };
                 let result = self.failed_read(kind, &into_failure(other));
@@ -149,15 +182,46 @@ impl BundleReconciler<'_> {
     }
 
     fn on_pod_page(&mut self, identity: &Identity, read: PodRead, mut scan: Box<PodScan>, page: PodPage) {
-        let (now, replaces_stuck_pods) = (self.env.cx.time().unix_millis / 1_000, self.replaces_stuck_pods());
-        let Some((workload, _)) = self.current_read(identity, read) else { return };
+        let now = self.env.cx.time().unix_millis / 1_000;
+        let Some((workload, monitor)) = self.current_read(identity, read) else { return };
         scan.add_page(workload, &page.pods, now);
         if page.next.is_some() && scan.pages < limits::POD_PAGES_MAX {
             return self.list_pods(identity, read, scan, page.next);
         }
+        let is_complete = page.next.is_none();
+        if is_complete && scan.is_soaking && monitor.evictions().on_pods(std::mem::take(&mut scan.followed)) {
+            let step = PodStep::ListEvictions { scan, pages: 1 };
+            return self.send_for_pods(identity, read, step, list_evictions(identity, None));
+        }
+        self.finish_scan(identity, read, *scan, is_complete);
+    }
+
+    fn on_evictions(&mut self, identity: &Identity, read: PodRead, scan: Box<PodScan>, pages: usize, outcome: Outcome) {
+        let now = self.env.cx.time().unix_millis / 1_000;
+        let Some((workload, monitor)) = self.current_read(identity, read) else { return };
+        if let Outcome::Page { items, next } = outcome {
+            monitor.evictions().on_events(workload, &items, now);
+            if next.is_some() && pages < limits::POD_PAGES_MAX {
+                let step = PodStep::ListEvictions { scan, pages: pages + 1 };
+                return self.send_for_pods(identity, read, step, list_evictions(identity, next));
+            }
+            monitor.evictions().end_read(false);
+        } else if into_failure(outcome).reason == Reason::Forbidden {
+            monitor.evictions().end_read(true);
+        }
+        self.finish_scan(identity, read, *scan, true);
+    }
+
+    fn finish_scan(&mut self, identity: &Identity, read: PodRead, mut scan: PodScan, is_complete: bool) {
+        let now = self.env.cx.time().unix_millis / 1_000;
+        let replaces_stuck_pods =
+            self.object(identity).is_some_and(|object| self.stuck_pod_replacement().covers(object));
+        let Some((workload, monitor)) = self.current_read(identity, read) else { return };
+        if let Some(eviction) = monitor.evictions().finding(workload, now).filter(|_| scan.is_soaking) {
+            scan.add_finding(eviction, None);
+        }
         // The decision needs all Pods, and a status that is not about to change.
-        let is_certain =
-            page.next.is_none() && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
+        let is_certain = is_complete && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
         let (pages, facts) = (scan.pages, scan.facts.clone());
         let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
         self.finish_pod_read(identity, read, ReadResult::Found { finding, facts, pages });
@@ -231,9 +295,19 @@ impl BundleReconciler<'_> {
         );
     }
 
-    fn replaces_stuck_pods(&self) -> bool {
-        self.ledger.is_assigned(self.name)
-            && self.env.store.settings(self.name).is_some_and(|settings| settings.replaces_stuck_pods)
+    fn stuck_pod_replacement(&self) -> Replacement {
+        let release = self.bundles.get(self.name).map(|bundle| &bundle.release.state);
+        let rollback = release.filter(|release| !release.has_passed).and_then(|release| release.rollback);
+        if !self.ledger.is_assigned(self.name) || rollback.is_some_and(|rollback| rollback.keeps_stuck_pods) {
+            // `replaceStuckPods: false` in Git overrides the setting of the release that comes back.
+            Replacement::Never
+        } else if self.env.store.settings(self.name).is_some_and(|settings| settings.replaces_stuck_pods) {
+            Replacement::Always
+        } else if rollback.is_some_and(|rollback| rollback.is_automatic) {
+            Replacement::IfRolledBack
+        } else {
+            Replacement::Never
+        }
     }
 
     /// `None` if the workload or its template has changed since the read began.
@@ -246,4 +320,14 @@ impl BundleReconciler<'_> {
             monitor.is_reading = is_reading;
         }
     }
+}
+
+fn list_evictions(workload: &Identity, page: Option<String>) -> Op {
+    Op::ListPage(PageQuery {
+        kind: Kind { kind: GroupKind::of("v1", "Event"), version: "v1".into() },
+        namespace: workload.namespace.clone(),
+        labels: [].into(),
+        fields: [("reason".to_owned(), "Evicted".to_owned())].into(),
+        page,
+    })
 }

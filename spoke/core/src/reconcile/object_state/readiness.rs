@@ -6,11 +6,14 @@ use super::{Loss, ObjectState};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
-use crate::object::{order, progressive};
+use crate::object::order;
 use crate::port::Live;
 use crate::reconcile::bundle::chart_job::ChartJob;
 use crate::reconcile::bundle::reclaim::Reclaim;
+use crate::reconcile::cron_jobs::CronJobCheck;
 use crate::reconcile::cross_checks::CrossCheck;
+use crate::reconcile::exposure::Exposure;
+use crate::reconcile::outages::Outage;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
 use crate::reconcile::release::EndpointCheck;
 
@@ -35,6 +38,14 @@ pub(in crate::reconcile) struct Readiness {
     /// Set for a Service whose endpoints are being read.
     pub(crate) endpoints: Option<Box<EndpointCheck>>,
     pub(crate) loss: Option<Loss>,
+    /// Set for a workload.
+    pub(crate) exposure: Option<Exposure>,
+    /// Set for a CronJob whose Jobs are being read.
+    pub(crate) cron_job: Option<Box<CronJobCheck>>,
+    /// The outage that explains why it does not work.
+    pub(crate) excuse: Option<Box<Outage>>,
+    /// Since when an object that was broken before the release has been Healthy.
+    pub(crate) repaired_at: Option<u64>,
     /// Someone has scaled it to zero while its new template is being judged.
     pub(crate) is_stopped_by_hand: bool,
     /// It has been Healthy with its desired content.
@@ -126,20 +137,20 @@ impl ObjectState {
         }
     }
 
-    /// Whether `crashGrace` applies. A canary needs a long deadline, and its abort is final.
-    pub(crate) fn is_crashing_update(&self, identity: &Identity) -> bool {
-        let is_canary = (progressive::is_canary(&identity.kind) || progressive::is_rollout(&identity.kind))
-            && self.has_change_to_try();
-        let is_crashing =
-            self.diagnosis().is_some_and(|diagnosis| diagnosis.is_crashing_update) && self.has_new_template();
-        (is_crashing || is_canary || self.readiness.loss.is_some()) && self.standing() == super::Standing::Fails
+    /// A workload whose Pods keep running, unlike a Job's.
+    pub(crate) fn lasting_workload(&self) -> Option<&Workload> {
+        self.workload().filter(|workload| !workload.is_job())
+    }
+
+    pub(crate) fn exposure(&self) -> Exposure {
+        self.readiness.exposure.unwrap_or_default()
     }
 
     pub(crate) fn workload(&self) -> Option<&Workload> {
         self.live()?.workload.as_deref()
     }
 
-    fn diagnosis(&self) -> Option<&Diagnosis> {
+    pub(super) fn diagnosis(&self) -> Option<&Diagnosis> {
         let monitor = self
             .readiness
             .pods

@@ -13,7 +13,7 @@
 use proto_model::{Digest, Health, ProblemReason};
 
 use super::ObjectState;
-use crate::ledger::release::Symptom;
+use crate::ledger::release::{JobFailure, Symptom};
 use crate::limits;
 use crate::object::health::Workload;
 use crate::object::health::pods::{Cause, Controller};
@@ -38,6 +38,8 @@ pub(crate) enum Obstacle {
     /// A node is NotReady, or none has room for a template that had room before.
     Node,
     AlreadyBroken,
+    /// A Job has used up its attempts while a dependency was down.
+    Dependency,
 }
 
 /// What a release has taken from an object whose own status looks fine.
@@ -53,8 +55,11 @@ pub(crate) enum Loss {
 
 impl ObjectState {
     /// A problem that the object's status does not show.
-    pub(super) fn hidden_problem(&self) -> Option<(Health, ProblemReason, &'static str)> {
-        if self.is_paused_by_hand() {
+    pub(super) fn hidden_problem(&self) -> Option<(Health, ProblemReason, &str)> {
+        if let Some(message) = self.readiness.cron_job.as_ref().and_then(|check| check.failure()) {
+            return Some((Health::Degraded, ProblemReason::JobFailed, message));
+        }
+        if self.is_held_by_pause() {
             let message = "is paused in the cluster, not in Git, and has not finished its update; run `kubectl rollout resume` for it";
             return Some((Health::Progressing, ProblemReason::Paused, message));
         }
@@ -85,10 +90,18 @@ impl ObjectState {
     }
 
     pub(crate) fn is_paused_by_hand(&self) -> bool {
-        let is_unfinished =
-            |workload: &Workload| !workload.is_observed || workload.pods.outdated > 0 || workload.lacks_ready_pods;
-        self.target.as_ref().is_some_and(|target| !target.is_paused && !target.policy.create_only)
-            && self.workload().is_some_and(|workload| workload.is_paused && is_unfinished(workload))
+        self.manually_paused().is_some_and(Workload::is_unfinished)
+    }
+
+    /// A pause does not hide Pods that fail.
+    fn is_held_by_pause(&self) -> bool {
+        self.is_paused_by_hand() && self.diagnosis().is_none()
+    }
+
+    /// The workload, if it is paused in the cluster and not in Git.
+    pub(crate) fn manually_paused(&self) -> Option<&Workload> {
+        let is_wanted = self.target.as_ref().is_some_and(|target| !target.is_paused && !target.policy.create_only);
+        self.workload().filter(|workload| workload.is_paused && is_wanted)
     }
 
     /// Zero replicas are intended if Git, an autoscaler or another controller has set them.
@@ -123,6 +136,13 @@ impl ObjectState {
 
     /// For an object that has been applied.
     pub(crate) fn standing(&self) -> Standing {
+        match self.standing_unexcused() {
+            Standing::Fails if self.readiness.excuse.is_some() => Standing::Waits,
+            standing => standing,
+        }
+    }
+
+    pub(crate) fn standing_unexcused(&self) -> Standing {
         if self.readiness.is_stopped_by_hand {
             return Standing::Untried(Obstacle::ScaledToZero);
         }
@@ -131,8 +151,11 @@ impl ObjectState {
             let is_unchecked = self.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);
             return if is_unchecked { Standing::Waits } else { Standing::Works };
         }
-        if self.is_paused_by_hand() {
-            return Standing::Untried(Obstacle::Paused);
+        if self.is_held_by_pause() {
+            return if self.baseline.must_resume { Standing::Waits } else { Standing::Untried(Obstacle::Paused) };
+        }
+        if let Some(JobFailure::Dependency(_)) = self.baseline.job_failure.as_deref() {
+            return self.held_by(Obstacle::Dependency);
         }
         if self.is_broken_as_before() {
             return self.held_by(Obstacle::AlreadyBroken);
@@ -177,6 +200,7 @@ impl ObjectState {
                 Some(self.held_by(Obstacle::Node))
             }
             _ if workload.is_job() => None,
+            None if monitor.is_between_runs() => Some(Standing::Works),
             Some(Cause::CrashLoop { .. }) => Some(Standing::Fails),
             _ if facts.has_lost_readiness => (workload.pods.ready == 0).then_some(Standing::Fails),
             Some(cause) if !cause.is_routine() => None,

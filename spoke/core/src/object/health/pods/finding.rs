@@ -77,6 +77,30 @@ pub(crate) struct Finding {
     pub(crate) is_recovering: bool,
     /// How often it has exited.
     pub(crate) exits: u32,
+    /// When its last failed run began, in Unix seconds.
+    pub(crate) run_started_at: Option<u64>,
+    pub(crate) run_ended_at: Option<u64>,
+    /// The Pod was evicted for exceeding its own limits.
+    pub(crate) is_over_limit: bool,
+}
+
+impl Finding {
+    pub(super) fn new(cause: Cause, pod: &str, message: &str) -> Self {
+        Self {
+            cause,
+            pod: pod.to_owned(),
+            message: proto_model::report::truncate_message(message),
+            since: None,
+            is_vague: false,
+            is_outdated: false,
+            exit: None,
+            is_recovering: false,
+            exits: 0,
+            run_started_at: None,
+            run_ended_at: None,
+            is_over_limit: false,
+        }
+    }
 }
 
 /// Examines one Pod.
@@ -138,6 +162,7 @@ impl Inspector<'_> {
         let cause = Cause::CrashLoop { is_out_of_memory: false };
         Finding {
             exits: evictions,
+            is_over_limit: true,
             since: self.pod.metadata.creation_timestamp.0,
             ..self.finding(cause, None, "evicted like others before it", self.pod.status.message.trim())
         }
@@ -261,10 +286,11 @@ impl Inspector<'_> {
             }
             false => self.worded(Cause::Exited { is_out_of_memory }, Some(container), &detail),
         };
-        let exit = Some(Digest::of_parts([container.status.name.as_bytes(), &exit.exit_code.to_be_bytes()]));
         // Each restart can make the Pod ready for a moment.
         Finding {
-            exit,
+            exit: Some(Digest::of_parts([container.status.name.as_bytes(), &exit.exit_code.to_be_bytes()])),
+            run_started_at: exit.started_at.0.filter(|started| *started > 0).or(exit.finished_at.0),
+            run_ended_at: exit.finished_at.0,
             exits: container.status.restart_count + u32::from(container.status.state.running.is_none()),
             since: self.pod.metadata.creation_timestamp.0,
             ..finding
@@ -290,15 +316,8 @@ impl Inspector<'_> {
 
     fn worded(&self, cause: Cause, container: Option<&Subject<'_>>, text: &str) -> Finding {
         Finding {
-            cause,
-            pod: self.pod.name().to_owned(),
-            message: proto_model::report::truncate_message(&(self.heading(container) + text)),
             since: self.pod.not_ready_since(),
-            is_vague: false,
-            is_outdated: false,
-            exit: None,
-            is_recovering: false,
-            exits: 0,
+            ..Finding::new(cause, self.pod.name(), &(self.heading(container) + text))
         }
     }
 

@@ -3,6 +3,7 @@
 //! A [`Workload`] says which Pods belong to an object. A [`PodScan`] goes through them page by page and keeps the worst
 //! [`Finding`], such as `Pod web-6f6, container app: CrashLoopBackOff: exit code 1`.
 
+mod evictions;
 mod finding;
 mod nodes;
 mod scan;
@@ -10,6 +11,7 @@ mod stuck;
 mod wording;
 mod workload;
 
+pub(crate) use evictions::Evictions;
 pub(crate) use finding::{Cause, Finding, Inspector};
 pub(crate) use nodes::UnusableNodes;
 pub(crate) use scan::{PodFacts, PodScan};

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use super::evictions::PodTimes;
 use super::stuck::{PodState, StuckPod, StuckSearch};
 use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, wording};
 use crate::limits;
-use crate::object::pod::Pod;
+use crate::object::pod::{PlannedExits, Pod};
 
 #[derive(Debug)]
 pub(crate) struct PodScan {
@@ -22,6 +23,9 @@ pub(crate) struct PodScan {
     pub(crate) nodes: Arc<UnusableNodes>,
     /// The Pods are new, so that all their restarts are the release's.
     pub(crate) is_soaking: bool,
+    pub(crate) planned_exits: Option<PlannedExits>,
+    /// During a soak, the current revision's Pods if their controller deletes evicted ones.
+    pub(crate) followed: PodTimes,
 }
 
 /// What a verdict needs to know besides the worst finding. Each flag is about at least one Pod.
@@ -32,6 +36,10 @@ pub(crate) struct PodFacts {
     /// It has an earlier revision, on a live node.
     pub(crate) has_outdated: bool,
     pub(crate) has_lost_readiness: bool,
+    pub(crate) has_restarted: bool,
+    pub(crate) awaits_startup_probe: bool,
+    /// It exits with 0 by design, after a run of this length or more.
+    pub(crate) planned_run_secs: Option<u64>,
     /// Its node went down after it had started with the current revision.
     pub(crate) has_lost_node: bool,
     /// It is recovering from a reboot.
@@ -54,6 +62,8 @@ impl PodScan {
             facts: PodFacts::default(),
             nodes: Arc::default(),
             is_soaking: false,
+            planned_exits: None,
+            followed: PodTimes::new(),
         }
     }
 
@@ -61,8 +71,15 @@ impl PodScan {
     pub(crate) fn add_page(&mut self, workload: &Workload, pods: &[Pod], now: u64) {
         self.pages += 1;
         for pod in pods {
-            if pod.is_controlled_by(&self.revision.owner) {
-                self.add(workload, pod, now);
+            if !pod.is_controlled_by(&self.revision.owner) {
+                continue;
+            }
+            match self.planned_exits.and_then(|planned| planned.remove_from(pod)) {
+                Some((pod, secs)) => {
+                    self.facts.planned_run_secs = Some(secs.min(self.facts.planned_run_secs.unwrap_or(secs)));
+                    self.add(workload, &pod, now);
+                }
+                None => self.add(workload, pod, now),
             }
         }
     }
@@ -76,6 +93,10 @@ impl PodScan {
             self.facts.has_lost_node |= is_updated && pod.status.phase == "Running";
             self.stuck.add_unreachable(pod);
             return self.keep_worst(pod, Finding { is_outdated: !is_updated, ..inspector.on_lost_node() });
+        }
+        let deletes_evicted = matches!(workload.controller, Controller::StatefulSet | Controller::DaemonSet);
+        if self.is_soaking && is_updated && deletes_evicted && self.followed.len() < limits::EVICTION_PODS_MAX {
+            self.followed.insert(pod.metadata.uid.clone(), pod.metadata.creation_timestamp.0.unwrap_or(now));
         }
         if self.is_soaking && is_updated && !workload.is_job() && pod.has_exceeded_its_limits() {
             self.evictions += 1;
@@ -108,6 +129,10 @@ impl PodScan {
         facts.has_outdated |= !is_updated;
         facts.has_working |= is_current && finding.is_none();
         facts.has_lost_readiness |= is_current && pod.has_lost_readiness();
+        for container in pod.status.container_statuses.iter().filter(|_| is_current) {
+            facts.has_restarted |= container.restart_count > 0;
+            facts.awaits_startup_probe |= container.started == Some(false);
+        }
         facts.was_rebooted |= finding.is_some() && pod.was_rebooted();
         let is_slow =
             !pod.is_ready() && pod.not_ready_since().is_some_and(|since| since + limits::POD_NODE_CHECK_SECS <= now);
@@ -119,7 +144,11 @@ impl PodScan {
     }
 
     fn keep_worst(&mut self, pod: &Pod, finding: Finding) {
-        let found = (finding, pod.metadata.creation_timestamp.0);
+        self.add_finding(finding, pod.metadata.creation_timestamp.0);
+    }
+
+    pub(crate) fn add_finding(&mut self, finding: Finding, pod_created_at: Option<u64>) {
+        let found = (finding, pod_created_at);
         let rank = |(finding, created): &(Finding, Option<u64>)| {
             (
                 !finding.is_outdated,
@@ -141,17 +170,8 @@ impl PodScan {
         let is_worse = |finding: &Finding| !finding.is_outdated && finding.cause > Cause::Stuck;
         let Some(pod) = stuck.as_ref().filter(|_| !worst.as_ref().is_some_and(is_worse)) else { return (worst, stuck) };
         let remedy = if replaces_stuck_pods { "replacing it" } else { "delete it, or set replaceStuckPods" };
-        let finding = Finding {
-            cause: Cause::Stuck,
-            pod: pod.name.clone(),
-            message: format!("{} is stuck on an abandoned revision; {remedy}", wording::pod(&pod.name)),
-            since: None,
-            is_vague: false,
-            is_outdated: true,
-            exit: None,
-            is_recovering: false,
-            exits: 0,
-        };
+        let message = format!("{} is stuck on an abandoned revision; {remedy}", wording::pod(&pod.name));
+        let finding = Finding { is_outdated: true, ..Finding::new(Cause::Stuck, &pod.name, &message) };
         (Some(finding), stuck)
     }
 }

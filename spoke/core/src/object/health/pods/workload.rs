@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::decrypted::Redactor;
-use proto_model::{Digest, GroupKind, object};
+use proto_model::{Digest, GroupKind, Identity, object};
 use serde_json::Value as Json;
 
 use super::stuck::RollingUpdate;
@@ -12,7 +12,7 @@ use crate::limits;
 use crate::object::health::conditions::Conditions;
 use crate::object::health::{Checks, number, text};
 use crate::object::live::Kind;
-use crate::object::pod::REVISION_LABEL;
+use crate::object::pod::{Pod, REVISION_LABEL};
 
 const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
 const DAEMON_SET_REVISION: &str = "deprecated.daemonset.template.generation";
@@ -83,9 +83,16 @@ pub(crate) struct Template {
     pub(crate) placement: Digest,
     /// Without those that depend on a secret.
     pub(crate) images: BTreeSet<String>,
+    /// See [`Pod::configuration`].
+    configuration: Vec<(&'static str, Box<str>)>,
 }
 
 impl Template {
+    /// `object` is a ConfigMap or Secret in the workload's namespace.
+    pub(crate) fn reads(&self, object: &Identity) -> bool {
+        self.configuration.iter().any(|(kind, name)| object.kind.is("", kind) && **name == object.name)
+    }
+
     fn of(template: &Json, redactor: Option<&Redactor>) -> Self {
         const PLACEMENT: [&str; 8] = [
             "nodeName",
@@ -110,6 +117,7 @@ impl Template {
             labels: serde_json::from_value(template["metadata"]["labels"].clone()).unwrap_or_default(),
             placement: Digest::of_json(&placement.cloned().collect()),
             images: images.map(str::to_owned).collect(),
+            configuration: Pod::read(template).map(|pod| pod.configuration()).unwrap_or_default(),
         }
     }
 }
@@ -185,6 +193,16 @@ impl Workload {
 
     pub(crate) fn is_job(&self) -> bool {
         matches!(self.controller, Controller::Job { .. })
+    }
+
+    /// Whether it should have a ready Pod, and has none.
+    pub(crate) fn is_down(&self) -> bool {
+        self.lacks_ready_pods && self.pods.ready == 0
+    }
+
+    /// Whether some of its Pods are outdated or not ready, or may be.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        !self.is_observed || self.pods.outdated > 0 || self.lacks_ready_pods
     }
 
     pub(crate) fn is_failed_job(&self) -> bool {

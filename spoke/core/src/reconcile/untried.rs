@@ -1,0 +1,73 @@
+//! Words the changes that no Pod tries, where Git itself means it so.
+
+use proto_model::Identity;
+
+use super::bundle_state::Bundle;
+use super::object_state::ObjectState;
+
+pub(super) struct UntriedChanges<'a> {
+    /// The workloads that keep running.
+    workloads: Vec<(&'a Identity, &'a ObjectState)>,
+}
+
+impl<'a> UntriedChanges<'a> {
+    pub(super) fn of(bundle: &'a Bundle) -> Self {
+        Self { workloads: bundle.targets().filter(|(_, object)| object.lasting_workload().is_some()).collect() }
+    }
+
+    pub(super) fn note(&self, identity: &Identity, object: &ObjectState) -> Option<String> {
+        if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() {
+            return None;
+        }
+        if is_delegated(object) || object.readiness.is_stopped_by_hand {
+            return None;
+        }
+        if identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret") {
+            return self.configuration_note(identity);
+        }
+        object_note(identity, object).map(str::to_owned)
+    }
+
+    fn configuration_note(&self, configuration: &Identity) -> Option<String> {
+        let consumer = self.workloads.iter().find(|(identity, object)| {
+            keeps_its_pods(object)
+                && identity.namespace == configuration.namespace
+                && object.workload().is_some_and(|workload| workload.template.reads(configuration))
+        });
+        // A Pod can also read it through the API.
+        let restarts_nothing =
+            || !self.workloads.is_empty() && self.workloads.iter().all(|(_, object)| keeps_its_pods(object));
+        let place = match consumer {
+            Some((identity, _)) => format!(" in {} {}", identity.kind.kind, identity.name),
+            None => restarts_nothing().then(String::new)?,
+        };
+        Some(format!("changed without a restart, so no Pod has tried starting with it{place}; see restartOnChange"))
+    }
+}
+
+fn keeps_its_pods(object: &ObjectState) -> bool {
+    object.is_applied() && !object.has_new_template() && !is_delegated(object)
+}
+
+/// A Rollout or Canary runs the Pods of such a workload.
+pub(super) fn is_delegated(object: &ObjectState) -> bool {
+    object.target.as_ref().is_some_and(|target| target.delegation.is_some())
+}
+
+fn object_note(identity: &Identity, object: &ObjectState) -> Option<&'static str> {
+    match object.workload() {
+        Some(workload) if workload.is_job() || workload.pods.updated > 0 || !object.has_new_template() => None,
+        Some(workload) if workload.pods.desired == 0 => Some("has no Pods, so no Pod has tried the change"),
+        Some(workload) if workload.is_paused => Some("is paused in Git, so no Pod has tried the change"),
+        Some(workload) => workload
+            .keeps_old_pods
+            .then_some("keeps its Pods (OnDelete or a partition), so no Pod has tried the change"),
+        None if identity.kind.is("batch", "CronJob") => match object.baseline.cron_job.as_deref() {
+            Some(runs) if runs.has_run => runs.was_failing.then_some("has failing Jobs, as it had before the release"),
+            _ => Some("runs on its schedule, so no Pod has tried the change for the rollout"),
+        },
+        None => object.live().is_some_and(|live| !live.assessment.is_understood).then_some(
+            "has a status that no health rule understands, so it counts as Healthy; add a HealthCheck for it",
+        ),
+    }
+}
