@@ -171,3 +171,12 @@ fn new_template_may_exit_only_as_its_predecessor_did() {
         back_off(&mut shop, code, run_secs).is(verdict, "").end_rollout().after(30).is(verdict, "");
     }
 }
+
+#[test]
+fn real_crash_does_not_turn_later_planned_exits_into_crashes() {
+    let mut shop = Shop::new(&[deployment("worker", 1)]);
+    shop.release(&[deployment("worker", 2)]).pods("worker", &[ready()]).after(60).end_rollout();
+    back_off(&mut shop, 0, 120).is(Passing, "");
+    back_off(&mut shop, 1, 100).is(Failing, "");
+    back_off(&mut shop, 0, 120).is(Passing, "");
+}

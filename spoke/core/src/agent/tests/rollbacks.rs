@@ -184,3 +184,18 @@ fn hook_that_never_started_or_has_a_rollback_hook_needs_no_warning() {
     assert!(!shop.release(&with_hooks(2)).pods("web", &[ready()]).after(10).status().has_unreverted_hook);
     assert_eq!(shop.assign(&with_hooks(1), permit(0), ROLLBACK).after(10).status().notes, []);
 }
+
+#[test]
+fn upgrade_during_a_stuck_rollback_replaces_no_pod() {
+    let db = |version| [of_kind("StatefulSet", deployment("db", version))];
+    // A spoke before 0.3.0 has left no record of the release.
+    for has_record in [true, false] {
+        let mut shop = Shop::new(&db(1));
+        shop.release(&db(2)).crash("db").after(30);
+        shop.world.object_mut("db-0").manifest["metadata"]["labels"]["controller-revision-hash"] = "undone".into();
+        shop.assign(&db(1), permit(0), ROLLBACK).after(30);
+        shop.world.records.retain(|key, _| has_record || !key.starts_with("release/"));
+        shop.notice.rollback = Some(Rollback { is_automatic: true, ..Rollback::default() });
+        assert!(shop.restart().after(600).has("db-0"));
+    }
+}

@@ -44,7 +44,7 @@ pub(super) fn hook(name: &str, events: &str) -> Json {
 
 pub(super) struct Shop {
     pub(super) world: World,
-    notice: RolloutNotice,
+    pub(super) notice: RolloutNotice,
     settings: Settings,
 }
 

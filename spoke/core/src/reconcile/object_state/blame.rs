@@ -72,7 +72,9 @@ impl ObjectState {
     /// A new template may exit with 0 only as its predecessor did. What was a crash loop in the soak remains one.
     pub(crate) fn planned_exits(&self, is_judging: bool) -> Option<PlannedExits> {
         self.lasting_workload()?;
-        let is_crashing = self.pods().and_then(|(_, monitor)| monitor.cause()).is_some_and(Cause::is_exit);
+        let is_crashing = self.pods().is_some_and(|(_, monitor)| {
+            monitor.cause().is_some_and(Cause::is_exit) && monitor.planned_run_secs().is_none()
+        });
         let is_update = self.is_applied() && self.has_new_template() && self.has_predecessor();
         let mut run_secs_min = limits::PLANNED_RUN_SECS_MIN;
         if is_update && (is_judging || is_crashing) {
