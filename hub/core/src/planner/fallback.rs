@@ -50,7 +50,9 @@ pub(super) fn plan_fallback(
     if bundle.proven.is_empty() {
         return Fallback::default();
     }
-    let mut waiting = (&plan.members.off_goal - &plan.members.deployed) | (&plan.members.off_goal & &bundle.missed.0);
+    // No dependency holds a cluster that is to lose the bundle, so it must not catch up either.
+    let behind = &plan.members.off_goal & &bundle.missed.0 & &plan.members.targeted;
+    let mut waiting = (&plan.members.off_goal - &plan.members.deployed) | behind;
     if waiting.is_empty() {
         return Fallback::default();
     }

@@ -143,7 +143,12 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
     // So it does without a new site in which the finished release of the dependency has failed.
     let is_broken = |other: &Cluster| past.runs_in(other, App::Db).next().is_some_and(|first| !first.is_healthy());
     let cannot_install = past.current(cluster, bundle.app).is_none() && needed.iter().any(is_broken);
+    // A cluster that is still on its way into the stage is only due to get what the stage ran before it came.
+    let newest_tag = &past.pushes[revision.manifest.commit.max(revision.variable.commit)];
+    let is_arriving = past.was(Condition::Relabelled(cluster), newest_tag.at)
+        && past.current(cluster, bundle.app).is_some_and(|run| run.bundle != bundle);
     !cannot_install
+        && !is_arriving
         && needed
             .into_iter()
             .chain([cluster])

@@ -140,6 +140,10 @@ fn windows_do_not_hold_the_lab(past: &Past, views: &Views) -> Verdict {
     }
     for row in views.rollouts.iter().filter(|row| row.status == "running" && !row.is_rollback) {
         let bundle = Bundle::named(&row.bundle);
+        // A head start transfers no objects, so there is none across a rename.
+        if row.bundle != past.head.tree.name(bundle) {
+            continue;
+        }
         let is_idle = past.runs_of(bundle).all(|run| run.from < since && (run.is_healthy() || run.until < since));
         let holds = || views.deployments.iter().filter(|held| held.bundle == row.bundle);
         let is_left_waiting = |cluster: &Cluster| {

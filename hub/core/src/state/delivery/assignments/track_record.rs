@@ -96,6 +96,18 @@ impl Bundle {
         }
     }
 
+    /// Call it before a renamed bundle takes over in `clusters`. Its former name may have failed there since the rename.
+    pub(in crate::state::delivery) fn inherit_track_record(&mut self, former: &Self, clusters: &RoaringBitmap) {
+        let mut former = former.clone();
+        for cluster in clusters.iter().filter(|cluster| !self.assigned.contains_key(cluster)) {
+            former.record_last_good(cluster);
+            self.track_record.forget(cluster);
+            self.track_record.last_good.extend(former.way_back(cluster).map(|pair| (cluster, pair)));
+            let failed = former.track_record.failed.get(&cluster);
+            self.track_record.failed.extend(failed.map(|pairs| (cluster, pairs.clone())));
+        }
+    }
+
     /// Whether a cluster's assignment has proven itself. An outage long after its rollout is not the fault of a release.
     fn has_worked(&self, cluster: u32, pair: u32) -> bool {
         self.proven.get(&cluster) == Some(&pair)

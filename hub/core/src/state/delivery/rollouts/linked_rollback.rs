@@ -167,7 +167,12 @@ impl DeliveryHandler<'_> {
             };
             let arriving = all.iter().find(|moves| moves.bundle == *to).map(|moves| &moves.clusters.0 & &clusters.0);
             let clusters = arriving.unwrap_or_default() - &old.other_stages.0;
-            if clusters.is_empty() || self.delivery.renamed_from(&new).any(|(name, _)| name == from) {
+            if clusters.is_empty() {
+                continue;
+            }
+            if self.delivery.renamed_from(&new).any(|(name, _)| name == from) {
+                let renamed = self.delivery.bundles.get_mut(to).map(Arc::make_mut);
+                renamed.into_iter().for_each(|renamed| renamed.inherit_track_record(&old, &clusters));
                 continue;
             }
             for (name, other_name, other) in [(from, to, &new), (to, from, &old)] {
@@ -249,9 +254,7 @@ impl DeliveryHandler<'_> {
                 bundle.goal_guard = transfer.other_guard.clone();
             }
         }
-        if let Some(failed) =
-            bundle.rollout.clone().filter(|last| matches!(last.state, crate::state::rollout::State::Failed(_)))
-        {
+        if let Some(failed) = bundle.rollout.as_deref().and_then(Rollout::as_failed) {
             let failed_goal = bundle.goal.clone();
             self.delivery.reject(&mut bundle, &failed_goal, &failed);
         }

@@ -147,8 +147,10 @@ impl DeliveryHandler<'_> {
                 }
             }
             superseded => {
-                if let Some((before, rollout)) = superseded.filter(|(_, one)| matches!(one.state, State::Failed(_))) {
-                    self.delivery.reject(&mut bundle, &before.goal, rollout);
+                if let Some((before, rollout)) = superseded
+                    && let Some(failed) = rollout.as_failed()
+                {
+                    self.delivery.reject(&mut bundle, &before.goal, &failed);
                     self.extend_withdrawal(&mut bundle, &goal, commit);
                 }
                 self.begin_rollout(&mut bundle, commit);
@@ -396,8 +398,7 @@ impl DeliveryHandler<'_> {
     /// Replaces the current rollout with one of the queued goal, if there is one.
     pub(in crate::state::delivery) fn start_queued(&self, bundle: &mut Bundle) {
         if let Some(next) = bundle.queued.take() {
-            let failed = bundle.rollout.clone().filter(|rollout| matches!(rollout.state, State::Failed(_)));
-            if let Some(rollout) = failed {
+            if let Some(rollout) = bundle.rollout.as_deref().and_then(Rollout::as_failed) {
                 let failed_goal = bundle.goal.clone();
                 self.delivery.reject(bundle, &failed_goal, &rollout);
             }
@@ -630,6 +631,21 @@ impl Rollout {
     #[must_use]
     pub fn is_in_progress(&self) -> bool {
         matches!(self.state, State::Running | State::Failed(_) | State::Paused(_))
+    }
+
+    /// A copy in the state `Failed`, if it has failed. From level 11, a pause does not hide that.
+    pub(super) fn as_failed(&self) -> Option<Self> {
+        let failures = (&self.failed.0 - &self.accepted_failures.0 - &self.skipped.0).intersection_len(&self.members.0);
+        let is_strict = self.policy.on_failure != OnFailure::Continue && !self.skips_gates();
+        let is_over_budget = is_strict && failures > self.policy.failure_budget.of(self.members.0.len());
+        let has_failed = is_over_budget || failures > 0 && self.gate_failure().is_some();
+        match self.state {
+            State::Failed(_) => Some(self.clone()),
+            State::Paused(_) if has_failed && self.turns.is_some() => {
+                Some(Self { state: State::Failed(self.current.clone()?), ..self.clone() })
+            }
+            _ => None,
+        }
     }
 
     /// Whether fleet time must advance for this rollout. That includes clusters that catch up after the last wave.
