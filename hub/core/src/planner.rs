@@ -8,6 +8,7 @@
 //! **Invariant:** an object that is transferred between bundles is never deleted and recreated. The previous owner
 //! moves in the same entry as the new owner or later, never earlier.
 
+mod application;
 mod bundle_plan;
 mod cluster_index;
 pub(crate) mod deadlock;
@@ -112,6 +113,7 @@ fn bundle_plans<'a, 'b>(
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
     index.update(fleet, facts);
     let withdrawals = withdrawn::with_moved_objects(fleet, facts);
+    let links = fleet.delivery().links();
     while let Some(name) = names.pop() {
         let can_move = |bundle: &crate::state::Bundle| {
             !bundle.stale
@@ -126,6 +128,7 @@ fn bundle_plans<'a, 'b>(
         let has_observers = || !index.clusters.observing.is_disjoint(&members.deployed);
         if members.off_goal.is_empty()
             && bundle.held.is_empty()
+            && bundle.findings().is_empty()
             && !bundle.rollout.as_ref().is_some_and(is_active)
             && !has_observers()
         {
@@ -136,6 +139,7 @@ fn bundle_plans<'a, 'b>(
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
         decision.holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
         let mut plan = BundlePlan::new(name, bundle, members, decision);
+        plan.findings = application::new_findings(fleet, &links, name, bundle, offline);
         withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);
         plan.find_removals(&mut cache);
         plan.guard(fleet, facts, hub, &index.clusters.undeclared);

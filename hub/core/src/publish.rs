@@ -42,6 +42,7 @@ pub struct DesiredBundle {
     /// If set, `goal` covers only these clusters, and the others keep their published goal. See [`verified`].
     pub scope: Option<RoaringBitmap>,
     pub site_dependencies: Vec<SiteDependency>,
+    pub depends_on: Vec<String>,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -165,6 +166,7 @@ impl BundleUpdate {
                 guard: desired.guard.clone(),
                 policy: policy(fleet, name, desired),
                 site_dependencies: desired.site_dependencies.clone(),
+                depends_on: depends_on(fleet, desired).to_vec(),
                 chart: String::new(),
                 other_charts: BTreeMap::new(),
                 stage: desired.stage.clone(),
@@ -344,7 +346,9 @@ fn split_heads(
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
         let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
         let stage = head.stage.as_ref().and_then(StageRole::upstream).map_or(0, str::len);
-        let names = head.bundle.len() + stage + head.replaces.iter().map(|old| old.len() + 4).sum::<usize>();
+        let names = head.bundle.len()
+            + stage
+            + head.replaces.iter().chain(&head.depends_on).map(|other| other.len() + 4).sum::<usize>();
         let charts = head.chart.len() + head.other_charts.values().map(|chart| chart.len() + 80).sum::<usize>();
         let removed = head.amends_without.as_ref().map_or(0, |clusters| clusters.0.serialized_size() + 24);
         reserve(&mut part, names + head.path.len() + charts + kinds + sites + removed + 256);
@@ -412,6 +416,10 @@ fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<Roll
     Some(Arc::new(Arc::unwrap_or_clone(policy).without_soak()))
 }
 
+fn depends_on<'a>(fleet: &Fleet, desired: &'a DesiredBundle) -> &'a [String] {
+    if fleet.supports(Feature::Applications) { &desired.depends_on } else { &[] }
+}
+
 /// Whether the bundle has all of `desired` besides its goal.
 fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Digest) -> bool {
     let Some(bundle) = fleet.bundles().get(name) else {
@@ -427,6 +435,7 @@ fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Di
         && stage.is_some() == desired.stage.is_some()
         && bundle.path == desired.path
         && bundle.site_dependencies == desired.site_dependencies
+        && bundle.depends_on == depends_on(fleet, desired)
         && guard == Some(&desired.guard)
         && known_policy == policy(fleet, name, desired).as_ref()
 }

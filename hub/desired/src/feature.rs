@@ -165,6 +165,11 @@ features! {
         text: "objects that a cluster's backup brought back, refused renewals, and the repair of a restored hub"
     }
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
+    Applications {
+        level: 11, rules: proto_model::verdict::APPLICATION_RULES,
+        text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",
+        fields: ["RolloutPolicy.watch", "RolloutPolicy.pauseAfterHooks"]
+    }
 }
 
 impl Feature {

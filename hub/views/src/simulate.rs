@@ -57,6 +57,7 @@ pub struct Change {
     /// Each pair with the names of its clusters.
     pub goal: Vec<(Pair, Vec<String>)>,
     pub site_dependencies: Vec<SiteDependency>,
+    pub depends_on: Vec<String>,
     /// An upstream that is not in the scenario counts as proven.
     pub stage: Option<StageRole>,
 }
@@ -178,6 +179,7 @@ impl Simulation {
                 goal: vec![(before, targets)],
                 policy: Arc::clone(&change.policy),
                 site_dependencies: Vec::new(),
+                depends_on: Vec::new(),
                 stage: None,
             }
         };
@@ -250,7 +252,15 @@ impl Simulation {
             let stage = change.stage.map(|role| if is_absent(&role) { StageRole::First } else { role });
             (
                 name,
-                DesiredBundle { policy, stage, goal: goal.collect(), guard, site_dependencies, ..Default::default() },
+                DesiredBundle {
+                    policy,
+                    stage,
+                    goal: goal.collect(),
+                    guard,
+                    site_dependencies,
+                    depends_on: change.depends_on,
+                    ..Default::default()
+                },
             )
         });
         let commit = commit.to_owned();

@@ -134,6 +134,8 @@ enum Measure {
     Planner,
     /// Time for planning and status during one release, with 10,000 clusters and 20 bundles
     Release,
+    /// The cost of `watch: all` for one rollout, with 10,000 clusters and 30 bundles
+    WatchAll,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
     /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
@@ -257,6 +259,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
             Measure::Release => planner::release::run()?,
+            Measure::WatchAll => planner::release::run_watching()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,

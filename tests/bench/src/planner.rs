@@ -90,6 +90,8 @@ struct PlannerBench {
     facts: InMemoryFacts,
     after: Pair,
     bundles: usize,
+    /// The number of them that the next commit changes.
+    released: usize,
     liveness: Connectivity,
     maintenance: Arc<Maintenance>,
     /// Milliseconds since the start.
@@ -130,6 +132,7 @@ impl PlannerBench {
             facts,
             after,
             bundles,
+            released: bundles,
             liveness: Connectivity::default(),
             maintenance: Arc::default(),
             now: 0,
@@ -185,8 +188,9 @@ impl PlannerBench {
 
     fn publish(&mut self, commit: &str, pair: Pair, policy: Option<Arc<RolloutPolicySpec>>) {
         let wanted = DesiredBundle { policy, goal: vec![(pair, self.all())], ..DesiredBundle::default() };
-        let bundles = (0..self.bundles).map(|number| (bundle(number), wanted.clone())).collect();
-        let head = Head { source: SOURCE.into(), commit: commit.into(), bundles, ..Head::default() };
+        let bundles = (0..self.released).map(|number| (bundle(number), wanted.clone())).collect();
+        let held = (self.released..self.bundles).map(bundle).collect();
+        let head = Head { source: SOURCE.into(), commit: commit.into(), bundles, held, ..Head::default() };
         publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
     }
 

@@ -222,6 +222,7 @@ impl SimulatedFleet {
                 policy,
                 goal: Vec::new(),
                 site_dependencies,
+                depends_on: goal.depends_on.clone(),
                 stage: goal.stage.clone(),
                 replaces: goal.replaces.clone(),
             };

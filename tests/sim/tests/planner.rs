@@ -89,6 +89,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
                 policy: policy.clone(),
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
+                depends_on: Vec::new(),
                 stage: None,
                 replaces: Vec::new(),
             },

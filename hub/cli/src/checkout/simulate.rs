@@ -126,8 +126,13 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
     let is_wanted = |name: &String| wanted.is_empty() || wanted.contains(name);
     for (full, goal) in offline.goals().bundles.iter().filter(|(name, _)| is_wanted(name)) {
         let site_dependencies = goal.site_dependencies.clone();
-        let mut change =
-            Change { policy: Arc::clone(&goal.policy), goal: Vec::new(), site_dependencies, stage: goal.stage.clone() };
+        let mut change = Change {
+            policy: Arc::clone(&goal.policy),
+            goal: Vec::new(),
+            site_dependencies,
+            depends_on: goal.depends_on.clone(),
+            stage: goal.stage.clone(),
+        };
         for (content, numbers) in &goal.pairs {
             let rendered =
                 offline.rendered(full, &content.variant).with_context(|| format!("bundle {full} was not rendered"))?;

@@ -481,7 +481,15 @@ fn changing(fleet: &Fleet) -> impl Iterator<Item = &String> {
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
 fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
     let may_repeat_withdrawn = planner::has_moved_objects(fleet, facts);
+    let links = fleet.delivery().links();
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
+        let is_judged = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
+        if is_judged && links.is_linked(name, bundle) || !bundle.findings().is_empty() {
+            return true;
+        }
+        if !bundle.depends_on.is_empty() && !index.is_at_goal(name, bundle) {
+            return true;
+        }
         if (may_repeat_withdrawn || !bundle.site_dependencies.is_empty()) && !bundle.is_at_goal() {
             return true;
         }
@@ -519,7 +527,9 @@ fn failure_messages(
         // A site reports its revert as it reconnects, which is before the next sample of connections.
         let message = match inputs.connectivity.disconnected.contains(cluster) && !bundle.reverted.contains(cluster) {
             true => stored_text::SPOKE_DISCONNECTED.to_owned(),
-            false => bundle.status_message(cluster, facts.last_report(name, &moves.bundle).as_deref()),
+            false => fleet
+                .delivery()
+                .status_message(&moves.bundle, bundle, cluster, |bundle| facts.last_report(name, bundle)),
         };
         // Leave room for the state and the object, which come before the cause.
         Some((cluster, message[..message.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX)].to_owned()))
@@ -584,7 +594,11 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     let is_crashing = report.has_crashing_update() && fleet.supports(Feature::Relapses);
     let is_reverted = report.has_reason(ProblemReason::CutOff) && fleet.supports(Feature::CutOffReverts);
     let flags = flags | u8::from(is_crashing) << 3 | u8::from(is_reverted) << 4;
-    let verdict = if fleet.supports(Feature::Verdicts) { crate::state::Verdicts::flags_of(&report.release) } else { 0 };
+    let verdict = if fleet.supports(Feature::Verdicts) {
+        crate::state::Verdicts::flags_of(&report.release, fleet.level())
+    } else {
+        0
+    };
     let status = Observed(report.sync, report.health, u16::from(flags) | verdict);
     let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {

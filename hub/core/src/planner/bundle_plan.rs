@@ -20,7 +20,7 @@ use super::succession::HeadStart;
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::state::command::BundleMoves;
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Finding, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
 /// bundles whose waves or windows never coincide would wait for each other forever.
@@ -65,6 +65,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) busy_slots: u64,
     /// Rollout steps to apply before the moves.
     pub(super) steps: Vec<Step>,
+    /// Set if they differ from the stored ones.
+    pub(super) findings: Option<Vec<Finding>>,
     pub(super) fallback: Fallback,
     pub(super) head_start: HeadStart,
     /// The bundle whose withdrawn release the goal has turned out to repeat.
@@ -92,6 +94,7 @@ impl<'a> BundlePlan<'a> {
             is_stalled: false,
             busy_slots: 0,
             steps: Vec::new(),
+            findings: None,
             fallback: Fallback::default(),
             head_start: HeadStart::default(),
             withdrawn_in: None,

@@ -164,8 +164,14 @@ decision_table! {
     SuspendedAfterAssignment: Defers, Stops, [];
     /// Updated, but the cluster cannot try the release
     NoEvidence: Defers, Stops, [];
-    /// Updated and working, and then offline before the end of its soak
+    /// Updated, and offline before the release has failed there or ended its soak
     Interrupted: WaitsBeyondBudget, Stops, [];
+    /// Updated and not working, while a dependency is down or after another bundle's later change
+    DependencyDown: WaitsBeyondBudget, Stops, [Wave, Rollback, Transfer, Handover, Relabel, ClusterRemoval, Observe];
+    /// Updated, and a bundle is failing there that either of two commits may have broken
+    TwoCommits: WaitsBeyondBudget, Stops, [Wave, Rollback, Transfer, Handover, Relabel, ClusterRemoval, Observe];
+    /// Updated and working, but a watched bundle is not, and that cannot fail the release
+    Neighbour: WaitsBeyondBudget, Stops, [Wave, Rollback, Transfer, Handover, Relabel, ClusterRemoval, Observe];
     /// The spoke runs with `--observe`
     Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
     /// The spoke runs with `--observe`, and the release is still being tried in other clusters
@@ -202,12 +208,16 @@ decision_table! {
     Wave: Waits, Runs, [FirstInstall, CatchUp, EarlyTransfer, EarlyHandover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The release has begun to fail in an earlier wave, beyond that wave's failure budget
     Relapse: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The release may have broken another bundle, in more clusters of a wave than its failure budget
+    Suspected: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
     /// The maintenance window is closed, and the change is no step back
     Window: WaitsUnlessRollback, Runs, [EarlyTransfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The nodes do not have the images yet
     Images: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
-    /// A dependency lacks its part of the commit
+    /// A dependency with `until: current` lacks a change up to the commit
     Dependency: Waits, Runs, [Rollback, FirstInstall, CatchUp, Transfer, Observe, Prepull];
+    /// A dependency's part of the same commit has failed or is withdrawn or, after the first wave, is missing or failing there
+    SharedCommit: Waits, Runs, [Rollback, FirstInstall, CatchUp, Transfer, Observe, Prepull];
     /// A dependency is not ready on another spoke of the site
     SiteDependency: Waits, Runs, [Rollback, Transfer, Prepull];
     /// The rollout of such a dependency has gone on without the cluster or site

@@ -3,6 +3,7 @@
 //! Example: one commit changes `db` and `web`, which depends on `db` with `until: current`. While `db` awaits an approval
 //! or a promotion, its spoke finds the old `db` current, so the hub holds `web`. Later commits to `db` do not hold it.
 //! With `sameLabel`, the hub also waits for `db` to be healthy at the *site*: the clusters with one value of that label.
+//! With any `until`, the two parts of that commit stay together: `web` enters no later wave ahead of `db`.
 //!
 //! **Invariant:** a wave waits for a cluster here only while the dependency's own rollout would wait for it.
 //! Otherwise one store that is offline would stop the dependent bundle in the whole fleet.
@@ -16,8 +17,8 @@ use roaring::RoaringBitmap;
 use super::decision::{Holds, Reason};
 use super::guard::{Facts, RemovalCache};
 use super::holds::{Subject, own_holds, suspended_at_hub};
-use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet};
+use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Fleet, is_same_source};
 
 /// The clusters that wait for one dependency.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct DependencyWait {
     pub bundle: String,
     /// Set for `sameLabel`.
     pub site_label: Option<String>,
+    /// Set if they wait for the dependency's part of this commit.
+    pub shared_commit: Option<String>,
     pub clusters: RoaringBitmap,
 }
 
@@ -86,6 +89,7 @@ pub(super) fn hold(
         waits.push(DependencyWait {
             bundle: dependency.bundle.clone(),
             site_label: Some(dependency.label.clone()),
+            shared_commit: None,
             clusters,
         });
     }
@@ -94,7 +98,49 @@ pub(super) fn hold(
         let clusters = behind(fleet, name, bundle, other_name, other) & dependents & (updates() - installing());
         holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, other_name, other, &clusters));
         holds.add(Reason::Dependency, clusters.clone());
-        waits.push(DependencyWait { bundle: other_name.to_owned(), site_label: None, clusters });
+        waits.push(DependencyWait { bundle: other_name.to_owned(), site_label: None, shared_commit: None, clusters });
+    }
+    for wait in shared_commit_waits(fleet, name, bundle, updates) {
+        let Some(other) = fleet.bundles().get(&wait.bundle) else { continue };
+        holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, &wait.bundle, other, &wait.clusters));
+        holds.add(Reason::SharedCommit, wait.clusters.clone());
+        waits.push(wait);
+    }
+    waits
+}
+
+/// Those of a bundle's `updates` that wait for a dependency's part of the same commit. The first wave tests both parts
+/// together, so it waits only for a dependency that has stopped.
+pub fn shared_commit_waits(
+    fleet: &Fleet,
+    name: &str,
+    bundle: &Bundle,
+    updates: impl Fn() -> RoaringBitmap,
+) -> Vec<DependencyWait> {
+    let rollout = bundle.rollout.as_deref();
+    if bundle.depends_on.is_empty() || rollout.is_some_and(Rollout::skips_gates) {
+        return Vec::new();
+    }
+    let updates = updates();
+    let later = match rollout {
+        None => RoaringBitmap::new(),
+        Some(rollout) if bundle.promoted_from().is_none() && rollout.is_in_first_wave() => {
+            &updates - &rollout.members.0
+        }
+        Some(_) => updates.clone(),
+    };
+    let mut waits = Vec::new();
+    for (other_name, other) in fleet.delivery().dependencies(bundle) {
+        let due = if other.has_stopped() { &updates } else { &later };
+        if due.is_empty() || !is_same_source(name, other_name) {
+            continue;
+        }
+        waits.extend(fleet.missing_parts(bundle, other, due).into_iter().map(|part| DependencyWait {
+            bundle: other_name.to_owned(),
+            site_label: None,
+            shared_commit: Some(part.commit),
+            clusters: part.clusters,
+        }));
     }
     waits
 }
@@ -130,8 +176,7 @@ fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &
     let latest = other.latest_goal();
     let mut outdated: RoaringBitmap =
         latest.changed_keys(&other.assigned).filter(|cluster| latest.contains_key(cluster)).collect();
-    let has_same_source = name.split('/').next() == other_name.split('/').next();
-    let own = bundle.current_revision().filter(|_| has_same_source && !outdated.is_empty());
+    let own = bundle.current_revision().filter(|_| is_same_source(name, other_name) && !outdated.is_empty());
     let is_due = |commit: &str| own.is_none_or(|own| fleet.commit_order(name, commit, &own.commit).is_le());
     // A force-push drops the waiting candidates. The first one since has the changes that remain.
     let candidate = other.stage.as_ref().and_then(|stage| {

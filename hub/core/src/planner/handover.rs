@@ -168,8 +168,10 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
             let waits = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
             waits.filter_map(|wait| bundles.get(&*wait.bundle)).any(|other| other.has_goal(cluster))
         };
-        let dependents =
-            (plan.holds.of(Reason::Dependency) | plan.holds.of(Reason::SiteDependency)) - plan.holds.of(Reason::Wave);
+        let dependents = (plan.holds.of(Reason::Dependency)
+            | plan.holds.of(Reason::SiteDependency)
+            | plan.holds.of(Reason::SharedCommit))
+            - plan.holds.of(Reason::Wave);
         let awaits_dependency =
             dependents.iter().any(|cluster| !links.contains_key(&cluster) && !awaits_older_rollout(cluster))
                 || plan

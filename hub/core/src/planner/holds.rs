@@ -50,6 +50,7 @@ impl Subject<'_> {
             holds.add(Reason::SuspendedAfterAssignment, bundle.applied.not_started(&bundle.suspended.0) - off_goal);
         }
         holds.add(Reason::NoEvidence, bundle.without_evidence());
+        bundle.rollout.iter().for_each(|rollout| super::application::set_holds(&mut holds, rollout));
         if off_goal.is_empty() {
             return holds;
         }
@@ -119,7 +120,7 @@ impl Subject<'_> {
     pub(super) fn decide(&self, facts: &impl Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
         let mut holds = self.own_holds();
         let off_goal = &self.members.off_goal;
-        holds.add(Reason::Interrupted, self.bundle.interrupted(offline) - off_goal);
+        holds.add(Reason::Interrupted, self.fleet.interrupted(self.bundle, offline) - off_goal);
         if off_goal.is_empty() {
             return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new(), claims: Vec::new() };
         }

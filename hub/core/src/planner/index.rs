@@ -146,6 +146,15 @@ impl PlannerIndex {
             .is_some_and(|members| !members.off_goal.is_empty() && members.current_dependencies().next().is_some())
     }
 
+    /// False if the bundle has changed since its last plan. Unlike [`Bundle::is_at_goal`], it visits no cluster.
+    pub(crate) fn is_at_goal(&self, name: &str, bundle: &Bundle) -> bool {
+        self.bundles.get(name).is_some_and(|members| {
+            members.off_goal.is_empty()
+                && members.goal.ptr_eq(&bundle.goal)
+                && members.assigned.ptr_eq(&bundle.assigned)
+        })
+    }
+
     /// Whether the bundle's goal has any dependencies; `None` if the goal is not fully indexed.
     pub(crate) fn has_dependencies(&self, name: &str, bundle: &Bundle) -> Option<bool> {
         let members = self.bundles.get(name).filter(|members| members.goal.ptr_eq(&bundle.goal))?;

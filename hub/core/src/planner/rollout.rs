@@ -14,7 +14,7 @@ use hub_desired::source::catalog::{Amount, DurationSpec};
 use hub_desired::waves::{GroupMembers, WaveGroup, at_least_one};
 use roaring::RoaringBitmap;
 
-pub use gates::{GateInputs, add_gates};
+pub use gates::{GateInputs, add_gates, is_suspected};
 
 use super::Connectivity;
 use super::decision::{Holds, Reason};

@@ -1,5 +1,6 @@
 //! Connects a bundle's plan to its rollout, which decides whose turn it is.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -11,10 +12,10 @@ use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
-use super::succession;
+use super::{application, succession};
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
-use crate::state::rollout::Rollout;
+use crate::state::rollout::{Rollout, Step};
 use crate::state::{Bundle, Fleet};
 
 /// A rollout that has passed more clusters is beyond its canaries, and reading all their variables would be costly.
@@ -29,7 +30,14 @@ pub(super) fn evaluate_plan(
     plan: &mut BundlePlan<'_>,
 ) -> Option<u64> {
     let bundle = plan.bundle;
-    let rollout = bundle.rollout.as_deref()?;
+    let findings = plan.findings.clone().map(Step::Findings);
+    let mut rollout = Cow::Borrowed(bundle.rollout.as_deref()?);
+    findings.iter().for_each(|step| rollout.to_mut().apply_step(step, inputs.now_millis));
+    let rollout = &*rollout;
+    application::set_holds(&mut plan.holds, rollout);
+    let with_findings = rollout.application.clusters_where(|_| true);
+    // A hook that has failed for good leaves nothing to wait for.
+    let failed_hooks = &bundle.verdicts.with_failed_hook.0 - plan.holds.without_deadline();
     let reverted = succession::reverted(fleet, plan);
     plan.holds.set(Reason::Reverted, if rollout.ignores_revert() { RoaringBitmap::new() } else { reverted.clone() });
     let members = &*plan.members;
@@ -50,8 +58,8 @@ pub(super) fn evaluate_plan(
         handed_over: &plan.handed_over(),
         holds: &plan.holds,
         connectivity: &inputs.connectivity,
-        healthy: &((bundle.passing() - &clusters.unsynced) | removed),
-        apply_failed: &bundle.apply_failed(),
+        healthy: &(((bundle.passing_alone() - &clusters.unsynced) | removed) - with_findings),
+        apply_failed: &(bundle.apply_failed() | failed_hooks),
         failing: &bundle.failing(),
         with_untried_values: &with_untried_values(fleet, facts, plan, rollout, &absent),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
@@ -60,6 +68,7 @@ pub(super) fn evaluate_plan(
     };
     let Evaluation { mut steps, start, busy_slots, holds, again_at_millis } =
         rollout::evaluate(rollout, &rollout_inputs);
+    steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
     let mut first_observed = (&observing & &members.off_goal) - &members.deployed;
     if rollout.turns.is_some() && !bundle.proven.is_empty() {

@@ -3,6 +3,7 @@
 //! | the rollout | and | result |
 //! |---|---|---|
 //! | has a change left that the head has taken back | nobody has approved it since | those clusters are held, and it makes way |
+//! | waits for a dependency's part of its commit | that has stopped, or a newer commit has replaced it | it makes way |
 //! | only waits for maintenance windows | it has no approval, and has used no window | it makes way |
 //! | the same | otherwise | it goes on, and its first wave gets a *head start* with the newer commit |
 //!
@@ -130,6 +131,9 @@ pub(super) fn make_way(
             && RevertFinder::default().is_taken_back(fleet, guard_context.0, bundle, next, cluster);
         return plan.steps.extend((!has_change).then_some(Step::MakeWay(false)));
     }
+    if has_lost_other_part(fleet, plan, rollout) && *next != bundle.goal {
+        return plan.steps.push(Step::MakeWay(false));
+    }
     if !only_waits_for_windows(plan, rollout) || *next == bundle.goal || fleet.delivery().is_rejected(bundle, next) {
         return;
     }
@@ -143,6 +147,15 @@ pub(super) fn make_way(
     } else {
         plan.steps.push(Step::MakeWay(true));
     }
+}
+
+/// The dependency's fix may need this bundle's part of the fix in its first wave.
+fn has_lost_other_part(fleet: &Fleet, plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {
+    let is_newer = |commit: &str| fleet.commit_order(plan.name, commit, &rollout.commit).is_gt();
+    let waits = plan.dependencies.iter().filter(|wait| wait.shared_commit.is_some());
+    let mut awaited = waits.filter_map(|wait| fleet.bundles().get(&wait.bundle));
+    !rollout.is_awaiting_approval()
+        && awaited.any(|other| other.has_stopped() || other.current_revision().is_some_and(|own| is_newer(&own.commit)))
 }
 
 fn only_waits_for_windows(plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {

@@ -339,6 +339,9 @@ pub struct BundleHead {
     /// From level 7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_dependencies: Vec<SiteDependency>,
+    /// The full names of its dependencies in the same cluster. From level 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<String>,
     /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,

@@ -309,6 +309,11 @@ pub(super) fn failed_by_metric_gate(reason: &str) -> String {
     format!("{FAILED_WHILE_HEALTHY}{reason}")
 }
 
+pub(super) fn failed_with_dependent(dependent: &str, status: Option<&String>) -> String {
+    let status = status.map(|status| format!(": {status}")).unwrap_or_default();
+    format!("failing in {dependent}, which the same commit changed{status}")
+}
+
 pub fn is_failure_by_metric_gate(message: &str) -> bool {
     message.starts_with(FAILED_WHILE_HEALTHY)
 }

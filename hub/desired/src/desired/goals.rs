@@ -100,6 +100,8 @@ pub struct BundleGoals {
     /// The bundle's folder, relative to the source's path.
     pub path: String,
     pub site_dependencies: Vec<SiteDependency>,
+    /// The full names of its dependencies in the same cluster.
+    pub depends_on: Vec<String>,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -480,6 +482,7 @@ impl BundleGoalsBuilder<'_> {
     ) -> Result<BundleGoals, Vec<Defect>> {
         let policy = self.inputs.common.policy(self.inputs.catalog, self.item);
         let policy = policy.map_err(|message| vec![self.item.defect("spec.rollout", message)])?;
+        let in_cluster = self.item.spec.depends_on.iter().filter(|dependency| dependency.same_label.is_none());
         Ok(BundleGoals {
             pairs: merged(pairs),
             scope: None,
@@ -487,6 +490,7 @@ impl BundleGoalsBuilder<'_> {
             policy: Arc::new(policy),
             path: self.recipe.path.clone(),
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
+            depends_on: in_cluster.map(|dependency| full_name(&self.item.source, &dependency.bundle)).collect(),
             stage: None,
             replaces: self.item.spec.replaces.iter().map(|old| full_name(&self.item.source, old)).collect(),
             checked,

@@ -228,6 +228,7 @@ pub(crate) fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> Desire
         goal: pairs.collect(),
         scope: goal.scope,
         site_dependencies: goal.site_dependencies,
+        depends_on: goal.depends_on,
         stage: goal.stage,
         replaces: goal.replaces,
     }

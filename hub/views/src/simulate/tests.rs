@@ -23,6 +23,7 @@ fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
         policy: Arc::new(serde_json::from_str(policy).unwrap()),
         goal,
         site_dependencies: Vec::new(),
+        depends_on: Vec::new(),
         stage: None,
     };
     let bundles = BTreeMap::from([("main/web".to_owned(), change)]);

@@ -1,6 +1,7 @@
 //! Tests of commit outcomes and rollout summaries, on a fleet that the real planner drives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod application_tests;
 mod backfill_tests;
 mod deadline_tests;
 mod decision_tests;
@@ -44,6 +45,8 @@ struct Hub {
     bundles: BTreeMap<&'static str, &'static str>,
     /// Other content for single clusters; empty to leave a cluster out.
     overrides: BTreeMap<&'static str, &'static str>,
+    /// The bundle that each one depends on.
+    dependencies: BTreeMap<&'static str, &'static str>,
     defects: HeadDefects,
     gap: Option<UnrenderedGap>,
     mono_millis: u64,
@@ -165,6 +168,7 @@ impl Hub {
             policy: r#"{"waves": [{}]}"#.into(),
             bundles: BTreeMap::new(),
             overrides: BTreeMap::new(),
+            dependencies: BTreeMap::new(),
             defects: HeadDefects::default(),
             gap: None,
             mono_millis: 0,
@@ -222,7 +226,8 @@ impl Hub {
             let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());
             let goal = goal.map(|(content, cluster)| (pair(content), [cluster].into())).collect();
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
-            ((*name).to_owned(), DesiredBundle { policy, goal, ..Default::default() })
+            let depends_on = Vec::from_iter(self.dependencies.get(name).map(ToString::to_string));
+            ((*name).to_owned(), DesiredBundle { policy, goal, depends_on, ..Default::default() })
         };
         let (bundles, gap) = (self.bundles.iter().map(desired).collect(), self.gap.clone());
         let head = publish::Head { source: "main".into(), commit: id(commit), bundles, gap, ..Default::default() };

@@ -113,6 +113,15 @@ pub fn fleet_time(fleet: &Fleet, replica: &impl StatusSource) -> u64 {
 
 /// Why a bundle is failing in a cluster.
 pub(super) fn cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> String {
+    match bundle.harmed_dependent(number).and_then(|other| fleet.bundles().get_key_value(other)) {
+        Some((other, dependent)) => {
+            format!("dependent {other}: {}", own_cause(fleet, replica, other, dependent, number))
+        }
+        None => own_cause(fleet, replica, name, bundle, number),
+    }
+}
+
+fn own_cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> String {
     let report = fleet.names().get(&number).and_then(|cluster| replica.report(cluster, name));
     let report = report.filter(|report| !bundle.is_stale_report(number, report.generation));
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
@@ -135,7 +144,9 @@ fn action_over_budget(bundle: &Bundle, rollout: &Rollout) -> FailureAction {
     match rollout.policy.on_failure {
         _ if rollout.state != State::Running || rollout.skips_gates() => FailureAction::MarkFailed,
         OnFailure::Continue => FailureAction::MarkFailed,
-        OnFailure::Rollback if rollout.moved.0.iter().any(has_way_back) => FailureAction::RollBack,
+        OnFailure::Rollback if !bundle.pauses_after_hook() && rollout.moved.0.iter().any(has_way_back) => {
+            FailureAction::RollBack
+        }
         _ => FailureAction::Stop,
     }
 }

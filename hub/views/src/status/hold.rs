@@ -37,7 +37,7 @@ pub struct Hold {
     pub defect: Option<DefectReason>,
     /// For `Slot`: the concurrency limit.
     pub slots: Option<u64>,
-    /// For `Dependency` and `Owner`: the full name of the other bundle.
+    /// For `Dependency`, `Neighbour` and `Owner`: the full name of the other bundle.
     pub bundle: Option<String>,
     /// For `Guard`: the objects that would be deleted, at most [`OBJECTS_SHOWN`].
     pub objects: Vec<String>,
@@ -103,6 +103,8 @@ pub enum HoldKind {
     NoEvidence,
     /// `may.rollouts` does not offer the rollout's policy to the bundle's source.
     ForbiddenPolicy,
+    /// Another bundle that the rollout watches is not working, or may be the cause of a failure.
+    Neighbour,
 }
 
 impl HoldKind {
@@ -142,6 +144,7 @@ impl HoldKind {
             Self::Rendering => "rendering",
             Self::NoEvidence => "noEvidence",
             Self::ForbiddenPolicy => "forbiddenPolicy",
+            Self::Neighbour => "neighbour",
         }
     }
 }
@@ -287,6 +290,9 @@ fn describe(
         | Reason::SuspendedAfterAssignment
         | Reason::NoEvidence
         | Reason::Interrupted
+        | Reason::DependencyDown
+        | Reason::TwoCommits
+        | Reason::Neighbour
         | Reason::Observing
         | Reason::DependencyInCluster => of_state(target, view),
         Reason::Unproven => of_state(target, view).or_else(|| of_unproven(decision, number)),
@@ -325,10 +331,11 @@ fn describe(
                 .or_else(|| of_state(target, view))
                 .or_else(|| holds.gate_hold(replica, target, reason))
         }
-        Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
+        Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
         Reason::Relapse => holds.relapse_hold(target),
+        Reason::Suspected => holds.suspicion_hold(target),
         Reason::Owned => of_claim(fleet, decision, target),
         Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
         // Only the leader knows what it has loaded.
@@ -408,6 +415,10 @@ fn of_dependency(holds: &RolloutHolds<'_>, decision: &Decision, target: &Cluster
                 "waiting for bundle {bundle} to be current and healthy on the spokes with {site}; see `drover status -l {site}`"
             )
         }
+        None if let Some(commit) = &wait.shared_commit => format!(
+            "waiting for bundle {bundle} to get its part of commit {commit:.8} (dependsOn); {}",
+            holds.shared_commit_step(target, bundle)
+        ),
         None => format!(
             "waiting for bundle {bundle} to be updated first (dependsOn); {}",
             holds.dependency_step(target, bundle)
@@ -550,8 +561,9 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
 pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     // During a rollback, a cluster that is Healthy on the release in Git still has to move.
     let lacks_evidence = target.bundle.verdicts.no_evidence.contains(target.record.number);
+    let finding = || super::application::finding_hold(target.name, target.bundle, target.cluster, target.record.number);
     if view.is_settled() && target.bundle.has_goal(target.record.number) && !lacks_evidence {
-        return None;
+        return finding();
     }
     let of_cluster = || of_cluster(target.record, target.connection);
     let suspended = || view.suspensions.first().map(super::suspension::hold_of);
@@ -579,7 +591,7 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
             super::verdicts::no_evidence(view.report.as_deref()),
         ));
     }
-    of_report(view)
+    of_report(view).or_else(finding)
 }
 
 fn of_report(view: &BundleView) -> Option<Hold> {

@@ -84,19 +84,26 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     linked.into_iter().chain(spared).chain(unreached).chain(renamed).reduce(|all, next| format!("{all}; {next}"))
 }
 
-/// Names the other bundles that a rollback to `to` would take back too.
+/// Names the other bundles that a rollback to `to` would take back too, or leave with half a commit.
 #[must_use]
 pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     let after = fleet.after_action(name, &RolloutAction::RollBack { to: *to })?;
     let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(name));
-    let names: Vec<&str> = following.map(|(other, _)| other.as_str()).collect();
-    (!names.is_empty()).then(|| {
+    let (dependents, partners): (Vec<_>, Vec<_>) =
+        following.partition(|(_, bundle)| bundle.turns().is_some_and(|turns| turns.shared_commit.is_some()));
+    let dependents = dependents.into_iter().map(|(other, bundle)| {
+        format!("this also rolls back its dependent {other}, because {}", super::application::link_cause(bundle))
+    });
+    let names: Vec<&str> = partners.into_iter().map(|(other, _)| other.as_str()).collect();
+    let partners = (!names.is_empty()).then(|| {
         format!(
             "this also rolls back {}, because objects have moved between the bundles; that undoes every release there since \
              the move, and objects that return to their former bundle are updated in place, not deleted or created",
             names.join(", ")
         )
-    })
+    });
+    let split = super::application::split_commit_note(&after, name, after.bundles().get(name)?);
+    partners.into_iter().chain(dependents).chain(split).reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {

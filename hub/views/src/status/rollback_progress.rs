@@ -133,6 +133,7 @@ impl Obstacle {
             | Reason::GoneBack
             | Reason::NoEvidence
             | Reason::Dependency
+            | Reason::SharedCommit
             | Reason::SiteDependency
             | Reason::DependencyLeftBehind
             | Reason::Owned
@@ -152,6 +153,10 @@ impl Obstacle {
             | Reason::Impaired
             | Reason::Wave
             | Reason::Relapse
+            | Reason::Suspected
+            | Reason::DependencyDown
+            | Reason::TwoCommits
+            | Reason::Neighbour
             | Reason::Window
             | Reason::Images
             | Reason::DependencyInCluster
@@ -362,8 +367,12 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
         let describe = |(obstacle, number): &(Obstacle, u32)| {
             let (cluster, _) = self.fleet.by_number(*number)?;
             let message = match obstacle {
-                Obstacle::Unhealthy => {
-                    self.bundle.status_message(*number, self.replica.report(cluster, self.name).as_deref())
+                Obstacle::Unhealthy => self
+                    .fleet
+                    .delivery()
+                    .status_message(self.name, self.bundle, *number, |name| self.replica.report(cluster, name)),
+                Obstacle::Updating if let Some(dependent) = self.bundle.harmed_dependent(*number) => {
+                    format!("its dependent {dependent} has yet to recover")
                 }
                 Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
                     .map_or_else(|| obstacle.text().into(), |hold| hold.message),

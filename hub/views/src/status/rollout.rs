@@ -279,7 +279,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             let by_gate = stored.filter(|message| stored_text::is_failure_by_metric_gate(message));
             return by_gate.cloned().unwrap_or_else(|| "healthy again".into());
         }
-        self.bundle.status_message(cluster, self.memory.report(name, self.name).as_deref())
+        self.fleet.delivery().status_message(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle))
     }
 }
 

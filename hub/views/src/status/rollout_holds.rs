@@ -11,7 +11,7 @@ use hub_core::planner::holds::{Decider, Decision};
 use hub_core::planner::rollout::{self, GateInputs};
 use hub_core::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
 use hub_core::state::rollout::{Attribution, Rollout, State};
-use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
+use hub_core::state::{Bundle, Effect, Fleet, RolloutRecord, stored_text};
 use hub_desired::source::window::Gate;
 use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
 use proto_model::time;
@@ -251,6 +251,12 @@ impl<'a> RolloutHolds<'a> {
         Some(hold(HoldKind::Wave, None, format!("{note}; the rollout waits for a recovery, or fails at its deadline")))
     }
 
+    /// Like [`Self::relapse_hold`], for a release that may have broken another bundle.
+    pub(super) fn suspicion_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let cause = super::application::describe_wait(self.fleet, target.name, target.bundle, Effect::is_unresolved);
+        cause.filter(|_| !self.is_steady).map(|cause| hold(HoldKind::Wave, None, format!("the rollout {cause}")))
+    }
+
     /// Set while all slots of the cluster's wave are in use.
     pub(super) fn slot_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let rollout = target.bundle.rollout.as_ref().filter(|_| self.has_gates && !self.is_steady)?;
@@ -273,10 +279,13 @@ impl<'a> RolloutHolds<'a> {
         }
         if let Some(leader) = target.bundle.followed_rollback() {
             let message = format!(
-                "this bundle follows the rollback of {leader}, because objects moved between them; {}",
+                "this bundle follows the rollback of {leader}, because {}; {}",
+                super::application::link_cause(target.bundle),
                 end_of_rollback(self.fleet, leader)
             );
-            return Some(Hold { bundle: Some(leader.to_owned()), ..hold(HoldKind::Owner, None, message) });
+            let is_dependent = target.bundle.turns().is_some_and(|turns| turns.shared_commit.is_some());
+            let kind = if is_dependent { HoldKind::Dependency } else { HoldKind::Owner };
+            return Some(Hold { bundle: Some(leader.to_owned()), ..hold(kind, None, message) });
         }
         if rollout.is_rollback {
             let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
@@ -386,6 +395,17 @@ impl<'a> RolloutHolds<'a> {
                 "a freeze holds it: wait for the end, or have an admin run `drover rollout expedite {other} --through-freeze`"
             ),
             (false, false) => explain(),
+        }
+    }
+
+    /// The dependency's part may have gone back only because this bundle's part had failed.
+    pub(super) fn shared_commit_step(&self, target: &ClusterBundle<'_>, other: &str) -> String {
+        let step = self.dependency_step(target, other);
+        let can_retry =
+            |bundle: &Arc<Bundle>| bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused());
+        match self.fleet.bundles().get(other).is_some_and(can_retry) {
+            true => format!("{step}; if that part has no fault, run `drover rollout retry {other}`"),
+            false => step,
         }
     }
 

@@ -116,7 +116,7 @@ pub(super) fn describe_clusters(
     let cluster = fleet.by_number(number).map_or("a removed cluster", |(cluster, _)| cluster);
     let status = match replica.connection(cluster) {
         Some(connection) if connection.connected => {
-            bundle.status_message(number, replica.report(cluster, name).as_deref())
+            fleet.delivery().status_message(name, bundle, number, |bundle| replica.report(cluster, bundle))
         }
         _ => "offline".into(),
     };
@@ -206,7 +206,9 @@ pub(super) fn describe_awaited(
     offline: &RoaringBitmap,
 ) -> Option<String> {
     let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided) {
+    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true);
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided).or_else(other_bundle)
+    {
         return Some(cause);
     }
     let awaited = awaited_clusters(bundle, offline);

@@ -101,8 +101,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     }
     let rollout = active_rollout(bundle)?;
     if let Some(leader) = bundle.followed_rollback() {
-        let cause =
-            format!(" together with {leader}, because objects moved between them; {}", end_of_rollback(fleet, leader));
+        let cause = format!(
+            " together with {leader}, because {}; {}",
+            super::application::link_cause(bundle),
+            end_of_rollback(fleet, leader)
+        );
         return Some(Stop::rollback(Extent::of(bundle), cause, false));
     }
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
@@ -135,7 +138,12 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         State::Failed(group) => {
             let cause = records.last().and_then(describe_failures).map(|cause| format!(": {cause}"));
             let mut message = format!("{} failed{}", wave_label(&rollout.policy, group), cause.unwrap_or_default());
-            if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
+            if rollout.policy.on_failure == OnFailure::Rollback && bundle.pauses_after_hook() {
+                message = format!(
+                    "{message}; not rolled back: a hook of this release ran, and nothing would revert it (pauseAfterHooks); push a \
+                     fix, or undo the hook's change and run `drover rollback {name}`"
+                );
+            } else if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
                 message += "; not rolled back: no cluster has an earlier release to return to";
             }
             Stop::new(RolloutState::Failed, message, true)

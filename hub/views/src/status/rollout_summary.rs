@@ -3,7 +3,7 @@
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
 use hub_core::planner::PlannerInputs;
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Candidate, Fleet};
+use hub_core::state::{Bundle, Candidate, Effect, Fleet};
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
 
@@ -26,8 +26,8 @@ pub enum RolloutState {
     RollingBack,
     RolledBack,
     Aborted,
-    /// Blocked by the deletion guard, an error in Git, a metric gate without data, an image that cannot be pulled, or a
-    /// wave whose clusters have all left or are offline.
+    /// Blocked by the deletion guard, an error in Git, a metric gate without data, an image that cannot be pulled, a
+    /// wave whose clusters have all left or are offline, or another bundle that the release may have broken.
     Blocked,
     Paused,
     AwaitingApproval,
@@ -149,13 +149,15 @@ impl<S: StatusSource> Summarizer<'_, S> {
             None => release.map(|release| release.at_unix_millis),
         };
         let offline = &self.inputs.connectivity.offline;
-        let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
+        let awaited =
+            awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.fleet, self.bundle, offline);
         let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
         let absent = super::verdicts::absent_names(self.fleet, self.bundle, AWAITED_CLUSTERS_MAX);
         let unjudged = &self.availability.unjudged;
         let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
         notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
         notes.extend(super::review::merged_bundle_note(self.fleet, self.bundle));
+        notes.extend(super::application::split_commit_note(self.fleet, self.name, self.bundle));
         let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
         RolloutSummary {
             bundle: self.name.to_owned(),
@@ -310,7 +312,12 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
         return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
     }
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle) {
+    let suspicion = || {
+        let cause = super::application::describe_wait(fleet, name, bundle, Effect::is_unresolved)?;
+        let groups = hub_core::planner::wave_groups(fleet, bundle, &rollout?.policy);
+        hub_core::planner::rollout::is_suspected(rollout?, &groups).then_some(cause)
+    };
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
         return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, format!("{wave} {cause}"))));
     }

@@ -30,14 +30,14 @@ pub(super) fn describe_without_evidence(
 }
 
 /// The updated clusters without a verdict that the current wave waits for; empty if others are still updating.
-pub(super) fn undecided(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+pub(super) fn undecided(fleet: &Fleet, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
     let Some(rollout) =
         bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())
     else {
         return RoaringBitmap::new();
     };
     let without = bundle.without_evidence() - &rollout.skipped.0;
-    let interrupted = (bundle.interrupted(offline) & &rollout.blocked.0) - &rollout.skipped.0;
+    let interrupted = (fleet.interrupted(bundle, offline) & &rollout.blocked.0) - &rollout.skipped.0;
     if rollout.in_flight() > without.len() + interrupted.len() {
         return RoaringBitmap::new();
     }
@@ -54,11 +54,14 @@ pub(super) fn describe_undecided(
     bundle: &Bundle,
     offline: &RoaringBitmap,
 ) -> Option<String> {
-    let awaited = undecided(bundle, offline);
+    let awaited = undecided(fleet, bundle, offline);
     let (cluster, known) = fleet.by_number(awaited.min()?)?;
     let cause = match bundle.verdicts.no_evidence.contains(known.number) {
         true => describe_without_evidence(fleet, replica, name, &awaited)?,
-        false => with_more(format!("{cluster}, which went offline during its soak"), awaited.len() - 1),
+        false => {
+            let phase = if bundle.is_passing(known.number) { "its soak" } else { "its update" };
+            with_more(format!("{cluster}, which went offline during {phase}"), awaited.len() - 1)
+        }
     };
     Some(format!("is waiting for {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`"))
 }

@@ -10,6 +10,7 @@ use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, RolloutAction};
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Watch};
 use hub_views::status::index::{ReplicaChanges, StatusIndex};
 use hub_views::status::{self, Connection, StatusSource};
 use proto_model::Digest;
@@ -19,6 +20,8 @@ use crate::show;
 
 const CLUSTERS: usize = 10_000;
 const BUNDLES: usize = 20;
+const WATCHED_BUNDLES: usize = 30;
+const WATCH_ROUNDS: usize = 5;
 /// The reports of each bundle between two updates of the status index.
 const REPORTS_PER_ROUND: usize = 100;
 const POLICY: &str =
@@ -72,14 +75,17 @@ impl Costs {
     }
 }
 
-pub(crate) fn run() -> Result<()> {
-    let mut bench = PlannerBench::new(CLUSTERS, BUNDLES)?;
+/// Releases the first `released` of the bundles.
+fn release(bundles: usize, released: usize, watch: Option<Watch>) -> Result<Costs> {
+    let mut bench = PlannerBench::new(CLUSTERS, bundles)?;
+    let policy = RolloutPolicySpec { watch, ..serde_json::from_str(POLICY).context("the policy")? };
+    bench.released = released;
     let mut index = StatusIndex::default();
     index.update(&bench.fleet, &bench, &ReplicaChanges::default());
     let mut costs = Costs::default();
-    bench.publish("after", bench.after, Some(Arc::new(serde_json::from_str(POLICY).context("the policy")?)));
+    bench.publish("after", bench.after, Some(Arc::new(policy)));
     costs.add_round(&mut bench, &mut index)?;
-    for (name, known) in bench.fleet.bundles() {
+    for (name, known) in bench.fleet.bundles().iter().take(released) {
         let action = RolloutAction::Approve { wave: 0 };
         let action =
             OperatorAction::Rollout { bundle: name.clone(), goal: bench.fleet.action_digest(known, &action), action };
@@ -93,13 +99,36 @@ pub(crate) fn run() -> Result<()> {
     }
     costs.add_round(&mut bench, &mut index)?;
     while !bench.updating_clusters(&bundle(0)).is_empty() {
-        for name in (0..BUNDLES).map(bundle) {
+        for name in (0..released).map(bundle) {
             let reporting = bench.updating_clusters(&name).iter().take(REPORTS_PER_ROUND).collect();
             bench.report_healthy(&name, &reporting, bench.after)?;
         }
         costs.add_round(&mut bench, &mut index)?;
     }
     ensure!(bench.fleet.bundles().values().all(|known| known.is_at_goal()), "the release did not reach every cluster");
+    Ok(costs)
+}
+
+/// Compares one bundle's rollout with and without `watch: all`, in alternating runs.
+pub(crate) fn run_watching() -> Result<()> {
+    let mut fastest = [Duration::MAX; 2];
+    for _ in 0..WATCH_ROUNDS {
+        for (fastest, watch) in fastest.iter_mut().zip([None, Some(Watch::All)]) {
+            let costs = release(WATCHED_BUNDLES, 1, watch)?;
+            *fastest = (costs.planning + costs.applying + costs.index).min(*fastest);
+        }
+    }
+    let [alone, watching] = fastest;
+    show(&[
+        ("clusters, bundles", format!("{CLUSTERS}, {WATCHED_BUNDLES}")),
+        ("planning, log and status index", format!("{} ms", alone.as_millis())),
+        ("the same with watch: all", format!("{:.2}x (target: 1.10x)", watching.div_duration_f64(alone))),
+    ]);
+    Ok(())
+}
+
+pub(crate) fn run() -> Result<()> {
+    let costs = release(BUNDLES, BUNDLES, None)?;
     let millis = |cost: Duration| format!("{} ms", cost.as_millis());
     show(&[
         ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),

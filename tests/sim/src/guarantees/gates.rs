@@ -17,6 +17,7 @@ pub(super) const RULES: &[Rule] = &[
         |past, delivery| if is_update(past, delivery) { approval(past, delivery) } else { Ok(()) },
     ),
     Rule::Delivery("order", |past, delivery| if is_update(past, delivery) { order(past, delivery) } else { Ok(()) }),
+    Rule::Delivery("shared-commit", super::linked::part_waits_for_dependency),
     Rule::Delivery("freeze", freeze),
     Rule::Delivery("window", window),
     Rule::Delivery("added-approval", added_approval),
@@ -24,7 +25,7 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 /// Guarantees 3 and 5 apply the same gates to rollbacks and first installs.
-fn is_update(past: &Past, delivery: &Delivery) -> bool {
+pub(super) fn is_update(past: &Past, delivery: &Delivery) -> bool {
     delivery.is_new && delivery.previous.is_some() && !past.was_pinned(delivery.bundle, past.now)
 }
 

@@ -92,6 +92,8 @@ pub enum Quality {
     Slow,
     /// Healthy, but it keeps [`REMOTE_STORE`] from opening connections.
     CutsOff,
+    /// For `db`: healthy, but `web` fails beside it.
+    BreaksWeb,
 }
 
 pub const REMOTE_STORE: Cluster = "store3";
@@ -114,8 +116,9 @@ impl Tag {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let commit = text.strip_prefix('v')?.split('-').next()?.parse().ok()?;
-        let tags = [Quality::Good, Quality::BadInStores, Quality::Bad, Quality::Slow, Quality::CutsOff]
-            .map(|quality| Self { commit, quality });
+        let tags =
+            [Quality::Good, Quality::BadInStores, Quality::Bad, Quality::Slow, Quality::CutsOff, Quality::BreaksWeb]
+                .map(|quality| Self { commit, quality });
         tags.into_iter().find(|tag| tag.to_string() == text)
     }
 }
@@ -128,6 +131,7 @@ impl fmt::Display for Tag {
             Quality::Bad => "-bad",
             Quality::Slow => "-slow",
             Quality::CutsOff => "-cuts-off",
+            Quality::BreaksWeb => "-breaks-web",
         };
         write!(f, "v{}{suffix}", self.commit)
     }
@@ -146,7 +150,7 @@ impl Revision {
     #[must_use]
     pub fn is_healthy_in(self, cluster: Cluster) -> bool {
         [self.manifest, self.variable].iter().all(|tag| match tag.quality {
-            Quality::Good | Quality::Slow => true,
+            Quality::Good | Quality::Slow | Quality::BreaksWeb => true,
             Quality::CutsOff => cluster != REMOTE_STORE,
             Quality::BadInStores => !cluster.starts_with("store"),
             Quality::Bad => false,

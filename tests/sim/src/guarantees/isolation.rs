@@ -179,6 +179,7 @@ fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
         let follows = transfer.is_some_and(|transfer| {
             past.clusters.iter().any(|cluster| past.may_have_gone_back(past.partner(bundle.app, cluster), transfer.at))
         });
+        let follows = follows || past.may_share_fate(bundle, 0);
         let has_failed = row.state == "failed" || row.is_rollback && !past.was_pinned(bundle, 0) && !follows;
         if has_failed && !past.had_failure(bundle, 0) {
             return Err(format!("{} failed, although all its workloads were healthy: {}", row.bundle, row.message));
@@ -192,7 +193,7 @@ pub(super) fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Clust
     let labels = past.labels(cluster);
     match past.setup.dependency.filter(|_| app == App::Web) {
         None => Vec::new(),
-        Some(Dependency::UntilCurrent) => vec![cluster],
+        Some(Dependency::UntilCurrent | Dependency::UntilInstalled) => vec![cluster],
         Some(Dependency::SameSite) => {
             let is_at_site = |other: Labels| other.env == labels.env && other.region == labels.region;
             past.clusters.iter().copied().filter(|other| is_at_site(past.labels(other))).collect()
@@ -205,7 +206,9 @@ fn waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
     let Some(previous) = delivery.previous.filter(|_| delivery.is_new && !is_rollback) else { return Ok(()) };
     let Some(push) = past.commits_of(delivery).next() else { return Ok(()) };
     // Both sides of a transfer change together.
-    if previous.revision.has_config_map != delivery.revision.has_config_map {
+    if previous.revision.has_config_map != delivery.revision.has_config_map
+        || past.setup.dependency == Some(Dependency::UntilInstalled)
+    {
         return Ok(());
     }
     for cluster in dependencies(past, delivery.cluster, delivery.bundle.app) {

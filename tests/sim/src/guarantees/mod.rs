@@ -11,6 +11,7 @@ pub mod event;
 mod gates;
 pub mod git;
 mod isolation;
+mod linked;
 mod past;
 mod proof;
 mod rollback;

@@ -68,7 +68,7 @@ impl Run {
 
     /// Whether a rollout must take it for a failure.
     pub(super) fn fails(&self) -> bool {
-        !self.is_healthy() || self.revision.has(Quality::Slow)
+        !self.is_healthy() || self.revision.has(Quality::Slow) || self.revision.has(Quality::BreaksWeb)
     }
 }
 
@@ -260,7 +260,7 @@ impl Past {
         bundle.stage.is_none() && self.was(Condition::AllAtOnce, from)
     }
 
-    /// Whether an operator has rolled back a bundle that this one has exchanged objects with, or that bundle may have failed.
+    /// Whether an operator has rolled back a bundle that this one has exchanged objects or shares a commit with, or that bundle may have failed.
     pub(super) fn may_follow_rollback(&self, delivery: &Delivery) -> bool {
         delivery.previous.is_some_and(|previous| self.may_have_followed(&previous, delivery))
     }
@@ -272,6 +272,7 @@ impl Past {
         let crosses_transfer =
             self.pushes.iter().take(left + 1).skip(target.number).any(|push| owner(push) != owner(target));
         crosses_transfer && self.may_have_gone_back(self.partner(run.bundle.app, run.cluster), previous.from)
+            || self.undoes_shared_commit(previous, run)
     }
 
     /// Whether no rollout has ended since the bundle got its name. A rename without `replaces` makes a new bundle.
@@ -310,8 +311,13 @@ impl Past {
         self.periods.iter().filter(is_freeze).any(|period| period.until >= from)
     }
 
-    /// Whether a cluster of the bundle was unhealthy or unreachable since `from`, so that a rollout may have failed.
+    /// Whether a rollout of the bundle may have failed since `from`.
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
+        self.had_own_failure(bundle, from) || bundle.app == App::Db && self.may_share_fate(bundle, from)
+    }
+
+    /// Whether a cluster of the bundle was unhealthy or unreachable since `from`.
+    pub(super) fn had_own_failure(&self, bundle: Bundle, from: u64) -> bool {
         let is_lost = |cluster| {
             self.was(Condition::Offline(cluster), from)
                 || self.was(Condition::Crashed(cluster), from)

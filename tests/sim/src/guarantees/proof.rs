@@ -124,7 +124,7 @@ fn proves(past: &Past, run: &Run, tag: Tag) -> bool {
     let is_expedited = || past.was_ordered(run.bundle, past.pushes[tag.commit].at, Verb::expedites);
     // An operator can accept a failed gate.
     let is_accepted = || past.was_ordered(run.bundle, run.from, |verb| verb == Verb::Resume);
-    let has_passed = || has_soaked(past, run) && (is_measured(past, run) || is_accepted());
+    let has_passed = || has_soaked(past, run) && (is_measured(past, run) && !past.broke_web(run) || is_accepted());
     has_tag(run.revision, tag) && run.is_healthy() && (has_passed() || is_expedited())
 }
 

@@ -14,6 +14,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("rollback-last", returns_to_the_last_good_revision),
     Rule::Delivery("rollback-order", restores_failing_clusters_first),
     Rule::Delivery("failed-there", gives_nothing_that_failed_there),
+    Rule::Views("split-commit", super::linked::rollback_splits_no_commit),
     Rule::Views("rollback-moves", moves_a_cluster),
     Rule::Views("rollback-names", names_the_others),
     Rule::Answer("rollback-history", keeps_the_way_back),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::git::{App, Env, Labels};
+use super::git::{App, Cluster, Env, Labels, Quality, Revision};
 
 pub const SOAK_MILLIS: u64 = 20_000;
 pub const DEADLINE_MILLIS: u64 = 40_000;
@@ -40,6 +40,10 @@ pub struct Setup {
     pub reverts_at_site: bool,
     /// Whether `web` has a ConfigMap that the team can split off into a bundle of its own.
     pub has_assets: bool,
+    /// Whether `web` fails while `db` does.
+    pub web_needs_db: bool,
+    /// `watch: all`.
+    pub watches_all: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +57,7 @@ pub enum Layout {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dependency {
+    UntilInstalled,
     UntilCurrent,
     /// A site is one environment in one region.
     SameSite,
@@ -103,6 +108,18 @@ impl Bundle {
 }
 
 impl Setup {
+    /// Whether `web` depends on the `db` of its own cluster.
+    #[must_use]
+    pub fn is_linked(&self) -> bool {
+        matches!(self.dependency, Some(Dependency::UntilInstalled | Dependency::UntilCurrent))
+    }
+
+    /// Whether `web` fails beside this revision of `db`.
+    #[must_use]
+    pub fn takes_web_down(&self, db: Revision, cluster: Cluster) -> bool {
+        db.has(Quality::BreaksWeb) || self.web_needs_db && !db.is_healthy_in(cluster) && !db.cuts_off(cluster)
+    }
+
     #[must_use]
     pub fn apps(&self) -> &'static [App] {
         if self.db.is_some() { &[App::Web, App::Db] } else { &[App::Web] }

@@ -97,7 +97,7 @@ impl Pacing {
         let outages = fleet
             .bundles()
             .get(name)
-            .map(|bundle| bundle.interrupted(&(&rollout.blocked.0 & &rollout.members.0)))
+            .map(|bundle| fleet.interrupted(bundle, &(&rollout.blocked.0 & &rollout.members.0)))
             .unwrap_or_default();
         if outages.len() <= rollout.policy.failure_budget.of(rollout.members.0.len())
             || rollout.policy.on_failure == OnFailure::Continue
@@ -183,7 +183,8 @@ fn check_concurrency(
     let places = wave_groups(fleet, bundle, &rollout.policy);
     let late: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
     // Skipped clusters count toward neither concurrency nor the failure budget.
-    let mut late = late - &rollout.skipped.0 - standing_still(fleet, name) - bundle.interrupted(&rollout.blocked.0);
+    let mut late =
+        late - &rollout.skipped.0 - standing_still(fleet, name) - fleet.interrupted(bundle, &rollout.blocked.0);
     if rollout.is_rollback {
         late -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
     }

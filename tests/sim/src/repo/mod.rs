@@ -150,6 +150,7 @@ impl Repo {
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
+                depends_on: Vec::new(),
                 stage: self.role(name),
             };
             wanted.insert(full_name(name), intended);

@@ -26,6 +26,8 @@ pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
         guard: GuardSpec::default(),
         prometheus: None,
         rollback_hooks: None,
+        pause_after_hooks: None,
+        watch: None,
         crash_grace: None,
         revert_if_cut_off: None,
     }))

@@ -63,6 +63,8 @@ pub enum Edit {
     Release(App, Place, Quality),
     /// Gives every application a good tag in its manifest, and replaces all bad tags.
     ReleaseAll,
+    /// One commit with new manifests for `web` and `db`, in that order.
+    ReleaseBoth(Quality, Quality),
     /// Removes an application's values from VariableSets and Clusters.
     ClearValues(App),
     /// The hub commits a new tag for `web`.
@@ -112,6 +114,10 @@ impl Edit {
                     let replaced = values.filter(|tag| tag.quality != Quality::Good).chain([&mut content.manifest]);
                     replaced.for_each(|tag| *tag = Tag { commit, quality: Quality::Good });
                 }
+            }
+            Self::ReleaseBoth(web, db) => {
+                tree = Self::Release(App::Web, Place::Manifest, web).apply(tree, setup, commit, now_millis)?;
+                return Self::Release(App::Db, Place::Manifest, db).apply(tree, setup, commit, now_millis);
             }
             Self::ClearValues(app) => tree.apps[app as usize].values.clear(),
             Self::MoveConfigMap if setup.db.is_none() => return None,

@@ -130,6 +130,7 @@ fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     }
     let db = tree.name(Bundle { app: App::Db, ..bundle });
     match setup.dependency.filter(|_| bundle.app == App::Web) {
+        Some(Dependency::UntilInstalled) => spec["dependsOn"] = json!([{"bundle": db}]),
         Some(Dependency::UntilCurrent) => spec["dependsOn"] = json!([{"bundle": db, "until": "current"}]),
         Some(Dependency::SameSite) => spec["dependsOn"] = json!([{"bundle": db, "sameLabel": "site"}]),
         None => {}
@@ -173,6 +174,9 @@ fn policy(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
         "deadline": format!("{}s", DEADLINE_MILLIS / 1_000),
         "onFailure": if setup.rolls_back { "rollback" } else { "pause" },
     });
+    if setup.watches_all {
+        spec["watch"] = "all".into();
+    }
     if setup.has_metric_gates {
         spec["prometheus"] = json!({"url": "https://prometheus.example.com", "interval": "4s"});
     }

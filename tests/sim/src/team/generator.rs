@@ -57,6 +57,10 @@ impl Month {
             let factor = [0, 0, 1, 1, 3][rng.index(5)];
             episodes.extend(vec![episode.add; episode.weight * factor]);
         }
+        if setup.is_linked() || setup.watches_all {
+            let count = 1 + episodes.len() / 3;
+            episodes.extend(vec![Generator::linked_release as fn(&mut Generator); count]);
+        }
         let mut generator = Generator { rng, setup, actions: Vec::new(), episodes_left, episodes };
         while generator.episodes_left > 0 {
             generator.episode();
@@ -70,7 +74,7 @@ fn setup(rng: &mut Rng) -> Setup {
     let web = layout(rng);
     let db = rng.chance(300).then(|| if rng.chance(700) { web } else { layout(rng) });
     let dependency = if rng.chance(600) { Dependency::UntilCurrent } else { Dependency::SameSite };
-    Setup {
+    let mut setup = Setup {
         web,
         db,
         dependency: (db == Some(web) && rng.chance(500)).then_some(dependency),
@@ -86,7 +90,15 @@ fn setup(rng: &mut Rng) -> Setup {
         has_metric_gates: rng.chance(200),
         reverts_at_site: rng.chance(150),
         has_assets: web == Layout::Plain && db.is_none() && rng.chance(600),
+        web_needs_db: false,
+        watches_all: false,
+    };
+    if db == Some(web) && setup.dependency.is_none() && rng.chance(750) {
+        setup.watches_all = rng.chance(300);
+        setup.dependency = (!setup.watches_all).then_some(Dependency::UntilInstalled);
     }
+    setup.web_needs_db = setup.is_linked() && rng.chance(500);
+    setup
 }
 
 impl Generator {
@@ -144,6 +156,19 @@ impl Generator {
         let quality = self.quality();
         let edit = if self.rng.chance(200) { Edit::ReleaseAll } else { Edit::Release(self.app(), place, quality) };
         self.actions.push(Action::Commit(edit));
+        self.pass_time();
+    }
+
+    /// Changes both applications, in one commit or in two that follow each other closely.
+    fn linked_release(&mut self) {
+        let web = self.quality();
+        let db = if self.rng.chance(300) { Quality::BreaksWeb } else { self.quality() };
+        let only_web = Edit::Release(App::Web, Place::Manifest, web);
+        let only_db = Edit::Release(App::Db, Place::Manifest, db);
+        let both = [Edit::ReleaseBoth(web, db)];
+        let orders: [&[Edit]; 5] = [&both, &both, &[only_db], &[only_web, only_db], &[only_db, only_web]];
+        let edits = self.choose(&orders);
+        self.actions.extend(edits.iter().copied().map(Action::Commit));
         self.pass_time();
     }
 

@@ -6,6 +6,7 @@ use roaring::RoaringBitmap;
 
 use crate::planner::Connectivity;
 use crate::planner::decision::{Holds, Reason};
+use crate::state::Effect;
 use crate::state::rollout::{Rollout, State};
 
 /// The clusters in question, and their circumstances.
@@ -48,19 +49,26 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
     // A rollback restores the clusters that are broken first, whatever their wave.
     holds.set(Reason::Wave, off_goal - in_groups(&has_begun) - &rollout.broken.0);
-    holds.set(Reason::Relapse, all_if(may_fail_by_relapse(rollout, groups)));
+    holds.set(Reason::Relapse, all_if(would_exceed_budget(rollout, groups, rollout.relapsed())));
+    holds.set(Reason::Suspected, all_if(is_suspected(rollout, groups)));
     holds
         .set(Reason::Window, if rollout.expedited.is_none() { off_goal & window_closed } else { RoaringBitmap::new() });
     holds.set(Reason::Images, in_groups(&|group| rollout.prepulls_in(group)) - &rollout.prepulls.ready.0);
 }
 
-/// Whether the rollout stops unless a relapsed cluster recovers. Going on would ship a release that is known to crash.
-fn may_fail_by_relapse(rollout: &Rollout, groups: &GroupMembers) -> bool {
-    let relapsed = rollout.relapsed();
+/// Whether the release may have broken another bundle in too many clusters to go on.
+#[must_use]
+pub fn is_suspected(rollout: &Rollout, groups: &GroupMembers) -> bool {
+    let unresolved = rollout.application.clusters_where(Effect::is_unresolved) & &rollout.moved.0;
+    would_exceed_budget(rollout, groups, unresolved - &rollout.skipped.0 - &rollout.accepted_failures.0)
+}
+
+/// Whether the rollout would stop if these clusters failed. Going on would ship a release that may do the same harm elsewhere.
+fn would_exceed_budget(rollout: &Rollout, groups: &GroupMembers, troubled: RoaringBitmap) -> bool {
     let is_strict = rollout.policy.on_failure != OnFailure::Continue && !rollout.skips_gates();
-    if relapsed.is_empty() || !is_strict || rollout.state != State::Running {
+    if troubled.is_empty() || !is_strict || rollout.state != State::Running {
         return false;
     }
-    let lost = (&rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0) | relapsed;
+    let lost = (&rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0) | troubled;
     groups.values().any(|members| members.intersection_len(&lost) > rollout.policy.failure_budget.of(members.len()))
 }

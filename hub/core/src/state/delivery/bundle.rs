@@ -16,8 +16,8 @@ use crate::limits;
 use crate::state::command::Observed;
 use crate::state::rollout::{Attribution, Rollout};
 use crate::state::{
-    AppliedContent, Column, Frozen, GoalChanges, Grouped, PastTransfer, QueuedGoal, Release, RevertedChange, Revisions,
-    RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
+    AppliedContent, Column, Effect, Frozen, GoalChanges, Grouped, PastTransfer, QueuedGoal, Release, RevertedChange,
+    Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](crate::state::Interner).
@@ -177,6 +177,9 @@ pub struct Bundle {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     pub past_transfers: Vector<PastTransfer>,
+    /// Its dependencies in the same cluster, as in Git.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -247,7 +250,7 @@ impl Bundle {
 
     /// Whether the cluster has carried out the deletions and transfers of its assignment.
     pub(super) fn has_pruned(&self, cluster: u32) -> bool {
-        (self.is_settled(cluster) || self.is_passing(cluster))
+        (self.is_settled(cluster) || self.is_passing_alone(cluster))
             && !self.verdicts.with_postponed_deletions.contains(cluster)
     }
 
@@ -303,7 +306,7 @@ impl Bundle {
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
-            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _,
+            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _, depends_on: _,
             withdrawal: _, past_transfers: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
@@ -370,14 +373,23 @@ impl Bundle {
     /// Passes a cluster's health on to the rollout.
     pub(super) fn update_rollout_health(&mut self, cluster: u32, now_millis: u64) {
         let is_passing = self.is_passing(cluster);
-        if let Some(rollout) = &mut self.rollout
-            && rollout.moved.contains(cluster)
+        let finding = self.finding(cluster).filter(|_| self.is_passing_alone(cluster));
+        let verdict = finding.map(|finding| finding.effect.verdict()).or_else(|| self.verdicts.of(cluster));
+        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.moved.contains(cluster)) {
+            Arc::make_mut(rollout).record_verdict(cluster, verdict, is_passing, now_millis);
+        }
+        self.update_crashing(cluster, now_millis);
+    }
+
+    /// Starts or stops a cluster's `crashGrace`.
+    pub(super) fn update_crashing(&mut self, cluster: u32, now_millis: u64) {
+        // Until the bundle has worked once, a crash may only mean that a database is not up yet.
+        let is_crashing = self.crashing.contains(cluster) && self.installed.contains(cluster)
+            || self.finding(cluster).is_some_and(|finding| finding.effect == Effect::Breaks);
+        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.moved.contains(cluster))
+            && let Some(relapses) = &mut Arc::make_mut(rollout).relapses
         {
-            let rollout = Arc::make_mut(rollout);
-            rollout.record_verdict(cluster, self.verdicts.of(cluster), is_passing, now_millis);
-            // Until the bundle has worked once, a crash may only mean that a database is not up yet.
-            let is_crashing = self.crashing.contains(cluster) && self.installed.contains(cluster);
-            rollout.relapses.iter_mut().for_each(|relapses| relapses.record_crashing(cluster, is_crashing, now_millis));
+            relapses.record_crashing(cluster, is_crashing, now_millis);
         }
     }
 

@@ -27,6 +27,7 @@ pub(super) mod assignments;
 pub(super) mod bundle;
 mod garbage;
 mod legacy;
+pub(super) mod links;
 pub(super) mod releases;
 mod restores;
 pub(super) mod rollouts;

@@ -17,7 +17,8 @@ use crate::state::backfill::BackfillRequest;
 use crate::state::command::{RestoreFinding, RolloutAction};
 use crate::state::rollout::Rollout;
 use crate::state::{
-    Bundle, Cluster, Deployed, HeldDeletion, Refused, RollbackTarget, RolloutRecord, Source, Suspension, Suspensions,
+    Bundle, Cluster, Deployed, HeldDeletion, MissingPart, Refused, RollbackTarget, RolloutRecord, Source, Suspension,
+    Suspensions,
 };
 
 impl Fleet {
@@ -80,6 +81,34 @@ impl Fleet {
     #[must_use]
     pub fn suspension(&self, cluster: &str, bundle: &str) -> Option<(&str, &Suspension)> {
         self.holds.suspension(cluster, bundle)
+    }
+
+    /// The updated clusters among `offline` that have reported nothing against the release.
+    #[must_use]
+    pub fn interrupted(&self, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+        bundle.interrupted(offline, |cluster| {
+            self.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= Feature::Verdicts.apply_rules())
+        })
+    }
+
+    /// The commits that a dependent's `updates` have, and whose other part the dependency lacks there or fails on.
+    pub(crate) fn missing_parts(
+        &self,
+        dependent: &Bundle,
+        dependency: &Bundle,
+        updates: &RoaringBitmap,
+    ) -> Vec<MissingPart> {
+        self.delivery_view().missing_parts(dependent, dependency, updates)
+    }
+
+    pub(crate) fn is_one_change(&self, bundles: [&Bundle; 2], cluster: u32) -> bool {
+        self.delivery_view().is_one_change(bundles, cluster)
+    }
+
+    /// A commit that some cluster keeps in `bundle`, although its part in `stopped` is rolled back.
+    #[must_use]
+    pub fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<String> {
+        self.delivery_view().split_commit(bundle, stopped)
     }
 
     /// Orders two commits of a bundle's source. One that the source no longer remembers counts as the oldest.

@@ -84,6 +84,7 @@ fn many_fallbacks_stay_within_entry_limits() {
         policy: hub.policy.clone(),
         goal,
         site_dependencies: Vec::new(),
+        depends_on: Vec::new(),
         stage: None,
         replaces: Vec::new(),
     };

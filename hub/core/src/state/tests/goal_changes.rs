@@ -21,6 +21,7 @@ impl RolloutFixture {
             policy: self.hub.policy.clone(),
             goal,
             site_dependencies: Vec::new(),
+            depends_on: Vec::new(),
             stage: None,
             replaces: Vec::new(),
         };

@@ -9,7 +9,7 @@ use proto_model::Identity;
 
 use super::document::Kind;
 use super::source_spec::{Declarable, May};
-use super::spec::{BundleSpec, PrometheusSpec, RolloutPolicySpec};
+use super::spec::{BundleSpec, PrometheusSpec, RolloutPolicySpec, Watch};
 use super::{Declared, Defect, service_account};
 use crate::source::kind_scope::{Scope, scope};
 
@@ -124,6 +124,11 @@ impl May {
 
     /// Checks a policy's Prometheus server, because the hub connects to it with its own network access and credentials.
     pub(super) fn check_policy(&self, item: &Declared<RolloutPolicySpec>) -> Option<Defect> {
+        if item.spec.watch == Some(Watch::All) {
+            let message =
+                "only the root source can watch all bundles; remove watch, or use one of its policies (may.rollouts)";
+            return Some(item.defect("spec.watch", message));
+        }
         let wanted = item.spec.prometheus.as_ref()?;
         let is_same = |allowed: &PrometheusSpec| {
             allowed.url.trim_end_matches('/') == wanted.url.trim_end_matches('/')

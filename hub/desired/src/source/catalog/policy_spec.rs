@@ -38,8 +38,8 @@ pub struct RolloutPolicySpec {
     /// The server that the waves' `metrics` query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prometheus: Option<PrometheusSpec>,
-    /// Time for which the Pods of an updated workload may keep crashing before the cluster fails. Defaults to `2m`. A
-    /// first installation, and Pods that cannot start, have until the deadline.
+    /// Time for which a known outage may last before the cluster fails: Pods keep crashing, a Service has lost its
+    /// endpoints, or a dependent bundle is broken. Defaults to `2m`. A first installation has until the deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_grace: Option<DurationSpec>,
     /// Makes a site undo a change by itself if it cannot open a new connection to the hub for this long afterwards. Off by
@@ -49,6 +49,13 @@ pub struct RolloutPolicySpec {
     /// The Helm hooks that a rollback runs. Defaults to `rollback`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_hooks: Option<RollbackHooks>,
+    /// With `onFailure: rollback`, stops instead of rolling back once a hook of the release has run and no rollback hook
+    /// would revert it. Use it for migrations that the earlier release cannot run on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_after_hooks: Option<bool>,
+    /// The other bundles of a cluster that a release must not break. Defaults to `dependents`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watch: Option<Watch>,
 }
 
 impl Default for RolloutPolicySpec {
@@ -78,6 +85,8 @@ impl RolloutPolicySpec {
             crash_grace: None,
             revert_if_cut_off: None,
             rollback_hooks: None,
+            pause_after_hooks: None,
+            watch: None,
         }
     }
 
@@ -95,7 +104,7 @@ impl RolloutPolicySpec {
     #[must_use]
     pub fn is_all_at_once(&self) -> bool {
         // A revert needs a rollout, which fails and can be retried.
-        self.waves == [Wave::default()] && self.revert_if_cut_off.is_none()
+        self.waves == [Wave::default()] && self.revert_if_cut_off.is_none() && self.watch != Some(Watch::All)
     }
 
     /// Whether both policies put the same clusters behind the same approvals.
@@ -178,6 +187,16 @@ impl Default for Wave {
             prepull: false,
         }
     }
+}
+
+/// The other bundles of a cluster that a rollout watches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Watch {
+    /// Those that depend on the bundle, directly or through others.
+    Dependents,
+    /// Every bundle of every source, for DNS, network and admission releases. Only in the root source.
+    All,
 }
 
 /// The Helm hooks that a rollback runs.

@@ -11,6 +11,7 @@ const DB: &str = "main/db";
 
 /// What `web` is assigned in the end, where the canary `a` is the cluster that is held.
 const WAITS: [&str; 3] = ["one", "one", "one"];
+const AT_CANARY: [&str; 3] = ["two", "one", "one"];
 const GOES_ON: [&str; 3] = ["one", "two", "two"];
 
 struct Case {
@@ -49,6 +50,13 @@ fn case(reason: Reason) -> Case {
             ["two", "one", "one"],
             HoldKind::Wave,
         ),
+        Reason::DependencyDown => case(application_tests::lose_the_dependency, AT_CANARY, HoldKind::Dependency),
+        Reason::TwoCommits => case(application_tests::fail_after_two_commits, AT_CANARY, HoldKind::Neighbour),
+        Reason::Neighbour => case(application_tests::break_a_neighbour, AT_CANARY, HoldKind::Neighbour),
+        Reason::Suspected => case(application_tests::approve_beside_a_broken_neighbour, AT_CANARY, HoldKind::Neighbour),
+        Reason::SharedCommit => {
+            case(application_tests::pass_the_canary_before_the_dependency, AT_CANARY, HoldKind::Dependency)
+        }
         Reason::Observing => {
             case(|hub| release(observe_a(hub)).healthy("b").healthy("c").roll_back(), WAITS, HoldKind::Pinned)
         }

@@ -89,8 +89,8 @@ fn power_cut_pauses_the_soak() {
 }
 
 #[test]
-fn power_cut_during_the_update_renews_the_deadline_once() {
-    let mut hub = Hub::new();
+fn power_cut_during_the_update_renews_the_deadline_once_at_level_10() {
+    let mut hub = Hub::at_level(10);
     soak(&mut hub).judge("a", Verdict::Pending);
     for (minutes, expected) in [(13, AT_CANARY), (2, ["one"; 3])] {
         hub.offline(&["a"]).advance(minutes / 2).offline(&[]);
@@ -121,8 +121,8 @@ fn rollback_keeps_what_may_be_another_bundles_or_exceeds_the_fleets_limit() {
 }
 
 #[test]
-fn outage_fails_a_release_that_never_worked_or_if_the_policy_says_so() {
-    for (verdict, policy) in [(Verdict::Pending, ""), (Verdict::Passing, r#", "offline": "fail""#)] {
+fn outage_fails_a_release_that_was_failing_or_if_the_policy_says_so() {
+    for (verdict, policy) in [(Verdict::Failing, ""), (Verdict::Passing, r#", "offline": "fail""#)] {
         let mut hub = Hub::new();
         hub.waves(SOAK, "", policy).commit(2, "two").judge("a", verdict).offline(&["a"]).advance(16);
         hub.assert_state(RolloutState::Failed, "canary");

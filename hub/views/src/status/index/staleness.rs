@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use hub_core::planner::dependencies::{self, SiteWaits};
+use hub_core::planner::dependencies::{self, DependencyWait, SiteWaits};
 use hub_core::planner::rollout;
 use hub_core::planner::{FleetWaves, PlannerInputs, TakeChoice};
 use hub_core::state::rollout::Rollout;
@@ -142,6 +142,8 @@ pub(super) struct BundleTracker {
     /// not alternate with each report.
     crowded: Bitmaps<u64>,
     site_waits: SiteWaits,
+    /// By the dependency and the commit.
+    shared_commit_waits: BTreeMap<(String, Option<String>), RoaringBitmap>,
 }
 
 impl BundleTracker {
@@ -165,11 +167,15 @@ impl BundleTracker {
         let (old, new) = (before.bundles().get(name), fleet.bundles().get(name));
         let site_waits = new.map(|new| dependencies::site_waits(fleet, name, new)).unwrap_or_default();
         self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
+        // Such a row quotes the dependent's report.
+        for finding in new.iter().flat_map(|new| new.findings()) {
+            self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
+        }
         // A soak ends with the mere passing of time.
         self.is_rollout_stale |=
             found.recheck && new.and_then(|new| new.rollout.as_ref()).is_some_and(|one| one.is_in_progress());
         if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) && !found.has_new_labels && !found.has_new_calendar {
-            return;
+            return self.compare_shared_commits(fleet, name);
         }
         self.is_rollout_stale = true;
         let absent = Bundle::new();
@@ -183,6 +189,7 @@ impl BundleTracker {
             set_membership(&mut self.off_goal, number, !new.has_goal(number));
             set_membership(&mut self.targeted, number, new.goal.contains_key(&number));
         }
+        self.compare_shared_commits(fleet, name);
         moved.extend(old.wanted().0.changed_keys(new.wanted().0));
         moved.extend(old.latest_goal().changed_keys(new.latest_goal()));
         found.outdated_in |= &moved;
@@ -201,6 +208,15 @@ impl BundleTracker {
             found.holds.insert(HoldKind::Dependency);
         }
         self.stale |= (&waiting & &self.off_goal) | (waiting & table.facets.get(&Facet::Outdated));
+    }
+
+    fn compare_shared_commits(&mut self, fleet: &Fleet, name: &str) {
+        let bundle = fleet.bundles().get(name).filter(|_| !self.off_goal.is_empty());
+        let waits = bundle
+            .map(|bundle| dependencies::shared_commit_waits(fleet, name, bundle, || &self.off_goal & &self.targeted));
+        let by_cause = |wait: DependencyWait| ((wait.bundle, wait.shared_commit), wait.clusters);
+        let waits = waits.into_iter().flatten().map(by_cause).collect();
+        self.stale |= changed_members(&mem::replace(&mut self.shared_commit_waits, waits), &self.shared_commit_waits);
     }
 
     /// Updates the wave groups, and returns the clusters whose reason to wait may have changed.
@@ -313,6 +329,9 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
     let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
     changed |= (&old.frozen.parked.0 ^ &new.frozen.parked.0) | (&old.frozen.expedited.0 ^ &new.frozen.expedited.0);
+    if old.findings() != new.findings() {
+        changed |= old.with_effect(|_| true) | new.with_effect(|_| true);
+    }
     if old.is_rolling_back() || new.is_rolling_back() {
         changed |= old.track_record.failed_on(&old.goal) ^ new.track_record.failed_on(&new.goal);
     }

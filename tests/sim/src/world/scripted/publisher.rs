@@ -240,6 +240,7 @@ impl World {
             goal: pairs.collect(),
             scope: goal.scope,
             site_dependencies: goal.site_dependencies,
+            depends_on: goal.depends_on,
             stage: goal.stage,
             replaces: goal.replaces,
         }

@@ -10,9 +10,9 @@ use spoke_core::port::Op;
 use super::START_MILLIS;
 use super::commands::DAY_MILLIS;
 use crate::guarantees::command::Command;
-use crate::guarantees::event::{Event, SiteChange};
+use crate::guarantees::event::{Event, SiteChange, Workload};
 use crate::guarantees::git::{App, Cluster, Env, Labels, REMOTE_STORE};
-use crate::guarantees::setup::Bundle;
+use crate::guarantees::setup::{Bundle, Setup};
 use crate::invariants::written;
 use crate::team::files;
 use crate::world::{SimEvent, World, operators};
@@ -153,15 +153,25 @@ impl World {
     pub(in crate::world) fn watch_workload(&mut self, cluster: &str, op: &Op) -> Option<()> {
         let cluster = *self.script.workloads.keys().find(|name| **name == cluster)?;
         let identity = written(op)?;
+        let setup = self.script.setup;
+        let now = self.unix_millis();
         let app = *self.script.setup.apps().iter().find(|app| app.name() == identity.name)?;
         let state = &mut self.sites.get_mut(cluster)?.state;
         let known = self.script.workloads.get_mut(cluster)?;
         let event = match state.object(&identity) {
             Some(deployment) => {
                 let workload = files::read_workload(&deployment).filter(|found| known.get(&app) != Some(found))?;
-                let fails = !workload.revision.is_healthy_in(cluster) && !workload.revision.cuts_off(cluster);
-                state.set_script(identity, fails.then_some(spoke_memory::Script::Fail));
+                let web_failed = fails(&setup, known, App::Web, cluster);
                 let is_adopted = known.insert(app, workload.clone()).is_some_and(|last| last.owner != workload.owner);
+                let script = |app| fails(&setup, known, app, cluster).then_some(spoke_memory::Script::Fail);
+                state.set_script(identity, script(app));
+                if app == App::Db && script(App::Web).is_some() != web_failed {
+                    state.set_script(web_deployment(), script(App::Web));
+                    // The simulated controller acts only on a new generation.
+                    let touch =
+                        |web: &mut serde_json::Value| web["spec"]["revisionHistoryLimit"] = (now % 1_000_000).into();
+                    state.edit(&web_deployment(), "kubelet", touch, now).ok()?;
+                }
                 let is_unprotected = is_adopted || !Bundle::named(&workload.owner).targets(Env::Prod);
                 self.script.needs_visit |= is_unprotected && workload.revision.cuts_off(cluster);
                 Event::Deployed(cluster, workload)
@@ -172,6 +182,12 @@ impl World {
         self.record(event);
         Some(())
     }
+}
+
+fn fails(setup: &Setup, workloads: &BTreeMap<App, Workload>, app: App, cluster: Cluster) -> bool {
+    let revision = |app: App| workloads.get(&app).map(|workload| workload.revision);
+    let is_taken_down = app == App::Web && revision(App::Db).is_some_and(|db| setup.takes_web_down(db, cluster));
+    revision(app).is_some_and(|own| is_taken_down || !own.is_healthy_in(cluster) && !own.cuts_off(cluster))
 }
 
 fn web_deployment() -> Identity {

@@ -24,6 +24,11 @@ impl Bundle {
 
     /// The apply rules that a new assignment needs, whatever its variant.
     pub fn required_rules(&self) -> u32 {
+        // An older spoke does not report its hooks, so its release would be rolled back in spite of them.
+        if !self.is_rolling_back() && self.policy.as_ref().is_some_and(|policy| policy.pause_after_hooks == Some(true))
+        {
+            return Feature::Applications.apply_rules();
+        }
         if self.assigns_with_revert() { Feature::CutOffReverts.apply_rules() } else { 0 }
     }
 

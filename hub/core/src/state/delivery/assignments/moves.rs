@@ -68,8 +68,10 @@ impl DeliveryHandler<'_> {
         let permits: BTreeMap<u32, (&Permit, u64)> =
             moves.permits.iter().map(|(one, permit, counted)| (*one, (permit, *counted))).collect();
         if let Some(rollout) = &mut bundle.rollout {
+            self.record_baselines(&moves.bundle, known, rollout, &moves.clusters.0);
             self.advance_rollout(Arc::make_mut(rollout), known, moves);
         }
+        bundle.follow_findings(known, self.header.clock_millis());
         for number in &moves.clusters.0 {
             let (_, cluster) =
                 self.membership.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
@@ -97,6 +99,7 @@ impl DeliveryHandler<'_> {
         for step in &moves.steps {
             if let Step::Fail(failed) = step {
                 bundle.record_failures(&failed.0);
+                self.fail_other_parts(&moves.bundle, &bundle, &failed.0);
             }
         }
         if let Some(origin) = &moves.withdrawn_in {

@@ -11,8 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
-use hub_desired::goal::Pair;
+use hub_desired::goal::{Bits, Pair};
 use imbl::ordmap::DiffItem;
+use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -21,6 +22,8 @@ use crate::state::{Bundle, Column, Delivery};
 
 /// It decides what is stored, so it cannot change within a level.
 const CHANGES_MAX: usize = 50;
+/// A change of more clusters counts as one of all. The same holds for this number.
+const LISTED_CLUSTERS_MAX: usize = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,6 +42,28 @@ struct GoalChange {
     /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
     fingerprint: u64,
     is_reverted: bool,
+    /// The clusters that it changed, if those are only a few of all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    only: Option<Bits>,
+}
+
+/// A commit that changed two bundles.
+pub(in crate::state::delivery) struct SharedChange<'a> {
+    pub(in crate::state::delivery) commit: &'a str,
+    /// Its index in the changes of each.
+    pub(in crate::state::delivery) own: usize,
+    pub(in crate::state::delivery) other: usize,
+    only: [Option<&'a Bits>; 2],
+}
+
+impl SharedChange<'_> {
+    pub(in crate::state::delivery) fn reaches(&self, cluster: u32) -> bool {
+        self.only.iter().flatten().all(|only| only.contains(cluster))
+    }
+
+    pub(in crate::state::delivery) fn within(&self, clusters: RoaringBitmap) -> RoaringBitmap {
+        self.only.iter().flatten().fold(clusters, |clusters, only| clusters & &only.0)
+    }
 }
 
 impl GoalChanges {
@@ -60,6 +85,37 @@ impl GoalChanges {
     /// The number of changes up to a commit.
     pub(in crate::state::delivery) fn position(&self, sources: &Sources, commit: &str) -> usize {
         self.list.iter().filter(|change| sources.commit_order(&self.source, &change.commit, commit).is_le()).count()
+    }
+
+    /// The index of the last change that a commit includes. The source may have forgotten that commit.
+    pub(in crate::state::delivery) fn index_at(&self, sources: &Sources, commit: &str) -> usize {
+        let own = self.list.iter().rposition(|change| change.commit == commit);
+        own.unwrap_or_else(|| self.position(sources, commit).saturating_sub(1))
+    }
+
+    /// Whether a change that still stands affects a cluster.
+    pub(in crate::state::delivery) fn reaches(&self, index: usize, cluster: u32) -> bool {
+        let change = self.list.get(index).filter(|change| !change.is_reverted);
+        change.is_some_and(|change| change.only.as_ref().is_none_or(|only| only.contains(cluster)))
+    }
+
+    /// Oldest first, without those that the head has taken back in either bundle.
+    pub(in crate::state::delivery) fn shared_with<'a>(
+        &'a self,
+        others: &'a Self,
+    ) -> impl DoubleEndedIterator<Item = SharedChange<'a>> {
+        self.list.iter().enumerate().filter_map(|(own, change)| {
+            let (other, same) = others.list.iter().enumerate().rfind(|(_, same)| same.commit == change.commit)?;
+            let stands = !change.commit.is_empty() && !change.is_reverted && !same.is_reverted;
+            let only = [change.only.as_ref(), same.only.as_ref()];
+            stands.then_some(SharedChange { commit: &change.commit, own, other, only })
+        })
+    }
+
+    /// Whether the goal at one index lacks the change at another. It does not lack the revert of a change that it never had.
+    pub(in crate::state::delivery) fn lacks(&self, index: usize, change: usize) -> bool {
+        let fingerprint = |index: usize| self.list.get(index).map(|change| change.fingerprint);
+        index < change && fingerprint(index) != fingerprint(change)
     }
 
     fn between<'a>(
@@ -101,16 +157,20 @@ impl GoalChanges {
     }
 
     /// A commit can change the goal several times, as its renderings arrive.
-    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: u64) {
+    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: u64, mut only: Option<Bits>) {
         let fingerprint = self.list.last().map_or(0, |last| last.fingerprint).wrapping_add(difference);
         let repeated = self.list.pop_if(|last| last.commit == commit);
+        if let Some(first) = &repeated {
+            only = only.zip(first.only.as_ref()).map(|(now, first)| Bits(now.0 | &first.0));
+            only.take_if(|only| only.0.len() > LISTED_CLUSTERS_MAX as u64);
+        }
         let image_policies = repeated.map_or_else(|| image_policies.clone(), |first| first.image_policies);
         if let Some(same) = self.list.iter().rposition(|earlier| earlier.fingerprint == fingerprint) {
             for (index, change) in self.list.iter_mut().enumerate().skip(same) {
                 change.is_reverted = index > same;
             }
         }
-        self.list.push(GoalChange { commit: commit.into(), image_policies, fingerprint, is_reverted: false });
+        self.list.push(GoalChange { commit: commit.into(), image_policies, fingerprint, is_reverted: false, only });
         self.list.drain(..self.list.len().saturating_sub(CHANGES_MAX));
     }
 }
@@ -157,7 +217,9 @@ impl DeliveryHandler<'_> {
             name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
             changes.list.push(GoalChange::default());
         }
-        changes.add(commit, image_policies, difference);
+        let changed: RoaringBitmap = before.changed_keys(now).take(LISTED_CLUSTERS_MAX + 1).collect();
+        let is_few = changed.len() < now.len().min(LISTED_CLUSTERS_MAX + 1) as u64;
+        changes.add(commit, image_policies, difference, is_few.then_some(Bits(changed)));
         bundle.expire_approval_at_head();
         // A cluster that has missed a release does not catch up with one that the head has taken back.
         let is_reverted = bundle

@@ -164,6 +164,7 @@ impl DeliveryHandler<'_> {
         bundle.goal_guard = head.guard.clone();
         bundle.policy.clone_from(&head.policy);
         bundle.site_dependencies.clone_from(&head.site_dependencies);
+        bundle.depends_on.clone_from(&head.depends_on);
         if bundle.releases.is_empty() {
             bundle.guard = head.guard.clone();
         }

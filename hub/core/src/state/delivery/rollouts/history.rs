@@ -170,10 +170,30 @@ fn status_name(Observed(sync, health, _): Observed) -> String {
     if sync == Sync::Applied { health.to_string() } else { sync.to_string() }
 }
 
+impl Delivery {
+    /// A bundle's status in a cluster, with the first problem from its last report, or from that of a dependent which it has
+    /// broken. The result is stored in history.
+    pub fn status_message(
+        &self,
+        name: &str,
+        bundle: &Bundle,
+        cluster: u32,
+        report_of: impl Fn(&str) -> Option<std::sync::Arc<Report>>,
+    ) -> String {
+        match bundle.harmed_dependent(cluster).and_then(|other| self.bundles.get_key_value(other)) {
+            Some((other, dependent)) => {
+                format!(
+                    "unhealthy in its dependent {other}: {}",
+                    dependent.status_message(cluster, report_of(other).as_deref())
+                )
+            }
+            None => bundle.status_message(cluster, report_of(name).as_deref()),
+        }
+    }
+}
+
 impl Bundle {
-    /// The bundle's status in a cluster, with the first problem from the last report. The result is stored in history.
-    #[must_use]
-    pub fn status_message(&self, cluster: u32, report: Option<&Report>) -> String {
+    fn status_message(&self, cluster: u32, report: Option<&Report>) -> String {
         let status = self.observed_status(cluster);
         let report = report.filter(|report| !self.is_stale_report(cluster, report.generation));
         match report.and_then(|report| report.problems.first()) {

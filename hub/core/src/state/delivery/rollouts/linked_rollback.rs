@@ -124,6 +124,18 @@ impl Bundle {
 }
 
 impl Delivery {
+    fn may_stop_following(&self, bundle: &Bundle) -> bool {
+        let Some(leader) = bundle.followed_rollback() else { return false };
+        let Some(leader) = self.bundles.get(leader) else { return true };
+        // A dependent has nothing to deploy until the fix, unless Git has changed it again.
+        if let Some(commit) = bundle.turns().and_then(|turns| turns.shared_commit.as_deref()) {
+            let is_changed = bundle.changes.last_commit() != Some(commit) && !bundle.is_held_back();
+            return !leader.has_stopped() || is_changed;
+        }
+        // A finished rollback stays as the last rollout if Git asks for what it has restored.
+        !leader.is_rolling_back() || leader.queued.is_none()
+    }
+
     /// A bundle that follows may have completed its side of the transfer. New clusters must get what it returns to.
     fn restore_proof(&mut self, bundle: &mut Bundle, target: Digest) {
         let completed = Vec::from_iter(bundle.revisions.completed().map(|revision| revision.id));
@@ -202,24 +214,21 @@ impl DeliveryHandler<'_> {
 
     /// Makes bundles follow the rollbacks that have begun in an entry, and releases them from those that have ended.
     pub(in crate::state) fn link_rollbacks(&mut self) {
-        let is_unlinked = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.has_unlinked_transfers);
+        let is_unlinked = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.is_unlinked);
         while let Some((name, bundle)) = self.delivery.bundles.iter().find(|(_, bundle)| is_unlinked(bundle)) {
             let name = name.clone();
             let mut bundle = Bundle::clone(bundle);
-            bundle.edit_turns(|turns| turns.has_unlinked_transfers = false);
+            bundle.edit_turns(|turns| turns.is_unlinked = false);
             let leader = bundle.followed_rollback().unwrap_or(&name);
             for (other, transfers) in
                 self.delivery.crossed_transfers(&bundle).into_iter().filter(|(other, _)| *other != leader)
             {
                 self.follow_rollback(other, &transfers, leader, &bundle, leader == name);
             }
+            self.take_dependents_back(&name, &bundle, leader);
             self.delivery.bundles.insert(name, Arc::new(bundle));
         }
-        // A finished rollback stays as the last rollout if Git asks for what it has restored.
-        let holds_git_back = |leader: &Arc<Bundle>| leader.is_rolling_back() && leader.queued.is_some();
-        let has_ended = |leader: &str| !self.delivery.bundles.get(leader).is_some_and(holds_git_back);
-        let released =
-            self.delivery.bundles.iter().filter(|(_, bundle)| bundle.followed_rollback().is_some_and(has_ended));
+        let released = self.delivery.bundles.iter().filter(|(_, bundle)| self.delivery.may_stop_following(bundle));
         for (name, mut bundle) in Vec::from_iter(released.map(|(name, bundle)| (name.clone(), Bundle::clone(bundle)))) {
             bundle.edit_turns(|turns| turns.follows = None);
             self.start_next_rollout(&mut bundle);
@@ -254,20 +263,24 @@ impl DeliveryHandler<'_> {
                 bundle.goal_guard = transfer.other_guard.clone();
             }
         }
+        self.begin_following(&mut bundle, goal, leader, rollback);
+        self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+    }
+
+    pub(super) fn begin_following(&mut self, bundle: &mut Bundle, goal: Column<u32>, leader: &str, rollback: &Rollout) {
         if let Some(failed) = bundle.rollout.as_deref().and_then(Rollout::as_failed) {
             let failed_goal = bundle.goal.clone();
-            self.delivery.reject(&mut bundle, &failed_goal, &failed);
+            self.delivery.reject(bundle, &failed_goal, &failed);
         }
         // With the same waves, both bundles reach each cluster together.
         let own = bundle.rollout.as_deref().cloned().unwrap_or_default();
         let last = Rollout { policy: rollback.policy.clone(), ..own };
-        let revision = self.delivery.revision_of(&bundle, &goal);
-        revision.into_iter().for_each(|id| self.delivery.restore_proof(&mut bundle, id));
-        self.replace_goal_for_rollback(&mut bundle, &last, goal, revision, &RoaringBitmap::new());
+        let revision = self.delivery.revision_of(bundle, &goal);
+        revision.into_iter().for_each(|id| self.delivery.restore_proof(bundle, id));
+        self.replace_goal_for_rollback(bundle, &last, goal, revision, &RoaringBitmap::new());
         if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
             rollout.broken.0 |= &rollback.broken.0;
             rollout.edit_turns(|turns| turns.follows = Some(leader.to_owned()));
         }
-        self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
     }
 }

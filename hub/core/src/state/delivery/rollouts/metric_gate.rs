@@ -64,7 +64,9 @@ impl DeliveryHandler<'_> {
             rollout.apply_step(&Step::Fail(Bits(clusters)), now);
             rollout.apply_step(&Step::Stop(result.group.clone()), now);
         }
+        let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
         bundle.rollout = Some(Arc::new(rollout));
+        self.fail_other_parts(&result.bundle, &bundle, &failed);
         self.start_next_rollout(&mut bundle);
         self.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
     }

@@ -5,6 +5,7 @@
 //! the record. `actions` has the operator's commands. The planner chooses each step; these modules only store it.
 
 mod actions;
+pub(in crate::state) mod application;
 pub(in crate::state) mod approvals;
 mod deadlines;
 pub(in crate::state) mod history;
@@ -17,6 +18,7 @@ pub(in crate::state) mod relapses;
 mod rollback;
 pub(in crate::state) mod rollback_target;
 pub mod rollout;
+pub(in crate::state) mod shared_commits;
 pub(in crate::state) mod soaks;
 pub(in crate::state) mod supersede;
 pub(in crate::state) mod turns;

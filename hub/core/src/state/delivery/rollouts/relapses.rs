@@ -85,6 +85,10 @@ impl Relapses {
         }
     }
 
+    pub(super) fn has_crashed(&self, cluster: u32) -> bool {
+        self.crashing_since.contains_key(&cluster)
+    }
+
     /// `None` unless the cluster's last report says that it is crashing.
     pub(super) fn crashing_since(&self, cluster: u32) -> Option<u64> {
         self.crashing_since.get(&cluster).copied().filter(|_| self.crashing.contains(cluster))

@@ -217,9 +217,7 @@ impl DeliveryHandler<'_> {
             broken.0 |= &last.failed.0;
         }
         bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, ..back }));
-        if !bundle.past_transfers.is_empty() {
-            bundle.edit_turns(|turns| turns.has_unlinked_transfers = true);
-        }
+        bundle.edit_turns(|turns| turns.is_unlinked = true);
         self.extend_withdrawal_to_queue(bundle);
         if self.header.supports(Feature::Revisions) {
             self.record_unrestored(bundle, stranded);
@@ -249,6 +247,16 @@ impl DeliveryHandler<'_> {
 }
 
 impl Bundle {
+    /// Whether `pauseAfterHooks` forbids an automatic rollback of the release.
+    #[must_use]
+    pub fn pauses_after_hook(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| {
+            rollout.policy.pause_after_hooks == Some(true)
+                && !rollout.is_rollback
+                && !self.verdicts.with_unreverted_hook.0.is_disjoint(&rollout.moved.0)
+        })
+    }
+
     fn way_back_after_failure(&self, cluster: u32) -> Option<u32> {
         if self.keeps_track_record() {
             return self.way_back(cluster);

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
-use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses, Soaks, Turns};
+use crate::state::{Application, ApprovalScope, Column, Finding, GateVerdict, Prepulls, Relapses, Soaks, Turns};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -129,6 +129,9 @@ pub struct Rollout {
     /// `None` below level 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turns: Option<Turns>,
+    /// From level 11.
+    #[serde(default, skip_serializing_if = "Application::is_empty")]
+    pub application: Application,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,6 +196,8 @@ pub enum Step {
     MakeWay(bool),
     /// Sets [`Turns::has_used_window`].
     UseWindow,
+    /// Sets [`Application::findings`].
+    Findings(Vec<Finding>),
 }
 
 impl Rollout {
@@ -336,6 +341,7 @@ impl Rollout {
                 turns.makes_way = true;
                 turns.is_postponed |= postpones;
             }),
+            Step::Findings(findings) => self.set_findings(findings, now_millis),
             Step::UseWindow => self.edit_turns(|turns| turns.has_used_window = true),
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,

@@ -74,6 +74,12 @@ impl Rollout {
         (failing.collect::<RoaringBitmap>() & &self.passed.0) - &self.blocked.0 - &self.failed.0 - &self.skipped.0
     }
 
+    /// Whether the release has failed in a cluster, and has not been stable there since.
+    pub(crate) fn has_been_failing(&self, cluster: u32) -> bool {
+        self.soaks.failing_since.contains_key(&cluster)
+            || self.relapses.as_ref().is_some_and(|relapses| relapses.has_crashed(cluster))
+    }
+
     /// Call it after each report of an updated cluster.
     pub(in crate::state::delivery) fn record_verdict(
         &mut self,

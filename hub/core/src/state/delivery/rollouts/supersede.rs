@@ -30,7 +30,7 @@ use crate::state::command::RolloutAction;
 use crate::state::delivery::rollouts::withdrawal::{refused, single_wave};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{ApprovalScope, Bundle, Column, Delivery, Relapses, Turns};
+use crate::state::{ApprovalScope, Bundle, Column, Delivery, Effect, Relapses, Turns};
 
 /// A goal from Git that waits for the current rollout to end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -329,6 +329,7 @@ impl DeliveryHandler<'_> {
             relapses,
             approval_scope,
             turns: self.header.supports(Feature::TrackRecords).then(Turns::default),
+            application: bundle.application_for_next_rollout(),
             ..Rollout::new(number, self.delivery.goal_digest(bundle), self.delivery.release_of(bundle), policy)
         }
     }
@@ -379,7 +380,9 @@ impl DeliveryHandler<'_> {
             bundle.stage = Some(stage);
         }
         let failed = bundle.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_)));
-        if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback) {
+        if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback)
+            && !bundle.pauses_after_hook()
+        {
             self.roll_back_failed(bundle);
         }
         self.extend_withdrawal_to_queue(bundle);
@@ -538,7 +541,8 @@ impl Bundle {
             rollout.soak_start = now_millis;
         }
         if let Some(relapses) = &mut rollout.relapses {
-            let crashing = &(&has_goal & &self.crashing.0) & &self.installed.0;
+            let breaking = self.with_effect(|effect| *effect == Effect::Breaks);
+            let crashing = ((&self.crashing.0 & &self.installed.0) | breaking) & &has_goal;
             crashing.iter().for_each(|cluster| relapses.record_crashing(cluster, true, now_millis));
         }
         if rollout.approval_scope.is_some() {
@@ -558,6 +562,7 @@ impl Bundle {
             || self.may_be_rolled_back()
             || self.awaits_only_absent_clusters()
             || self.awaits_evidence()
+            || self.awaits_other_bundle()
         {
             return true;
         }
@@ -658,9 +663,13 @@ impl Rollout {
     /// progressing.
     #[must_use]
     fn can_be_superseded(&self) -> bool {
-        let first = self.entered.first().map(|(group, _)| group.wave);
-        let is_first = self.entered.iter().all(|(group, _)| Some(group.wave) == first) || self.moved.is_empty();
+        let is_first = self.is_in_first_wave() || self.moved.is_empty();
         !self.is_rollback && (self.state != State::Running || is_first || self.is_awaiting_approval())
+    }
+
+    pub(crate) fn is_in_first_wave(&self) -> bool {
+        let first = self.entered.first().map(|(group, _)| group.wave);
+        self.entered.iter().all(|(group, _)| Some(group.wave) == first)
     }
 
     /// Whether a queued goal may start. Never while paused, because the operator wants no changes.

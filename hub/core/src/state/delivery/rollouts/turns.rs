@@ -39,10 +39,12 @@ pub struct Turns {
     pub dropped: Bits,
     /// The absent clusters without which the current group has no evidence.
     pub awaited: Bits,
-    /// For a rollback: whether the bundles that it exchanged objects with have yet to be told.
-    pub has_unlinked_transfers: bool,
+    /// For a rollback: whether its dependents, and the bundles that it exchanged objects with, have yet to be told.
+    pub is_unlinked: bool,
     /// For a rollback: the bundle whose rollback this one follows.
     pub follows: Option<String>,
+    /// The commit that changed both, if it follows as a dependent.
+    pub shared_commit: Option<String>,
 }
 
 impl Rollout {

@@ -3,6 +3,7 @@
 //! **Invariant:** rollouts, proofs and `drover wait` ask [`Bundle::is_passing`]. Dependencies and transfers need a cluster
 //! that is Healthy now, and ask [`Bundle::is_settled`].
 
+use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::Offline;
 use proto_model::verdict::{ReleaseStatus, Verdict};
@@ -10,8 +11,8 @@ use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Bundle;
 use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Effect};
 
 /// The position of the first of these sets in the flags of [`Observed`](crate::state::command::Observed).
 const FIRST_FLAG: u16 = 5;
@@ -20,7 +21,7 @@ const FIRST_FLAG: u16 = 5;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Verdicts {
-    passing: Bits,
+    pub(super) passing: Bits,
     pending: Bits,
     pub failing: Bits,
     pub no_evidence: Bits,
@@ -28,11 +29,18 @@ pub struct Verdicts {
     pub with_idle_images: Bits,
     pub with_postponed_deletions: Bits,
     pub with_kept_objects: Bits,
+    /// This and the following sets are from level 11.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub with_failed_hook: Bits,
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub with_unreverted_hook: Bits,
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub with_own_fault: Bits,
 }
 
 impl Verdicts {
     /// In the order of their flags, which is stored.
-    pub(in crate::state::delivery) fn sets(&self) -> [&Bits; 8] {
+    pub(in crate::state::delivery) fn sets(&self) -> [&Bits; 11] {
         let Self {
             passing,
             pending,
@@ -42,6 +50,9 @@ impl Verdicts {
             with_idle_images,
             with_postponed_deletions,
             with_kept_objects,
+            with_failed_hook,
+            with_unreverted_hook,
+            with_own_fault,
         } = self;
         [
             passing,
@@ -52,10 +63,14 @@ impl Verdicts {
             with_idle_images,
             with_postponed_deletions,
             with_kept_objects,
+            with_failed_hook,
+            with_unreverted_hook,
+            with_own_fault,
         ]
     }
 
-    pub(crate) fn flags_of(status: &ReleaseStatus) -> u16 {
+    pub(crate) fn flags_of(status: &ReleaseStatus, level: u32) -> u16 {
+        let has_applications = level >= Feature::Applications.level();
         let is = |verdict| status.verdict == Some(verdict);
         to_flags([
             is(Verdict::Passing),
@@ -66,6 +81,9 @@ impl Verdicts {
             !status.idle_images.is_empty(),
             status.has_postponed_deletions,
             status.has_kept_objects,
+            has_applications && status.has_failed_hook,
+            has_applications && status.has_unreverted_hook,
+            has_applications && status.is_own_fault,
         ])
     }
 
@@ -83,6 +101,9 @@ impl Verdicts {
             with_idle_images,
             with_postponed_deletions,
             with_kept_objects,
+            with_failed_hook,
+            with_unreverted_hook,
+            with_own_fault,
         } = self;
         let sets = [
             passing,
@@ -93,6 +114,9 @@ impl Verdicts {
             with_idle_images,
             with_postponed_deletions,
             with_kept_objects,
+            with_failed_hook,
+            with_unreverted_hook,
+            with_own_fault,
         ];
         for (position, set) in (FIRST_FLAG..).zip(sets) {
             if flags & (1 << position) == 0 {
@@ -115,14 +139,19 @@ impl Verdicts {
     }
 }
 
-fn to_flags(values: [bool; 8]) -> u16 {
+fn to_flags(values: [bool; 11]) -> u16 {
     (FIRST_FLAG..).zip(values).map(|(position, is_set)| u16::from(is_set) << position).sum()
 }
 
 impl Bundle {
-    /// Whether the cluster has applied its assignment, and it works there.
+    /// Whether the cluster has applied its assignment, and it works there, as do the bundles that its rollout watches.
     #[must_use]
     pub fn is_passing(&self, cluster: u32) -> bool {
+        self.is_passing_alone(cluster) && self.finding(cluster).is_none()
+    }
+
+    /// Like [`Self::is_passing`], by the bundle's own verdict.
+    pub(crate) fn is_passing_alone(&self, cluster: u32) -> bool {
         match self.verdicts.of(cluster) {
             Some(Verdict::Passing) => !self.unconfirmed.contains_key(&cluster) && self.sync(cluster) == Sync::Applied,
             Some(_) => false,
@@ -133,23 +162,33 @@ impl Bundle {
     /// All clusters for which [`Self::is_passing`] is true.
     #[must_use]
     pub fn passing(&self) -> RoaringBitmap {
+        self.passing_alone() - self.with_effect(|_| true)
+    }
+
+    pub(crate) fn passing_alone(&self) -> RoaringBitmap {
         let Verdicts { passing, pending, failing, no_evidence, .. } = &self.verdicts;
         let by_health = &*self.with_health(Health::Healthy) - &pending.0 - &failing.0 - &no_evidence.0;
         self.confirmed_with_sync(Sync::Applied) & (by_health | &passing.0)
     }
 
-    /// The clusters that report a failure of their assignment, which may yet pass.
+    /// The clusters that report a failure of their assignment, or of a dependent that it has broken. They may yet pass.
     #[must_use]
     pub fn failing(&self) -> RoaringBitmap {
+        self.failing_alone() | self.with_effect(|effect| *effect == Effect::Breaks)
+    }
+
+    pub(crate) fn failing_alone(&self) -> RoaringBitmap {
         let Verdicts { passing, pending, failing, no_evidence, .. } = &self.verdicts;
         (&*self.with_health(Health::Degraded) - &passing.0 - &pending.0 - &no_evidence.0) | &failing.0
     }
 
-    /// Whether the cluster is one of [`Self::failing`].
+    /// Whether the cluster is one of [`Self::failing`], and no other bundle is the likelier cause.
     pub(in crate::state::delivery) fn is_failing(&self, cluster: u32) -> bool {
-        match self.verdicts.of(cluster) {
-            Some(verdict) => verdict == Verdict::Failing,
-            None => self.health(cluster) == Health::Degraded,
+        match (self.finding(cluster).map(|finding| &finding.effect), self.verdicts.of(cluster)) {
+            (Some(Effect::Breaks), _) => true,
+            (Some(Effect::DependencyDown | Effect::BrokenBy(_)), _) => false,
+            (_, Some(verdict)) => verdict == Verdict::Failing,
+            (_, None) => self.health(cluster) == Health::Degraded,
         }
     }
 
@@ -167,19 +206,26 @@ impl Bundle {
         updated.into_iter().filter(|cluster| self.has_goal(*cluster)).collect()
     }
 
-    /// Those of `offline` in which the goal was working. A site can lose its power at any time, so that is no failure, unless
+    /// Those of `offline` in which the goal was working or, from level 11, had yet to start. A site can lose its power at any time, so that is no failure, unless
     /// the policy says that it is.
     #[must_use]
-    pub fn interrupted(&self, offline: &RoaringBitmap) -> RoaringBitmap {
+    pub(in crate::state) fn interrupted(
+        &self,
+        offline: &RoaringBitmap,
+        gives_verdicts: impl Fn(u32) -> bool,
+    ) -> RoaringBitmap {
         let is_patient = |rollout: &&Rollout| {
             rollout.is_in_progress() && !rollout.is_rollback && rollout.policy.offline != Offline::Fail
         };
         let Some(rollout) = self.rollout.as_deref().filter(is_patient) else { return RoaringBitmap::new() };
-        let was_working = |cluster: &u32| match self.verdicts.of(*cluster) {
-            Some(Verdict::Pending) => rollout.soaks.is_interrupted(*cluster),
-            verdict => verdict.is_some() && self.is_passing(*cluster),
+        let had_no_fault = |cluster: &u32| match self.verdicts.of(*cluster) {
+            Some(Verdict::Pending) => {
+                rollout.soaks.is_interrupted(*cluster) || rollout.turns.is_some() && !rollout.has_been_failing(*cluster)
+            }
+            Some(_) => self.is_passing_alone(*cluster) && !self.is_failing(*cluster),
+            None => rollout.turns.is_some() && self.unconfirmed.contains_key(cluster) && gives_verdicts(*cluster),
         };
-        ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(was_working).collect()
+        ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(had_no_fault).collect()
     }
 
     /// Whether all that the current wave has updated is without evidence, so that only an operator or a fix can help.

@@ -54,7 +54,8 @@ impl Bundle {
         let is_stalled = self.makes_way()
             || self.may_be_rolled_back()
             || self.awaits_only_absent_clusters()
-            || self.awaits_evidence();
+            || self.awaits_evidence()
+            || self.awaits_other_bundle();
         let is_busy = self.must_finish_rollout()
             && !is_stalled
             && (has_no_holds || !self.is_held_up())

@@ -1,0 +1,205 @@
+//! Judges a release by the other bundles in its clusters, from their own verdicts.
+//!
+//! `app` depends on `data`. Both worked in a cluster, and now:
+//!
+//! | released there | does not work | for `data` | for `app` |
+//! |---|---|---|---|
+//! | `data` | `app` | `Breaks` | |
+//! | `app` | both | | `DependencyDown` |
+//! | both, by one commit | `app` | `Breaks` | its own verdict |
+//! | both, by two commits | `app` | `TwoCommits` | `TwoCommits` |
+//! | `app`, and `data` after that wave had ended | `app` | `Breaks` | `BrokenBy` |
+//! | `data`, and `app` after that wave had ended | `app` | nothing | its own verdict |
+//!
+//! A dependent in another source, and any bundle under `watch: all`, is a *neighbour*: it holds a release, and never fails it.
+//!
+//! **Invariant:** findings depend on no other rollout's findings, so two rollouts cannot wait for each other.
+
+mod suspects;
+
+use std::collections::BTreeMap;
+
+use hub_desired::goal::Bits;
+use proto_model::Health;
+use proto_model::verdict::APPLICATION_RULES;
+use roaring::RoaringBitmap;
+
+use super::decision::{Holds, Reason};
+use crate::state::rollout::Rollout;
+use crate::state::{Bundle, Effect, Finding, Fleet, Links, is_same_source};
+use suspects::{Blame, Suspects};
+
+/// Replaces the holds that follow from findings.
+pub(super) fn set_holds(holds: &mut Holds, rollout: &Rollout) {
+    let with = |is_selected: fn(&Effect) -> bool| rollout.application.clusters_where(is_selected) & &rollout.moved.0;
+    holds.set(Reason::DependencyDown, with(|effect| matches!(effect, Effect::DependencyDown | Effect::BrokenBy(_))));
+    holds.set(Reason::TwoCommits, with(|effect| matches!(effect, Effect::TwoCommits { .. })));
+    holds.set(Reason::Neighbour, with(|effect| matches!(effect, Effect::NeighbourBroken | Effect::NeighbourUnready)));
+}
+
+/// The findings for a bundle's rollout; `None` if they are the stored ones.
+pub(super) fn new_findings<'a>(
+    fleet: &'a Fleet,
+    links: &'a Links<'a>,
+    name: &'a str,
+    bundle: &'a Bundle,
+    offline: &RoaringBitmap,
+) -> Option<Vec<Finding>> {
+    let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_some() && !bundle.stale)?;
+    if !links.is_linked(name, bundle) && bundle.findings().is_empty() {
+        return None;
+    }
+    let scope = if bundle.is_soaking() {
+        &rollout.moved.0 - &rollout.skipped.0
+    } else if rollout.is_rollback {
+        bundle.unrestored.keys().copied().collect::<RoaringBitmap>() & &rollout.moved.0
+    } else {
+        RoaringBitmap::new()
+    };
+    let mut judge = Judge { fleet, links, name, bundle, rollout, scope, found: BTreeMap::new() };
+    judge.keep_earlier();
+    // The last report of an offline site may be a moment of its shutdown.
+    judge.scope -= offline - bundle.with_effect(|effect| *effect == Effect::Breaks || effect.is_unresolved());
+    if bundle.is_soaking() {
+        judge.excuse();
+    }
+    let dependents = links.dependents(name);
+    for (other_name, other) in links.watched_by(name) {
+        judge.watch(other_name, other, dependents.contains_key(other_name) && is_same_source(name, other_name));
+    }
+    Some(judge.finish()).filter(|findings| findings != bundle.findings())
+}
+
+struct Judge<'a> {
+    fleet: &'a Fleet,
+    links: &'a Links<'a>,
+    name: &'a str,
+    bundle: &'a Bundle,
+    rollout: &'a Rollout,
+    /// The clusters in which the rollout's goal is being judged.
+    scope: RoaringBitmap,
+    found: BTreeMap<(Effect, &'a str), RoaringBitmap>,
+}
+
+impl<'a> Judge<'a> {
+    fn add(&mut self, effect: Effect, bundle: &'a str, clusters: RoaringBitmap) {
+        if !clusters.is_empty() {
+            *self.found.entry((effect, bundle)).or_default() |= clusters;
+        }
+    }
+
+    /// Outside the scope, a finding lasts until its bundle has recovered.
+    fn keep_earlier(&mut self) {
+        for finding in self.bundle.findings() {
+            let Some(other) = self.fleet.bundles().get(&finding.bundle) else { continue };
+            let lasting = ((&finding.clusters.0 - &self.scope) & other.unready()).into_iter();
+            let deployed = lasting.filter(|cluster| self.bundle.assigned.contains_key(cluster));
+            self.add(finding.effect.clone(), &finding.bundle, deployed.collect());
+        }
+    }
+
+    /// A spoke of apply rules 7 reports no failure while a dependency is down, or while the bundle recovers from that.
+    fn knows_dependencies(&self, cluster: u32) -> bool {
+        self.fleet.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= APPLICATION_RULES)
+    }
+
+    /// Finds the causes in other bundles where the release itself does not work.
+    fn excuse(&mut self) {
+        let Self { fleet, links, name, bundle, rollout, .. } = *self;
+        let troubled = (bundle.unready() & &self.scope) - &bundle.verdicts.with_own_fault.0 - bundle.apply_failed();
+        if troubled.is_empty() {
+            return;
+        }
+        let failing = bundle.failing_alone() & &troubled;
+        let inexcusable: RoaringBitmap =
+            (&failing & &bundle.crashing.0).into_iter().filter(|cluster| self.knows_dependencies(*cluster)).collect();
+        let was_unready = rollout.application.baseline(name).unready.0;
+        for (other_name, other) in fleet.delivery().dependencies(bundle) {
+            // The bundle worked in spite of that trouble.
+            let harmless = rollout.application.baseline(other_name).unready.0 - &was_unready;
+            let down = (other.unready() & &troubled) - harmless - (&inexcusable - other.failing_alone());
+            self.add(Effect::DependencyDown, other_name, down);
+        }
+        let suspects = Suspects::of(fleet, links, name, bundle);
+        for cluster in failing {
+            let effect = match suspects.blame(name, cluster) {
+                Blame::Alone | Blame::Unexplained => continue,
+                Blame::Shared { bundle, commit } => Effect::TwoCommits { bundle: bundle.into(), commit: commit.into() },
+                Blame::Other(other) | Blame::Rollback(other) => Effect::BrokenBy(other.into()),
+            };
+            self.add(effect, name, [cluster].into());
+        }
+    }
+
+    fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {
+        let earlier = self.bundle.findings().iter().filter(|finding| finding.bundle == name);
+        let earlier = earlier.fold(RoaringBitmap::new(), |all, finding| all | &finding.clusters.0);
+        // Its own next release hides the trouble: first it has no report, and then the spoke finds it "already broken".
+        let is_hidden = |cluster: &u32| {
+            other.health(*cluster) == Health::Degraded && !other.suspended.contains(*cluster)
+                || other.unconfirmed.contains_key(cluster) && other.assigned.contains_key(cluster)
+        };
+        let troubled = (other.unready() | earlier.iter().filter(is_hidden).collect::<RoaringBitmap>()) & &self.scope;
+        if troubled.is_empty() {
+            return;
+        }
+        let baseline = self.rollout.application.baseline(name);
+        let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
+        let broken = &troubled & (other.failing_alone() | (&earlier & &*other.with_health(Health::Degraded)));
+        let unready = troubled - &broken - &baseline.unready.0;
+        if self.rollout.is_rollback {
+            let affected = (broken | unready) - &other.verdicts.with_own_fault.0;
+            return self.add(Effect::Disturbs, name, if is_dependent { affected } else { RoaringBitmap::new() });
+        }
+        let suspects = Suspects::of(self.fleet, self.links, name, other);
+        let is_common = !is_dependent && suspects.is_unready_elsewhere(self.name);
+        // An update has its own deadline.
+        let waiting = if is_dependent { other.updating(&unready) } else { unready.clone() };
+        if !is_common {
+            self.wait(Effect::NeighbourUnready, name, &waiting - &self.rollout.passed.0, is_dependent);
+        }
+        for cluster in (unready - waiting) | &broken {
+            let is_broken = broken.contains(cluster);
+            let effect = match suspects.blame(self.name, cluster) {
+                Blame::Alone if is_dependent => {
+                    let is_certain = is_broken && self.knows_dependencies(cluster);
+                    let breaks = is_certain && self.bundle.is_passing_alone(cluster);
+                    self.add(if breaks { Effect::Breaks } else { Effect::Disturbs }, name, [cluster].into());
+                    continue;
+                }
+                Blame::Unexplained if !is_dependent => continue,
+                Blame::Other(_) | Blame::Unexplained if self.rollout.passed.contains(cluster) => continue,
+                Blame::Shared { bundle, commit } if is_broken => {
+                    Effect::TwoCommits { bundle: bundle.into(), commit: commit.into() }
+                }
+                _ if is_broken => Effect::NeighbourBroken,
+                _ => Effect::NeighbourUnready,
+            };
+            self.wait(effect, name, [cluster].into(), is_dependent);
+        }
+    }
+
+    /// A wait stops the deadline, so it applies only where the release itself works and has not been failing. One that crashes
+    /// once a minute would otherwise get a new deadline each time.
+    fn wait(&mut self, effect: Effect, name: &'a str, clusters: RoaringBitmap, is_dependent: bool) {
+        let is_brief = effect == Effect::NeighbourUnready;
+        let works = |cluster: &u32| {
+            self.bundle.is_passing_alone(*cluster) && !(is_brief && self.rollout.has_been_failing(*cluster))
+        };
+        let working: RoaringBitmap = clusters.iter().filter(works).collect();
+        if is_dependent {
+            self.add(Effect::Disturbs, name, clusters - &working);
+        }
+        self.add(effect, name, working);
+    }
+
+    fn finish(self) -> Vec<Finding> {
+        let mut decided = RoaringBitmap::new();
+        let findings = self.found.into_iter().filter_map(|((effect, bundle), clusters)| {
+            let clusters = clusters - &decided;
+            decided |= &clusters;
+            (!clusters.is_empty()).then(|| Finding { effect, bundle: bundle.to_owned(), clusters: Bits(clusters) })
+        });
+        findings.collect()
+    }
+}

@@ -1,0 +1,97 @@
+//! The bundles that `dependsOn` joins into an application. From level 11.
+//!
+//! Example: `edge` depends on `app`, and `app` on `data`. Both are dependents of `data`, so its rollouts watch them.
+
+use std::collections::BTreeMap;
+
+use hub_desired::source::catalog::spec::Watch;
+
+use crate::state::{Bundle, Delivery};
+
+/// Bundles by their full names.
+pub type Named<'a> = BTreeMap<&'a str, &'a Bundle>;
+
+/// The reverse of each bundle's `dependsOn`. Building it visits every bundle once.
+pub struct Links<'a> {
+    delivery: &'a Delivery,
+    dependents: BTreeMap<&'a str, Vec<&'a str>>,
+    watching_all: Named<'a>,
+}
+
+/// Only bundles of one source share commits, and only they can fail each other's releases.
+#[must_use]
+pub fn is_same_source(name: &str, other: &str) -> bool {
+    name.split('/').next() == other.split('/').next()
+}
+
+impl Bundle {
+    fn watches_all(&self) -> bool {
+        self.is_soaking() && self.rollout.as_ref().is_some_and(|rollout| rollout.policy.watch == Some(Watch::All))
+    }
+}
+
+impl Delivery {
+    #[must_use]
+    pub fn links(&self) -> Links<'_> {
+        let mut links = Links { delivery: self, dependents: BTreeMap::new(), watching_all: Named::new() };
+        for (name, bundle) in &self.bundles {
+            for dependency in &bundle.depends_on {
+                links.dependents.entry(dependency).or_default().push(name);
+            }
+            if bundle.watches_all() {
+                links.watching_all.insert(name, bundle);
+            }
+        }
+        links
+    }
+
+    /// Direct and indirect ones.
+    #[must_use]
+    pub fn dependencies<'a>(&'a self, bundle: &'a Bundle) -> Named<'a> {
+        let direct = |bundle: &'a Bundle| bundle.depends_on.iter().map(String::as_str).collect();
+        self.reachable(direct(bundle), |_, bundle| direct(bundle))
+    }
+
+    fn reachable<'a>(&'a self, mut open: Vec<&'a str>, next: impl Fn(&str, &'a Bundle) -> Vec<&'a str>) -> Named<'a> {
+        let mut found = Named::new();
+        while let Some(name) = open.pop() {
+            if let Some(bundle) = self.bundles.get(name)
+                && found.insert(name, bundle).is_none()
+            {
+                open.extend(next(name, bundle));
+            }
+        }
+        found
+    }
+}
+
+impl<'a> Links<'a> {
+    /// Direct and indirect ones.
+    #[must_use]
+    pub fn dependents(&self, name: &str) -> Named<'a> {
+        let direct = |name: &str| self.dependents.get(name).cloned().unwrap_or_default();
+        self.delivery.reachable(direct(name), |name, _| direct(name))
+    }
+
+    /// The other bundles that a release must not break.
+    pub(crate) fn watched_by(&self, name: &str) -> Named<'a> {
+        let mut watched = match self.watching_all.contains_key(name) {
+            true => self.delivery.bundles.iter().map(|(name, bundle)| (name.as_str(), &**bundle)).collect(),
+            false => self.dependents(name),
+        };
+        watched.remove(name);
+        watched
+    }
+
+    /// The bundles whose releases can break this one.
+    pub(crate) fn watchers_of(&self, bundle: &'a Bundle) -> Named<'a> {
+        let mut watchers = self.delivery.dependencies(bundle);
+        watchers.extend(&self.watching_all);
+        watchers
+    }
+
+    /// Whether another bundle's status can matter to this one's rollout.
+    pub(crate) fn is_linked(&self, name: &str, bundle: &Bundle) -> bool {
+        !bundle.depends_on.is_empty() || self.dependents.contains_key(name) || !self.watching_all.is_empty()
+    }
+}

@@ -1,0 +1,219 @@
+//! The state of the other bundles in a rollout's clusters. From level 11.
+//!
+//! `planner::application` decides, and this stores its [`Finding`]s. A cluster with a finding is not passing, whatever its own
+//! spoke says, so the soak, the deadline, `crashGrace` and the failure budget work as for any other verdict.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::goal::Bits;
+use proto_model::verdict::Verdict;
+use proto_model::{Health, Sync};
+use roaring::{MultiOps as _, RoaringBitmap};
+use serde::{Deserialize, Serialize};
+
+use crate::state::Bundle;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::{Rollout, State};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Application {
+    /// By bundle, including the rollout's own. A bundle that worked everywhere has no entry.
+    baselines: BTreeMap<String, Baseline>,
+    /// No cluster is in two of them.
+    pub findings: Vec<Finding>,
+}
+
+/// The clusters in which a bundle did not work before the release arrived or, in the others, before the rollout began.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Baseline {
+    pub(crate) broken: Bits,
+    /// Includes the broken ones.
+    pub(crate) unready: Bits,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Finding {
+    pub effect: Effect,
+    /// The bundle that does not work.
+    pub bundle: String,
+    pub clusters: Bits,
+}
+
+/// The meaning of a bundle's trouble for a release. The first that applies to a cluster counts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Effect {
+    /// The release does not work while this dependency does not.
+    DependencyDown,
+    /// The release stopped working only after this other bundle had changed.
+    BrokenBy(String),
+    /// The release, or this commit of another bundle, may be the cause.
+    TwoCommits { bundle: String, commit: String },
+    /// The release has broken a dependent, and fails after `crashGrace`.
+    Breaks,
+    /// A watched bundle is broken, and that cannot fail the release.
+    NeighbourBroken,
+    /// A dependent is no longer ready, and the release fails if that lasts until its deadline.
+    Disturbs,
+    /// A watched bundle is not ready, and that cannot fail the release.
+    NeighbourUnready,
+}
+
+impl Effect {
+    /// Whether the release's deadline runs.
+    #[must_use]
+    pub fn counts_against_release(&self) -> bool {
+        matches!(self, Self::Breaks | Self::Disturbs)
+    }
+
+    /// Whether something is broken, and only a recovery or an operator ends the wait.
+    #[must_use]
+    pub fn is_unresolved(&self) -> bool {
+        matches!(self, Self::TwoCommits { .. } | Self::NeighbourBroken)
+    }
+
+    pub(in crate::state::delivery) fn verdict(&self) -> Verdict {
+        if *self == Self::Breaks { Verdict::Failing } else { Verdict::Pending }
+    }
+}
+
+impl Application {
+    pub(super) fn is_empty(&self) -> bool {
+        self.baselines.is_empty() && self.findings.is_empty()
+    }
+
+    pub(crate) fn baseline(&self, bundle: &str) -> Baseline {
+        self.baselines.get(bundle).cloned().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn clusters_where(&self, is_selected: impl Fn(&Effect) -> bool) -> RoaringBitmap {
+        self.findings.iter().filter(|finding| is_selected(&finding.effect)).map(|finding| &finding.clusters.0).union()
+    }
+}
+
+impl Rollout {
+    pub(super) fn set_findings(&mut self, findings: &[Finding], now_millis: u64) {
+        let before = std::mem::replace(&mut self.application.findings, findings.to_vec());
+        for finding in findings {
+            let same = before.iter().filter(|old| old.effect == finding.effect).map(|old| &old.clusters.0).union();
+            for cluster in (&finding.clusters.0 - same) & &self.moved.0 {
+                if finding.effect == Effect::Breaks || !self.unhealthy.contains_key(&cluster) {
+                    self.record_verdict(cluster, Some(finding.effect.verdict()), false, now_millis);
+                }
+            }
+        }
+    }
+}
+
+impl Bundle {
+    #[must_use]
+    pub fn findings(&self) -> &[Finding] {
+        self.rollout.as_ref().map_or(&[], |rollout| &rollout.application.findings)
+    }
+
+    #[must_use]
+    pub fn finding(&self, cluster: u32) -> Option<&Finding> {
+        self.findings().iter().find(|finding| finding.clusters.contains(cluster))
+    }
+
+    /// The clusters with a finding of these effects.
+    #[must_use]
+    pub fn with_effect(&self, is_selected: impl Fn(&Effect) -> bool) -> RoaringBitmap {
+        self.rollout.as_ref().map(|rollout| rollout.application.clusters_where(is_selected)).unwrap_or_default()
+    }
+
+    /// The dependent whose report has the cause, if the release itself works in a cluster.
+    #[must_use]
+    pub fn harmed_dependent(&self, cluster: u32) -> Option<&str> {
+        let finding = self.finding(cluster).filter(|finding| finding.effect.counts_against_release())?;
+        self.is_passing_alone(cluster).then_some(&finding.bundle)
+    }
+
+    /// Whether only a recovery, an operator or a fix can move the rollout on.
+    pub(in crate::state::delivery) fn awaits_other_bundle(&self) -> bool {
+        let Some(rollout) = self.rollout.as_ref().filter(|rollout| rollout.state == State::Running) else {
+            return false;
+        };
+        let waiting = self.with_effect(|effect| !effect.counts_against_release());
+        !waiting.is_empty()
+            && !(self.with_effect(Effect::is_unresolved) | (waiting & self.failing_alone()))
+                .is_subset(&rollout.skipped.0)
+    }
+
+    /// The clusters in which the bundle has worked, and now is failing or not ready for a cause other than a node or a pause.
+    pub(crate) fn unready(&self) -> RoaringBitmap {
+        let unhealthy = (&*self.with_health(Health::Progressing) - &*self.with_sync(Sync::Waiting))
+            | &*self.with_health(Health::Degraded);
+        let unready = (unhealthy - &self.verdicts.passing.0 - &self.verdicts.no_evidence.0) | &self.verdicts.failing.0;
+        (unready & &self.installed.0) - &self.suspended.0 - &self.removing.0
+    }
+
+    /// The clusters in which the rollout waits for its release to start working.
+    pub(crate) fn updating(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+        let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
+        let is_starting =
+            |cluster: &u32| rollout.unhealthy.contains_key(cluster) && !rollout.soaks.is_interrupted(*cluster);
+        clusters.iter().filter(is_starting).collect()
+    }
+
+    /// A rollout that did not finish passes its comparison on, because its harm still counts against the next release, and a
+    /// rollback has to end it.
+    pub(super) fn application_for_next_rollout(&self) -> Application {
+        let Some(last) = &self.rollout else { return Application::default() };
+        let mut application = last.application.clone();
+        application.findings.retain(|finding| !matches!(finding.effect, Effect::DependencyDown | Effect::BrokenBy(_)));
+        application
+    }
+
+    /// Passes the findings of an entry on to `crashGrace` and to a rollback's progress.
+    pub(in crate::state::delivery) fn follow_findings(&mut self, before: &Self, now_millis: u64) {
+        if self.findings() == before.findings() {
+            return;
+        }
+        let breaks = |bundle: &Self| bundle.with_effect(|effect| *effect == Effect::Breaks);
+        for cluster in breaks(self) ^ breaks(before) {
+            self.update_crashing(cluster, now_millis);
+        }
+        for cluster in before.with_effect(|_| true) {
+            self.update_unrestored(cluster);
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Call it before `clusters` are assigned the goal. `known` is the bundle before the entry.
+    pub(in crate::state::delivery) fn record_baselines(
+        &self,
+        name: &str,
+        known: &Bundle,
+        rollout: &mut Arc<Rollout>,
+        clusters: &RoaringBitmap,
+    ) {
+        if clusters.is_empty() || rollout.turns.is_none() {
+            return;
+        }
+        let mut compared = self.delivery.links().watched_by(name);
+        compared.extend(self.delivery.dependencies(known));
+        compared.insert(name, known);
+        // The earlier release is still suspected there, so its baseline stays.
+        let suspected = known.with_effect(|_| true) | (&known.unproven.0 & known.unready());
+        let is_first = rollout.moved.is_empty();
+        let renewed = if is_first { &known.installed.0 | clusters } else { clusters.clone() } - suspected;
+        let baselines = &mut Arc::make_mut(rollout).application.baselines;
+        for (other_name, other) in &compared {
+            let unready = other.unready() & &renewed;
+            let broken = (other.failing_alone() | &*other.with_health(Health::Degraded)) & &renewed;
+            if !unready.is_empty() || !broken.is_empty() || baselines.contains_key(*other_name) {
+                let baseline = baselines.entry((*other_name).to_owned()).or_default();
+                let lasting = &unready - other.updating(&unready);
+                baseline.unready.0 = (&baseline.unready.0 - &renewed) | lasting | &broken;
+                baseline.broken.0 = (&baseline.broken.0 - &renewed) | broken;
+            }
+        }
+        baselines.retain(|other, baseline| !baseline.unready.is_empty() && compared.contains_key(other.as_str()));
+    }
+}

@@ -1,0 +1,244 @@
+//! Keeps the parts of one commit together, in bundles that `dependsOn` joins. From level 11.
+//!
+//! One commit moves a port in `app`, and the upstream in `edge`, which depends on `app`:
+//!
+//! | event | result |
+//! |---|---|
+//! | `edge` has passed its canary, and `app` has not | `edge` waits; see `planner::dependencies` |
+//! | `app` is rolled back | `edge` follows, and starts again with the fix for `app` |
+//! | `edge` fails in a cluster | `app` fails there too, because the old `edge` may not work with it |
+//!
+//! **Invariant:** following undoes no finished release of the dependent alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::goal::{Bits, Pair};
+use roaring::RoaringBitmap;
+
+use crate::state::delivery::links::is_same_source;
+use crate::state::delivery::releases::changes::SharedChange;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::{State, Step};
+use crate::state::{Bundle, Column, FAILED_NAMED_MAX, stored_text};
+
+/// The clusters in which a dependent's goal has a commit whose other part its dependency lacks, or fails on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MissingPart {
+    pub commit: String,
+    pub clusters: RoaringBitmap,
+}
+
+impl Bundle {
+    /// Whether it stays behind Git, because its release has failed or was aborted or rolled back.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| match rollout.state {
+            _ if rollout.is_rollback => self.queued.is_some(),
+            State::Failed(_) | State::Aborted(_) => true,
+            State::Running | State::Paused(_) | State::Done => false,
+        })
+    }
+}
+
+impl DeliveryView<'_> {
+    /// The clusters whose assignment is older than the bundle's change with this index.
+    fn older_than(&self, bundle: &Bundle, index: usize) -> RoaringBitmap {
+        bundle
+            .commits
+            .clusters_where(|commit| bundle.changes.lacks(bundle.changes.index_at(self.sources, commit), index))
+    }
+
+    /// The index of the bundle's last change that a pair of this cluster has.
+    fn index_of_pair(&self, bundle: &Bundle, cluster: u32, pair: u32) -> Option<usize> {
+        let commit = match bundle.assigned.get(&cluster) == Some(&pair) {
+            true => self.delivery.assigned_commit(bundle, cluster),
+            false => {
+                self.delivery.commit_with(bundle, bundle.current_revision(), cluster, self.delivery.pairs.pair(pair)?)
+            }
+        };
+        Some(bundle.changes.index_at(self.sources, commit?))
+    }
+
+    /// Newest first, among the `updates` of the dependent.
+    pub(in crate::state) fn missing_parts(
+        &self,
+        dependent: &Bundle,
+        dependency: &Bundle,
+        updates: &RoaringBitmap,
+    ) -> Vec<MissingPart> {
+        let Some(revision) = dependent.current_revision() else { return Vec::new() };
+        let goal = dependent.changes.index_at(self.sources, &revision.commit);
+        let mut missing = Vec::new();
+        for shared in dependent.changes.shared_with(&dependency.changes).rev().filter(|shared| shared.own <= goal) {
+            let due = self.older_than(dependent, shared.own) & updates;
+            if due.is_empty() {
+                break;
+            }
+            let due = shared.within(due);
+            let latest = dependency.latest_goal();
+            let is_behind =
+                |cluster: &u32| latest.get(cluster).is_some_and(|pair| dependency.assigned.get(cluster) != Some(pair));
+            let older = self.older_than(dependency, shared.other);
+            let mut clusters: RoaringBitmap = (&due & &older).into_iter().filter(is_behind).collect();
+            clusters |= (due - older) & dependency.in_doubt();
+            missing.extend((!clusters.is_empty()).then(|| MissingPart { commit: shared.commit.into(), clusters }));
+        }
+        missing
+    }
+
+    /// Whether two bundles try parts of the same commit in a cluster. Either may have a fix on top.
+    pub(in crate::state) fn is_one_change(&self, [one, other]: [&Bundle; 2], cluster: u32) -> bool {
+        let commit = |bundle| self.delivery.assigned_commit(bundle, cluster);
+        if commit(one).is_some() && commit(one) == commit(other) {
+            return true;
+        }
+        let tried = |bundle: &Bundle| {
+            let last = self.index_of_pair(bundle, cluster, *bundle.assigned.get(&cluster)?)?;
+            let earlier = bundle.way_back(cluster).filter(|_| bundle.is_soaking());
+            let first = earlier.and_then(|pair| self.index_of_pair(bundle, cluster, pair));
+            Some((first.unwrap_or(last.saturating_sub(1)), last))
+        };
+        let is_new = |bundle: &Bundle, (before, last): (usize, usize), index: usize| {
+            bundle.changes.lacks(before, index) && index <= last
+        };
+        tried(one).zip(tried(other)).is_some_and(|(own, others)| {
+            let mut shared = one.changes.shared_with(&other.changes).filter(|shared| shared.reaches(cluster));
+            shared.any(|shared| is_new(one, own, shared.own) && is_new(other, others, shared.other))
+        })
+    }
+
+    /// The oldest commit that a cluster keeps in `bundle`, although `stopped` has gone back to before it or never got it.
+    fn split_in<'a>(
+        &self,
+        shared: &'a [SharedChange<'a>],
+        [bundle, stopped]: [&Bundle; 2],
+        cluster: u32,
+    ) -> Option<&'a SharedChange<'a>> {
+        let restored = stopped.lasting_pairs().get(&cluster)?;
+        stopped.latest_goal().get(&cluster).filter(|latest| *latest != restored)?;
+        let own = self.index_of_pair(bundle, cluster, *bundle.lasting_pairs().get(&cluster)?)?;
+        let other = self.index_of_pair(stopped, cluster, *restored)?;
+        shared
+            .iter()
+            .find(|shared| shared.reaches(cluster) && shared.own <= own && stopped.changes.lacks(other, shared.other))
+    }
+
+    /// Such a commit, in any cluster.
+    pub(in crate::state) fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<String> {
+        let shared = Vec::from_iter(bundle.changes.shared_with(&stopped.changes));
+        shared.first()?;
+        let groups = |bundle: &Bundle| -> Vec<RoaringBitmap> {
+            let commits: BTreeSet<&String> = bundle.commits.values().collect();
+            commits.into_iter().map(|commit| bundle.commits.clusters_where(|own| own == commit)).collect()
+        };
+        let others = groups(stopped);
+        // One cluster stands for all that have the same two commits.
+        let mut samples =
+            groups(bundle).into_iter().flat_map(|own| others.iter().filter_map(move |other| (&own & other).min()));
+        samples.find_map(|cluster| Some(self.split_in(&shared, [bundle, stopped], cluster)?.commit.to_owned()))
+    }
+
+    /// The pairs with which a dependent follows the rollback of `leader`, and the commit that they share.
+    fn way_back_with(&self, bundle: &Bundle, leader: &Bundle) -> Option<(BTreeMap<u32, Pair>, String)> {
+        let shared = Vec::from_iter(bundle.changes.shared_with(&leader.changes));
+        let mut commit = None;
+        let mut pairs = BTreeMap::new();
+        for (&cluster, &pair) in bundle.lasting_pairs().iter().filter(|_| !shared.is_empty()) {
+            let Some(split) = self.split_in(&shared, [bundle, leader], cluster) else { continue };
+            let is_shared = |index: usize| shared.iter().any(|shared| shared.own == index);
+            let finished = if bundle.rollout.is_some() { bundle.proven.get(&cluster).copied() } else { Some(pair) };
+            let finished = finished.and_then(|pair| self.index_of_pair(bundle, cluster, pair)).unwrap_or_default();
+            if (split.own..=finished).any(|index| !is_shared(index) && bundle.changes.reaches(index, cluster)) {
+                continue;
+            }
+            if let Some(earlier) = self.last_pair_before(bundle, cluster, split.own) {
+                pairs.insert(cluster, earlier);
+                commit = Some(split.commit);
+            }
+        }
+        Some((pairs, commit?.to_owned()))
+    }
+
+    /// The newest content from before a change that the cluster ran or that passed all waves, and that did not fail there.
+    fn last_pair_before(&self, bundle: &Bundle, cluster: u32, index: usize) -> Option<Pair> {
+        let is_earlier = |pair: &u32| self.index_of_pair(bundle, cluster, *pair).is_some_and(|own| own < index);
+        if let Some(pair) = bundle.way_back(cluster).filter(is_earlier) {
+            return self.delivery.pairs.pair(pair);
+        }
+        let has_failed =
+            |pair: u32| bundle.track_record.has_failed(cluster, pair) || bundle.rejected_in.contains(&(cluster, pair));
+        let all = bundle.revisions.iter().zip(self.delivery.contents_of(bundle, cluster));
+        let completed = all.filter(|(revision, _)| bundle.revisions.completed().any(|done| done.id == revision.id));
+        let usable = completed.filter_map(|(_, content)| content).filter(|(pair, commit)| {
+            bundle.changes.index_at(self.sources, commit) < index
+                && !pair.is_withheld()
+                && !self.delivery.pairs.number(pair).is_some_and(has_failed)
+        });
+        usable.last().map(|(pair, _)| pair)
+    }
+}
+
+impl Bundle {
+    /// The assignments, once a running rollback has ended.
+    fn lasting_pairs(&self) -> &Column<u32> {
+        if self.is_rolling_back() { &self.goal } else { &self.assigned }
+    }
+
+    /// The clusters whose assignment fails or is being rolled back. Without waves, nothing else has tested it, so it must work.
+    fn in_doubt(&self) -> RoaringBitmap {
+        match &self.rollout {
+            None => self.commits.clusters() - self.passing_alone(),
+            Some(rollout) if rollout.is_rollback => self.goal.changed_keys(&self.assigned).collect(),
+            Some(_) => self.failing_alone() | self.apply_failed(),
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Makes the dependents of a bundle whose rollback has just begun give up their parts of the undone commits.
+    pub(super) fn take_dependents_back(&mut self, name: &str, partner: &Bundle, leader: &str) {
+        let Some(rollback) = partner.rollout.as_deref() else { return };
+        let is_automatic = self.delivery.bundles.get(leader).is_some_and(|leader| leader.pinned.is_none());
+        let dependents = self.delivery.links().dependents(name).into_iter();
+        let dependents = dependents.filter(|(other, bundle)| {
+            let stays = bundle.stale || bundle.pinned.is_some() || is_automatic && bundle.pauses_after_hook();
+            is_same_source(name, other) && *other != leader && !stays
+        });
+        for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone())))
+        {
+            let Some((pairs, commit)) = self.view().way_back_with(&bundle, partner) else { continue };
+            let mut goal = bundle.lasting_pairs().clone();
+            goal.extend(pairs.into_iter().map(|(cluster, pair)| (cluster, self.delivery.pairs.intern(pair))));
+            self.begin_following(&mut bundle, goal, leader, rollback);
+            bundle.edit_turns(|turns| turns.shared_commit = Some(commit));
+            self.delivery.bundles.insert(other, Arc::new(bundle));
+        }
+    }
+
+    /// Fails the dependencies' parts of a commit where a dependent's part has just failed.
+    pub(in crate::state::delivery) fn fail_other_parts(&mut self, name: &str, bundle: &Bundle, failed: &RoaringBitmap) {
+        let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return };
+        let failed = own.without_exempt(&(failed & &own.moved.0 & &bundle.installed.0));
+        let mut changed = Vec::new();
+        for (other_name, other) in self.delivery.dependencies(bundle) {
+            let is_open = other.is_soaking() && is_same_source(name, other_name);
+            let Some(mut rollout) = other.rollout.as_deref().filter(|_| is_open).cloned() else { continue };
+            let open = rollout.without_exempt(&(&failed & &rollout.moved.0)) - &rollout.failed.0 - &rollout.skipped.0;
+            let clusters: RoaringBitmap =
+                open.into_iter().filter(|cluster| self.view().is_one_change([bundle, other], *cluster)).collect();
+            if clusters.is_empty() {
+                continue;
+            }
+            let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
+            let message =
+                |cluster: u32| (cluster, stored_text::failed_with_dependent(name, own.failed_messages.get(&cluster)));
+            rollout.failed_messages.extend(clusters.iter().take(room).map(message));
+            rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.observed_status(cluster))));
+            rollout.apply_step(&Step::Fail(Bits(clusters)), self.header.clock_millis());
+            changed
+                .push((other_name.to_owned(), Arc::new(Bundle { rollout: Some(Arc::new(rollout)), ..other.clone() })));
+        }
+        self.delivery.bundles.extend(changed);
+    }
+}

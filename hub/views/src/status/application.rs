@@ -1,0 +1,99 @@
+//! Words what other bundles mean for a release: the planner's findings, and the parts of a shared commit.
+//!
+//! **Invariant:** a hold names another bundle and never quotes its report, because that bundle may be another team's.
+
+use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, Effect, Finding, Fleet, is_same_source};
+
+use super::hold::{Hold, HoldKind, hold};
+use super::rollout_stop::with_more;
+
+/// The hold of an updated cluster whose deadline has stopped for another bundle.
+pub(super) fn finding_hold(name: &str, bundle: &Bundle, cluster: &str, number: u32) -> Option<Hold> {
+    let Finding { effect, bundle: other, .. } = bundle.finding(number).filter(|_| bundle.has_goal(number))?;
+    let see = |bundle: &str| format!("see `drover explain {cluster} {bundle}`");
+    let (kind, message) = match effect {
+        // The failure has its own line, with the cause.
+        Effect::Breaks => return None,
+        Effect::Disturbs => {
+            bundle.harmed_dependent(number)?;
+            (HoldKind::Neighbour, format!("bundle {other} depends on this one and is not ready; {}", see(other)))
+        }
+        Effect::DependencyDown => (
+            HoldKind::Dependency,
+            format!("dependency {other} is not ready, so errors do not count against this release; {}", see(other)),
+        ),
+        Effect::BrokenBy(cause) => (
+            HoldKind::Neighbour,
+            format!(
+                "a later change of bundle {cause} may be the cause, so errors do not count against this release; {}",
+                see(cause)
+            ),
+        ),
+        Effect::TwoCommits { bundle: rival, commit } => (
+            HoldKind::Neighbour,
+            format!(
+                "bundle {other} is failing after two commits, {:.8} in {name} and {commit:.8} in {rival}, so neither is rolled \
+                 back; {}, then push a fix or run `drover rollback` for the bundle at fault",
+                bundle.commits.get(number).map_or("", String::as_str),
+                see(other)
+            ),
+        ),
+        Effect::NeighbourBroken => (
+            HoldKind::Neighbour,
+            format!(
+                "bundle {other} worked before this release and is failing; {}. If this release is the cause, push a fix or run \
+                 `drover rollback {name}`",
+                see(other)
+            ),
+        ),
+        Effect::NeighbourUnready => {
+            (HoldKind::Neighbour, format!("the soak pauses until bundle {other} is ready; {}", see(other)))
+        }
+    };
+    Some(Hold { bundle: Some(other.clone()), ..hold(kind, None, message) })
+}
+
+/// Continues "wave NAME" with the first cluster that has such a hold.
+pub(super) fn describe_wait(
+    fleet: &Fleet,
+    name: &str,
+    bundle: &Bundle,
+    is_selected: fn(&Effect) -> bool,
+) -> Option<String> {
+    let rollout =
+        bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
+    bundle.findings().iter().filter(|finding| is_selected(&finding.effect)).find_map(|finding| {
+        let clusters = (&finding.clusters.0 & &rollout.moved.0) - &rollout.skipped.0 - &rollout.failed.0;
+        let (cluster, known) = fleet.by_number(clusters.min()?)?;
+        let subject = with_more(format!("is waiting for {cluster}"), clusters.len() - 1);
+        let cause = finding_hold(name, bundle, cluster, known.number)?.message;
+        Some(match finding.effect.is_unresolved() {
+            true => {
+                format!("{subject}: {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`")
+            }
+            false => format!("{subject}: {cause}"),
+        })
+    })
+}
+
+/// Why a bundle follows another's rollback.
+pub(super) fn link_cause(bundle: &Bundle) -> String {
+    match bundle.turns().and_then(|turns| turns.shared_commit.as_ref()) {
+        Some(commit) => format!("commit {commit:.8} changed both"),
+        None => "objects moved between them".into(),
+    }
+}
+
+/// After a rollback, names a linked bundle that keeps its part of an undone commit.
+pub(super) fn split_commit_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback || rollout.state.is_refused())?;
+    let linked = fleet.delivery().dependencies(bundle).into_iter().chain(fleet.delivery().links().dependents(name));
+    linked.filter(|(other, _)| is_same_source(name, other)).find_map(|(other_name, other)| {
+        let commit = fleet.split_commit(other, bundle)?;
+        Some(format!(
+            "warning: {other_name} keeps its part of commit {commit:.8}; if it does not work with the earlier release of {name}, \
+             revert that commit in Git or roll it back too"
+        ))
+    })
+}

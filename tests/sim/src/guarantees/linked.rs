@@ -1,0 +1,118 @@
+//! The rules for two applications in one cluster: `web` depends on `db`, or each watches the other.
+//!
+//! They belong to guarantees 1 to 3. The other rules ask this module when one application may answer for the other.
+
+use super::command::Verb;
+use super::event::Views;
+use super::git::{App, Env, Quality};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
+use super::setup::{Bundle, SOAK_MILLIS};
+use super::{Verdict, gates};
+
+impl Past {
+    /// The pushes that changed both applications in a cluster, if `dependsOn` joins them there.
+    fn shared_pushes(&self, cluster: &'static str) -> impl Iterator<Item = &Push> {
+        let pairs = self.pushes.iter().zip(self.pushes.iter().skip(1)).filter(|_| self.setup.is_linked());
+        pairs.filter_map(move |(before, push)| {
+            let is_changed = |app: App| before.tree.revision(app, cluster) != push.tree.revision(app, cluster);
+            (is_changed(App::Web) && is_changed(App::Db)).then_some(push)
+        })
+    }
+
+    /// Whether the hub has seen one change of both applications among these commits. A restored hub reads all that it has
+    /// missed as one, and a rename changes a bundle without changing its revision.
+    fn has_shared_commit(&self, run: &Run, commits: std::ops::RangeInclusive<usize>) -> bool {
+        let is_merged = |push: &Push| self.is_forgotten(push.at);
+        self.shared_pushes(run.cluster).any(|push| commits.contains(&push.number))
+            || self.setup.is_linked()
+                && self.pushes.iter().any(|push| commits.contains(&push.number) && is_merged(push))
+    }
+
+    /// Whether going from one run to the other undoes a shared commit, whose other part has failed or gone back.
+    pub(super) fn undoes_shared_commit(&self, previous: &Run, run: &Run) -> bool {
+        let first = |run: &Run| self.commits_of(run).next().map_or(0, |push| push.number);
+        let partner = self.partner(run.bundle.app, run.cluster);
+        let has_cause = match run.bundle.app {
+            App::Web => self.may_have_gone_back(partner, previous.from),
+            App::Db => self.setup.rolls_back && self.had_own_failure(partner, previous.from),
+        };
+        has_cause && self.has_shared_commit(run, first(run) + 1..=first(previous))
+    }
+
+    /// Whether the other application's part of a commit may have failed a bundle's rollout, or taken it back.
+    pub(super) fn may_share_fate(&self, bundle: Bundle, from: u64) -> bool {
+        self.runs_of(bundle).filter(|run| run.until >= from).any(|run| {
+            let partner = self.partner(bundle.app, run.cluster);
+            let last = self.commits_of(run).next().map_or(0, |push| push.number);
+            let has_cause =
+                self.had_own_failure(partner, run.from) || bundle.app == App::Web && self.was_pinned(partner, run.from);
+            has_cause && self.has_shared_commit(run, 0..=last)
+        })
+    }
+
+    /// Whether a run of `db` broke a `web` that had worked, where its rollout watches that.
+    pub(super) fn broke_web(&self, run: &Run) -> bool {
+        let just_before = run.from.saturating_sub(2 * LATENCY_MILLIS);
+        let around = |other: &&Run| other.from <= run.from + SOAK_MILLIS && other.until >= just_before;
+        let web = || self.runs_in(run.cluster, App::Web).filter(around);
+        let mut earlier = self.runs_in(run.cluster, App::Db).filter(|db| db.from < run.from).filter(around);
+        run.revision.has(Quality::BreaksWeb)
+            && web().any(|web| web.from < just_before)
+            && web().all(|web| web.is_healthy())
+            && earlier.all(|db| !self.setup.takes_web_down(db.revision, db.cluster))
+            && self.is_steady(run.cluster, just_before)
+            && !self.was(Condition::WorkloadPaused(run.cluster), just_before)
+    }
+}
+
+/// `web` enters no later wave with a commit whose part for `db` the cluster has not had.
+pub(super) fn part_waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
+    let is_later = delivery.bundle.app == App::Web && past.labels(delivery.cluster).env == Env::Prod;
+    let Some(previous) = delivery.previous.filter(|_| is_later && gates::is_update(past, delivery)) else {
+        return Ok(());
+    };
+    let tag = delivery.revision.manifest;
+    let Some(push) = past.shared_pushes(delivery.cluster).find(|push| push.number == tag.commit) else { return Ok(()) };
+    let is_waived = past.was_ordered(delivery.bundle, push.at, Verb::expedites)
+        || past.was_all_at_once(delivery.bundle, push.at)
+        || past.was(Condition::HubPaused, push.at)
+        || past.clusters.iter().any(|cluster| past.was(Condition::Relabelled(cluster), 0))
+        || !past.is_steady(delivery.cluster, push.at)
+        // Both sides of a transfer change together.
+        || previous.revision.has_config_map != delivery.revision.has_config_map;
+    let has_part = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
+    // The spoke applies two assignments that it gets at once in any order.
+    let may_be_on_its_way =
+        || past.runs_of(past.partner(App::Web, delivery.cluster)).any(|run| has_part(run) && !run.fails());
+    let is_kept = past.trees_since(push).all(|tree| tree.content(App::Db).manifest.commit >= push.number);
+    if previous.revision.manifest != tag
+        && is_kept
+        && !is_waived
+        && !past.runs_in(delivery.cluster, App::Db).any(has_part)
+        && !may_be_on_its_way()
+    {
+        return Err(format!("{delivery} ahead of the part of c{:03} for db", push.number));
+    }
+    Ok(())
+}
+
+/// Once `db` is rolled back, no cluster keeps the other part of the undone commit in `web`, unless the views say so.
+pub(super) fn rollback_splits_no_commit(past: &Past, views: &Views) -> Verdict {
+    for cluster in past.clusters.iter().copied() {
+        let Some((db, web)) = past.current(cluster, App::Db).zip(past.current(cluster, App::Web)) else { continue };
+        let Some(push) = past.shared_pushes(cluster).find(|push| Some(push.number) == db.undoes) else { continue };
+        let row = |run: &Run| views.rollouts.iter().find(|row| row.bundle == past.head.tree.name(run.bundle));
+        let is_split = row(db).is_some_and(|row| row.status == "rolled_back")
+            && row(web).is_some_and(|row| !row.is_rollback)
+            && past.commits_of(web).next().is_some_and(|first| first.number == push.number)
+            && past.trees_since(push).all(|tree| tree.apps == push.tree.apps);
+        let is_disturbed = db.is_site_revert
+            || !past.is_steady(cluster, push.at)
+            || past.was(Condition::HubPaused, push.at)
+            || past.was_ordered(web.bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
+        if is_split && !is_disturbed {
+            return Err(format!("{cluster} keeps c{:03} in web, although it was rolled back in db", push.number));
+        }
+    }
+    Ok(())
+}
