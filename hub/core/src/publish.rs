@@ -43,6 +43,7 @@ pub struct DesiredBundle {
     pub scope: Option<RoaringBitmap>,
     pub site_dependencies: Vec<SiteDependency>,
     pub depends_on: Vec<String>,
+    pub keeps_stuck_pods: bool,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -167,6 +168,7 @@ impl BundleUpdate {
                 policy: policy(fleet, name, desired),
                 site_dependencies: desired.site_dependencies.clone(),
                 depends_on: depends_on(fleet, desired).to_vec(),
+                keeps_stuck_pods: keeps_stuck_pods(fleet, desired),
                 chart: String::new(),
                 other_charts: BTreeMap::new(),
                 stage: desired.stage.clone(),
@@ -420,6 +422,10 @@ fn depends_on<'a>(fleet: &Fleet, desired: &'a DesiredBundle) -> &'a [String] {
     if fleet.supports(Feature::Applications) { &desired.depends_on } else { &[] }
 }
 
+fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
+    desired.keeps_stuck_pods && fleet.supports(Feature::Applications)
+}
+
 /// Whether the bundle has all of `desired` besides its goal.
 fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Digest) -> bool {
     let Some(bundle) = fleet.bundles().get(name) else {
@@ -436,6 +442,7 @@ fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Di
         && bundle.path == desired.path
         && bundle.site_dependencies == desired.site_dependencies
         && bundle.depends_on == depends_on(fleet, desired)
+        && bundle.keeps_stuck_pods == keeps_stuck_pods(fleet, desired)
         && guard == Some(&desired.guard)
         && known_policy == policy(fleet, name, desired).as_ref()
 }

@@ -223,6 +223,7 @@ impl SimulatedFleet {
                 goal: Vec::new(),
                 site_dependencies,
                 depends_on: goal.depends_on.clone(),
+                keeps_stuck_pods: goal.keeps_stuck_pods,
                 stage: goal.stage.clone(),
                 replaces: goal.replaces.clone(),
             };

@@ -90,6 +90,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
                 depends_on: Vec::new(),
+                keeps_stuck_pods: false,
                 stage: None,
                 replaces: Vec::new(),
             },

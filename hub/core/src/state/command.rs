@@ -342,6 +342,9 @@ pub struct BundleHead {
     /// The full names of its dependencies in the same cluster. From level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
+    /// Whether it has an explicit `replaceStuckPods: false`. From level 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_stuck_pods: bool,
     /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,

@@ -53,7 +53,8 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         rollback: rollout.is_rollback.then_some(Rollback {
             runs_upgrade_hooks,
             is_automatic: bundle.pinned.is_none(),
-            keeps_stuck_pods: false,
+            // Below that level, the hub does not know whether Git forbids it.
+            keeps_stuck_pods: bundle.keeps_stuck_pods || !fleet.supports(Feature::Applications),
         }),
     })
 }

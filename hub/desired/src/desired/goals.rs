@@ -102,6 +102,8 @@ pub struct BundleGoals {
     pub site_dependencies: Vec<SiteDependency>,
     /// The full names of its dependencies in the same cluster.
     pub depends_on: Vec<String>,
+    /// Whether it has an explicit `replaceStuckPods: false`. In a variant, that would change existing digests.
+    pub keeps_stuck_pods: bool,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -491,6 +493,7 @@ impl BundleGoalsBuilder<'_> {
             path: self.recipe.path.clone(),
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
             depends_on: in_cluster.map(|dependency| full_name(&self.item.source, &dependency.bundle)).collect(),
+            keeps_stuck_pods: self.item.spec.replace_stuck_pods == Some(false),
             stage: None,
             replaces: self.item.spec.replaces.iter().map(|old| full_name(&self.item.source, old)).collect(),
             checked,

@@ -75,7 +75,7 @@ impl LateSettings {
             restarts_on_any_change: spec.restart_on_change == spec::RestartOnChange::All
                 && has("", &["ConfigMap", "Secret"])
                 && has("apps", &["Deployment", "StatefulSet", "DaemonSet"]),
-            replaces_stuck_pods: spec.replace_stuck_pods && has("apps", &["StatefulSet"]),
+            replaces_stuck_pods: spec.replace_stuck_pods == Some(true) && has("apps", &["StatefulSet"]),
             extra_images: spec.extra_images.clone(),
         }
     }

@@ -229,6 +229,7 @@ pub(crate) fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> Desire
         scope: goal.scope,
         site_dependencies: goal.site_dependencies,
         depends_on: goal.depends_on,
+        keeps_stuck_pods: goal.keeps_stuck_pods,
         stage: goal.stage,
         replaces: goal.replaces,
     }

@@ -87,9 +87,7 @@ fn fail_stateful_set(bundle: &Bundle<'_>, replaces_stuck_pods: bool) -> Result<(
         app.workload["spec"]["serviceName"] = bundle.name.into();
         app.workload["spec"]["replicas"] = 2.into();
         let mut release = Release::of(&app);
-        if replaces_stuck_pods {
-            release.spec["replaceStuckPods"] = true.into();
-        }
+        release.spec["replaceStuckPods"] = replaces_stuck_pods.into();
         release
     };
     bundle.deploy(&release(bundle.app(GOOD)))?;
@@ -104,7 +102,7 @@ fn stuck_pod_is_named(bundle: &Bundle<'_>) -> Result<()> {
     let pod = format!("{}-1", bundle.name);
     bundle.wait_reported(&[&pod, "abandoned revision"])?;
     let releases = bundle.pod_releases()?;
-    ensure!(releases == [GOOD, NEXT], "without the opt-in the Pod must stay, but the Pods have {releases:?}");
+    ensure!(releases == [GOOD, NEXT], "with replaceStuckPods: false the Pod must stay, but the Pods have {releases:?}");
     bundle.site.cluster.run(&["delete", "pod", "--namespace", bundle.name, &pod])?;
     bundle.wait_serving(GOOD, 2)
 }

@@ -10,9 +10,11 @@ use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Verdict, gates};
 
 impl Past {
-    /// The pushes that changed both applications in a cluster, if `dependsOn` joins them there.
+    /// The pushes that changed both applications in a cluster, if `dependsOn` joins them there or `db` has broken `web`.
     fn shared_pushes(&self, cluster: &'static str) -> impl Iterator<Item = &Push> {
-        let pairs = self.pushes.iter().zip(self.pushes.iter().skip(1)).filter(|_| self.setup.is_linked());
+        let is_joined =
+            self.setup.is_linked() || self.runs_in(cluster, App::Db).any(|run| run.revision.has(Quality::BreaksWeb));
+        let pairs = self.pushes.iter().zip(self.pushes.iter().skip(1)).filter(move |_| is_joined);
         pairs.filter_map(move |(before, push)| {
             let is_changed = |app: App| before.tree.revision(app, cluster) != push.tree.revision(app, cluster);
             (is_changed(App::Web) && is_changed(App::Db)).then_some(push)
@@ -67,7 +69,8 @@ impl Past {
 
 /// `web` enters no later wave with a commit whose part for `db` the cluster has not had.
 pub(super) fn part_waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
-    let is_later = delivery.bundle.app == App::Web && past.labels(delivery.cluster).env == Env::Prod;
+    let is_later =
+        past.setup.is_linked() && delivery.bundle.app == App::Web && past.labels(delivery.cluster).env == Env::Prod;
     let Some(previous) = delivery.previous.filter(|_| is_later && gates::is_update(past, delivery)) else {
         return Ok(());
     };
@@ -98,7 +101,7 @@ pub(super) fn part_waits_for_dependency(past: &Past, delivery: &Delivery) -> Ver
 
 /// Once `db` is rolled back, no cluster keeps the other part of the undone commit in `web`, unless the views say so.
 pub(super) fn rollback_splits_no_commit(past: &Past, views: &Views) -> Verdict {
-    for cluster in past.clusters.iter().copied() {
+    for cluster in past.clusters.iter().copied().filter(|_| past.setup.is_linked()) {
         let Some((db, web)) = past.current(cluster, App::Db).zip(past.current(cluster, App::Web)) else { continue };
         let Some(push) = past.shared_pushes(cluster).find(|push| Some(push.number) == db.undoes) else { continue };
         let row = |run: &Run| views.rollouts.iter().find(|row| row.bundle == past.head.tree.name(run.bundle));

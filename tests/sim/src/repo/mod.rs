@@ -151,6 +151,7 @@ impl Repo {
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
                 depends_on: Vec::new(),
+                keeps_stuck_pods: false,
                 stage: self.role(name),
             };
             wanted.insert(full_name(name), intended);

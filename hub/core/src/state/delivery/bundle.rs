@@ -180,6 +180,9 @@ pub struct Bundle {
     /// Its dependencies in the same cluster, as in Git.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
+    /// Whether it has an explicit `replaceStuckPods: false`.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub keeps_stuck_pods: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -306,7 +309,7 @@ impl Bundle {
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
-            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _, depends_on: _,
+            rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _, reverted_changes: _, depends_on: _, keeps_stuck_pods: _,
             withdrawal: _, past_transfers: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,

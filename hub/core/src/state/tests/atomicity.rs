@@ -85,6 +85,7 @@ fn many_fallbacks_stay_within_entry_limits() {
         goal,
         site_dependencies: Vec::new(),
         depends_on: Vec::new(),
+        keeps_stuck_pods: false,
         stage: None,
         replaces: Vec::new(),
     };

@@ -22,6 +22,7 @@ impl RolloutFixture {
             goal,
             site_dependencies: Vec::new(),
             depends_on: Vec::new(),
+            keeps_stuck_pods: false,
             stage: None,
             replaces: Vec::new(),
         };

@@ -140,9 +140,9 @@ pub struct BundleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preflight: Option<bool>,
     /// Whether to delete a StatefulSet's Pod that is not ready on a revision that is no longer wanted. Kubernetes does
-    /// not replace such a Pod, so it blocks every rollback and fix. Defaults to `false`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub replace_stuck_pods: bool,
+    /// not replace such a Pod, so it blocks every rollback and fix. By default, only an automatic rollback does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace_stuck_pods: Option<bool>,
     /// Live fields: scalars that each cluster reports from the bundle's live objects. Changing them starts no rollout.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub report: Vec<ReportedField>,

@@ -241,6 +241,7 @@ impl World {
             scope: goal.scope,
             site_dependencies: goal.site_dependencies,
             depends_on: goal.depends_on,
+            keeps_stuck_pods: goal.keeps_stuck_pods,
             stage: goal.stage,
             replaces: goal.replaces,
         }

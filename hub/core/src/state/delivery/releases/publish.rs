@@ -165,6 +165,7 @@ impl DeliveryHandler<'_> {
         bundle.policy.clone_from(&head.policy);
         bundle.site_dependencies.clone_from(&head.site_dependencies);
         bundle.depends_on.clone_from(&head.depends_on);
+        bundle.keeps_stuck_pods = head.keeps_stuck_pods;
         if bundle.releases.is_empty() {
             bundle.guard = head.guard.clone();
         }

@@ -85,6 +85,7 @@ impl DeliveryHandler<'_> {
         bundle.path.clone_from(&head.path);
         bundle.site_dependencies.clone_from(&head.site_dependencies);
         bundle.depends_on.clone_from(&head.depends_on);
+        bundle.keeps_stuck_pods = head.keeps_stuck_pods;
         let earlier_policy = bundle.wanted().2.cloned();
         match &mut bundle.queued {
             Some(queued) => Arc::make_mut(queued).policy.clone_from(&head.policy),
