@@ -210,10 +210,8 @@ impl Publisher {
         let is_reached =
             |source: &String| heads.get(source).is_none_or(|head| missing_feature(state.fleet(), head).is_none());
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
-        // At a higher level, a defect may hold only some clusters, and a note has its reason.
-        let outdated = self.last.extract_if(.., |_, last| {
-            (last.error_count > 0 || !last.sampled.is_empty()) && last.level != state.fleet().level()
-        });
+        // At a higher level, a defect may hold only some clusters, and a head can say more about its bundle.
+        let outdated = self.last.extract_if(.., |_, last| last.level != state.fleet().level());
         self.dirty.extend(outdated.map(|(source, _)| source));
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
