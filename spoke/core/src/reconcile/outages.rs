@@ -144,7 +144,9 @@ fn own_outage(identity: &Identity, object: &ObjectState) -> Option<Outage> {
     if facts.was_rebooted && !is_overdue {
         return Some(Outage::Reboot);
     }
-    if !workload.is_down() || !monitor.has_read() || monitor.is_between_runs() {
+    // Flagger starts its target from zero for each analysis, while the primary serves.
+    let is_delegated = object.target.as_ref().is_some_and(|target| target.delegation.is_some());
+    if is_delegated || !workload.is_down() || !monitor.has_read() || monitor.is_between_runs() {
         return None;
     }
     let is_starting = is_routine && !is_overdue;

@@ -1,9 +1,11 @@
 //! Tests bundles that hand a release to Argo Rollouts, Flagger, k3s or an upgrade controller. The tests play those controllers.
 
+use proto_model::verdict::Verdict;
 use proto_model::{Health, HealthCheck, Settings};
 use serde_json::{Value as Json, json};
 
 use super::fake::{World, config, manifest, permit};
+use super::shop::{self, Shop};
 use crate::agent::Event;
 
 fn object(api_version: &str, kind: &str, name: &str, spec: Json) -> Json {
@@ -180,6 +182,21 @@ fn change_during_a_promotion_waits_for_its_own_analysis() {
     analyse(&mut world, "Progressing", "3", "a");
     analyse(&mut world, "Succeeded", "3", "a");
     expect(&mut world, 2, Health::Healthy);
+}
+
+#[test]
+fn busy_canary_is_pending_and_its_failure_is_not_excused_by_the_pods_that_it_started() {
+    let mut canary =
+        object("flagger.app/v1beta1", "Canary", "canary", json!({"targetRef": {"kind": "Deployment", "name": "web"}}));
+    canary["metadata"]["namespace"] = "shop".into();
+    let mut shop = Shop::new(&[shop::deployment("web", 1), canary.clone()]);
+    analyse(&mut shop.world, "Promoting", "1", "a");
+    shop.release(&[shop::deployment("web", 2), canary]).pods("web", &[shop::ready()]).after(10);
+    shop.is(Verdict::Pending, "Promoting");
+    analyse(&mut shop.world, "Progressing", "2", "a");
+    shop.pods("web", &[shop::starting()]).after(10).pods("web", &[shop::ready()]).after(10);
+    analyse(&mut shop.world, "Failed", "2", "a");
+    shop.after(5).is_crashing("phase is Failed");
 }
 
 /// Adds an object that a controller has created.

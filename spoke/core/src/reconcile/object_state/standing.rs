@@ -234,6 +234,8 @@ impl ObjectState {
                 Some(finding) => !matches!(finding.cause, Cause::Exited { .. }),
                 None => health == Health::Degraded,
             },
+            // A Rollout or Canary that is busy with the previous release is not broken.
+            (Health::Progressing, None) if self.target.as_ref().is_some_and(|target| target.subject.is_some()) => false,
             // Changing an object makes it Progressing anyway.
             (health, None) => health == Health::Degraded || self.is_applied(),
         };
