@@ -40,7 +40,7 @@ convert_enum!(connection, connection_from, ConnectionState, Connection: Connecte
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
     Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
-    Promotion Images Rendering NoEvidence ForbiddenPolicy
+    Promotion Images Rendering NoEvidence ForbiddenPolicy Neighbour
     Frozen Observing);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
