@@ -15,6 +15,8 @@ endif
 
 # A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'. For the node tests, a part of a name.
 ONLY ?=
+# The folder of tests/node/applications whose releases `make test-node-store` plays.
+APPLICATION = store
 
 # The fuzz targets that `make fuzz` runs, and the seconds for each.
 FUZZ ?= deltas chunks tokens binding page-tokens
@@ -45,7 +47,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist dist-cli check-tag prepare-runner publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist dist-cli check-tag prepare-runner publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -64,6 +66,7 @@ help:
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
 	@echo 'make test-node-matrix     good and bad releases on three disturbed nodes, with debug builds; part of test-node'
+	@echo 'make test-node-store      41 releases of a store with PostgreSQL and nginx, with debug builds; part of test-node'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade, package and arm64 tests'
@@ -181,14 +184,21 @@ test-node: build-tests
 	$(MAKE) dist
 	DROVER_DIST='$(abspath $(DIST))' $(NODE_TESTS)
 	$(if $(ONLY)$(DROVER_TEST_KUBECONFIG),,$(MAKE) test-node-matrix DROVER_DIST='$(abspath $(DIST))')
+	$(if $(ONLY)$(DROVER_TEST_KUBECONFIG),,$(MAKE) test-node-store)
 
 # It cuts the power of nodes, so it never uses the caller's cluster. With DROVER_DIST, the spoke is the packaged one.
 test-node-matrix: build-tests
 	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl node >/dev/null
 	DROVER_TEST_MATRIX=1 $(TESTKUBE) node run $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
+test-node-store: build-tests
+	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl >/dev/null
+	$(CARGO_TARGET_DIR)/debug/tests-node --install $(APPLICATION)
+	DROVER_TEST_APPLICATION=$(APPLICATION) $(TESTKUBE) node run $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
+
 test-node-short: build-tests
 	$(NODE_TOOLS)
+	$(if $(DROVER_TEST_KUBECONFIG),,$(CARGO_TARGET_DIR)/debug/tests-node --install store)
 	DROVER_DIST= $(NODE_TESTS)
 
 test-full:

@@ -7,6 +7,7 @@
 #   node.sh run COMMAND...   all three; the node also ends if this script is killed
 #   node.sh off MACHINE...   from inside: cut the power. Every process dies, /run is lost and /var/lib stays
 #   node.sh on MACHINE...    from inside: boot again
+#   node.sh iptables ARG...  from inside: change the firewall that all machines share
 #
 # `testkube node` runs this script: src/node.rs checks the machine, puts the pinned programs on PATH and sets NODE_DIR.
 # To start the node it also sets NODE_IMAGE, NODE_CNI_DIR and NODE_IPTABLES.
@@ -16,6 +17,7 @@
 #
 # Inside it are the machines `control-plane` and `node1`. They share the network, and each has its own mount, PID and
 # cgroup namespaces. DROVER_TEST_MATRIX adds `node2` and `node3`, and shortens the timers that detect a dead node.
+# DROVER_TEST_APPLICATION adds them as small, tainted nodes, and makes room for many Pods and volumes on `node1`.
 set -euo pipefail
 
 # A proxy cannot be reached from the node.
@@ -24,13 +26,14 @@ unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 SELF=$(realpath "$0")
 D=$(realpath -m "${NODE_DIR:?set NODE_DIR to a directory for the state of the node}")
 export NODE_DIR=$D
-NODE=node1 IP=10.200.0.1 DNS=10.200.0.53 PODS=10.244.0.0/16 SERVICES=10.96.0.0/16 VOLUMES=8
+NODE=node1 IP=10.200.0.1 DNS=10.200.0.53 PODS=10.244.0.0/16 SERVICES=10.96.0.0/16 VOLUMES=12
 REGISTRY=registry.example.com
 if [[ -n ${DROVER_TEST_MATRIX:-} ]]; then
   NODES=(node1 node2 node3) LEASE_SECS=12 NOT_READY_SECS=16 EVICTION_SECS=15
 else
   NODES=(node1) LEASE_SECS=40 NOT_READY_SECS=50 EVICTION_SECS=300
 fi
+[[ -z ${DROVER_TEST_APPLICATION:-} ]] || NODES=(node1 node2 node3) VOLUMES=64
 
 die() { echo "node: $*" >&2; exit 1; }
 
@@ -127,6 +130,21 @@ volumePluginDir: /var/lib/kubelet/volume-plugins
 evictionHard: {memory.available: 100Mi}
 imageGCHighThresholdPercent: 100
 serializeImagePulls: false    # one test pulls slowly
+maxPods: 250
+END
+  [[ -z ${DROVER_TEST_APPLICATION:-} ]] || application_settings "$1" >> "$etc/kubelet.yaml"
+}
+
+# The periods are a quarter of their defaults, like the timers of the applications' rollout policy.
+application_settings() {
+  cat <<END
+featureGates: {KubeletCrashLoopBackOffMax: true}
+crashLoopBackOff: {maxContainerRestartPeriod: 75s}
+volumeStatsAggPeriod: 15s
+END
+  [[ $1 == "$NODE" ]] || cat <<END
+registerWithTaints: [{key: dedicated, value: $1, effect: NoSchedule}]
+systemReserved: {cpu: "$(($(getconf _NPROCESSORS_ONLN) - 1))"}    # leaves one CPU on any machine
 END
 }
 
@@ -236,8 +254,16 @@ reap_orphans() {
   while :; do sleep 3600 & wait $! || true; done
 }
 
+# The packages of iptables are unpacked and not installed.
+export_iptables_libraries() {
+  local program libraries
+  program=$(readlink "$D/bin/iptables")
+  libraries=$(echo "${program%/sbin/*}"/lib/*-gnu*)
+  export LD_LIBRARY_PATH=$libraries XTABLES_LIBDIR=$libraries/xtables
+}
+
 init() {
-  local stat libraries name
+  local stat name
   read -ra stat < /proc/self/stat    # still the outer /proc
   mount_system "$D/var-lib" "$D/log"
   mount --bind "$D/etc/hosts" /etc/hosts
@@ -256,9 +282,7 @@ init() {
   echo "${stat[0]} ${stat[21]}" > "$D/init.pid"
 
   export KUBECONFIG=$D/admin.kubeconfig SSL_CERT_FILE=$D/pki/ca.crt PATH=$D/bin:$PATH
-  # The packages of iptables are unpacked and not installed.
-  libraries=$(echo "${NODE_IPTABLES%/sbin/*}"/lib/*-gnu*)
-  export LD_LIBRARY_PATH=$libraries XTABLES_LIBDIR=$libraries/xtables
+  export_iptables_libraries
   supervise registry docker-registry serve "$D/etc/registry.yaml"
   for name in control-plane "${NODES[@]}"; do supervise "$name" "$SELF" _launch_machine "$name"; done
   reap_orphans
@@ -282,10 +306,14 @@ boot() {
   reap_orphans
 }
 
+require_inside() {
+  [[ /var/lib -ef $D/var-lib ]] || die "run this with \`testkube node exec\`"
+}
+
 power() {
   local state=$1 name
   shift
-  [[ /var/lib -ef $D/var-lib ]] || die "run this with \`testkube node exec\`"
+  require_inside
   for name; do
     [[ -f /run/$name.pid ]] || die "there is no machine $name"
     if [[ $state == on ]]; then
@@ -419,10 +447,15 @@ case $action in
   exec) on_node "$@" ;;
   down) down ;;
   on | off) power "$action" "$@" ;;
+  iptables)
+    require_inside
+    export_iptables_libraries
+    "$D/bin/iptables" "$@"
+    ;;
   _launch) launch ;;
   _init) init ;;
   _launch_machine) launch_machine "$1" ;;
   _boot) boot "$1" ;;
   _populate) populate ;;
-  *) die "expected up, exec, down, run, on or off" ;;
+  *) die "expected up, exec, down, run, on, off or iptables" ;;
 esac

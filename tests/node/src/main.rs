@@ -5,8 +5,11 @@
 //! and namespace. If `DROVER_DIST` names the output of `make dist`, Drover is installed from its images and charts, and
 //! the slow scenarios run too. Otherwise the debug programs run as processes.
 //!
-//! With `DROVER_TEST_MATRIX`, it runs the [`matrix`] instead, which needs the cluster to itself.
+//! With `DROVER_TEST_MATRIX`, it runs the [`matrix`] instead, which needs the cluster to itself. With
+//! `DROVER_TEST_APPLICATION=NAME`, it plays the releases of that [`application`]. `tests-node --install NAME` must have
+//! run outside the node before.
 
+mod application;
 mod bundle;
 mod cluster;
 mod cut_off;
@@ -32,13 +35,25 @@ use scenarios::{Needs, Scenario};
 use site::Site;
 
 fn main() -> Result<ExitCode> {
+    if let [_, flag, name] = std::env::args().collect::<Vec<_>>().as_slice()
+        && flag == "--install"
+    {
+        return application::install(name).map(|()| ExitCode::SUCCESS);
+    }
     let mut arguments = Arguments::from_args();
+    if let Some(name) = std::env::var("DROVER_TEST_APPLICATION").ok().filter(|name| !name.is_empty()) {
+        return application::run(arguments, &name);
+    }
     let dist = std::env::var_os("DROVER_DIST").filter(|dist| !dist.is_empty()).map(PathBuf::from);
     if std::env::var_os("DROVER_TEST_MATRIX").is_some_and(|value| !value.is_empty()) {
         return matrix::run(&arguments, dist.as_deref());
     }
     let mut scenarios = scenarios::all();
     scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
+    let releases = if dist.is_none() { application::quick_scenarios()? } else { Vec::new() };
+    let plays_releases =
+        releases.iter().any(|release| !arguments.is_filtered_out(&Trial::test(&release.name, || Ok(()))));
+    scenarios.extend(releases);
     if arguments.list {
         let names = scenarios.iter().map(|scenario| Trial::test(&scenario.name, || Ok(())));
         return Ok(libtest_mimic::run(
@@ -64,6 +79,9 @@ fn main() -> Result<ExitCode> {
     let alone = libtest_mimic::run(&Arguments { test_threads: Some(1), ..arguments.clone() }, trials);
     let cluster = Arc::into_inner(cluster).context("a scenario still holds the cluster")?;
 
+    if plays_releases && cluster.node_address.is_some() {
+        application::push_quick_images(&cluster)?;
+    }
     let site = Arc::new(Site::start(cluster, dist.as_deref())?);
     let (last, first): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|one| one.needs == Needs::HubRestart);
     let (mut passed, mut failed) = (alone.num_passed, alone.num_failed);

@@ -1,9 +1,11 @@
 //! Runs Drover's debug programs as processes beside the cluster.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
 use tests_tools::fleet::{Backend, Fleet, Repo};
+use tests_tools::{Program, tools};
 
 use crate::cluster::Cluster;
 use crate::site::{CANARY, Installation, LATER, declare_clusters, supply_zone};
@@ -16,6 +18,7 @@ impl Processes {
         declare_clusters(&fleet.repo)?;
         fleet.hub_args(&["--web", "127.0.0.1:0"]);
         fleet.spoke_args(&["--ask", "logs"]);
+        fleet.use_helm(&tools::program(Program::Helm)?);
         fleet.start_hub()?;
         let mut this = Self(fleet);
         cluster.run(&["create", "namespace", "drover-system"])?;
@@ -40,6 +43,10 @@ impl Installation for Processes {
         let mut command = self.0.command("drover");
         command.env("DROVER_CONTEXT", self.0.context());
         command
+    }
+
+    fn later_journal(&self) -> Option<PathBuf> {
+        Some(self.0.spoke_dir(LATER).join("cluster/cluster.journal"))
     }
 
     fn logs(&self, _: &Cluster) -> Vec<(String, String)> {

@@ -32,6 +32,10 @@ pub(crate) trait Installation: Send + Sync {
     fn cli(&self) -> Command;
     /// The name and log of each program.
     fn logs(&self, cluster: &Cluster) -> Vec<(String, String)>;
+    /// The storage of the in-memory cluster, if it is on this machine.
+    fn later_journal(&self) -> Option<PathBuf> {
+        None
+    }
 }
 
 pub(crate) struct Site {
@@ -121,6 +125,10 @@ impl Site {
 
     pub(crate) fn json(&self, arguments: &[&str]) -> Result<Json> {
         Ok(serde_json::from_str(&self.drover(&[arguments, &["-o", "json"]].concat())?)?)
+    }
+
+    pub(crate) fn later_journal(&self) -> Option<PathBuf> {
+        self.installation.later_journal()
     }
 
     /// The HTML of one of the console's pages.

@@ -1,5 +1,6 @@
 //! Installs one program from one source into a folder.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -19,12 +20,7 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
     let work = work.path();
     match source {
         Source::Path => bail!("{} is not on PATH", program.file_name()),
-        Source::Conda(package) => {
-            let mut command = Command::new("micromamba");
-            command.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", package]);
-            command.arg("--prefix").arg(folder);
-            run(command).map(drop)
-        }
+        Source::Conda(package) => create_conda_environment(&[package], folder),
         Source::Debian(packages) => unpack_debian(packages, work, folder),
         Source::DebianChromium => unpack_chromium(work, folder),
         Source::Go(module, package) => build_go(program, module, package, work, &folder.join("bin")),
@@ -48,6 +44,13 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
             run(command).map(drop)
         }
     }
+}
+
+pub(crate) fn create_conda_environment(packages: &[impl AsRef<OsStr>], folder: &Path) -> Result<()> {
+    let mut command = Command::new("micromamba");
+    command.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]).args(packages);
+    command.arg("--prefix").arg(folder);
+    run(command).map(drop)
 }
 
 fn unpack_debian(packages: &[&str], work: &Path, folder: &Path) -> Result<()> {

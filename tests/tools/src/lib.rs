@@ -19,6 +19,7 @@ pub mod dependencies;
 pub mod fleet;
 pub mod gitea;
 mod install;
+pub mod layer;
 pub mod nginx;
 pub mod node;
 pub mod oidc;

@@ -1,4 +1,4 @@
-//! Checks the Python code that Drover ships.
+//! Checks the repository's Python code.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,11 +8,13 @@ use anyhow::{Result, ensure};
 use crate::process;
 use crate::tools::{self, Program};
 
-/// Formats, lints and type-checks the Ansible callback plugin and the manual's preprocessor. Findings go to standard
-/// output.
+/// Formats, lints and type-checks the Ansible callback plugin, the manual's preprocessor and the node tests'
+/// applications. Findings go to standard output.
 pub fn lint() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    ["spoke/ansible/callback", "docs/site"].into_iter().try_for_each(|folder| lint_folder(&root.join(folder)))
+    ["spoke/ansible/callback", "docs/site", "tests/node/applications"]
+        .into_iter()
+        .try_for_each(|folder| lint_folder(&root.join(folder)))
 }
 
 fn lint_folder(folder: &Path) -> Result<()> {

@@ -8,7 +8,13 @@ use anyhow::{Result, ensure};
 use crate::process;
 use crate::tools::{self, Program};
 
-const SCRIPTS: [&str; 4] = [".ci/run", "deploy/publish.sh", "tests/tools/node.sh", "tests/tools/run-test.sh"];
+const SCRIPTS: [&str; 5] = [
+    ".ci/run",
+    "deploy/publish.sh",
+    "tests/node/applications/store/programs/postgres.sh",
+    "tests/tools/node.sh",
+    "tests/tools/run-test.sh",
+];
 const WORKFLOWS: [&str; 3] =
     [".github/workflows/ci.yaml", ".github/workflows/nightly.yaml", ".github/workflows/release.yaml"];
 

@@ -33,7 +33,7 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    fn new(name: &str, needs: Needs, run: impl FnOnce(&Bundle<'_>) -> Result<()> + Send + 'static) -> Self {
+    pub(crate) fn new(name: &str, needs: Needs, run: impl FnOnce(&Bundle<'_>) -> Result<()> + Send + 'static) -> Self {
         Self { name: name.to_owned(), needs, run: Box::new(run) }
     }
 }
