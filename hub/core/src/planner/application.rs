@@ -121,9 +121,10 @@ impl<'a> Judge<'a> {
             self.add(Effect::DependencyDown, other_name, down);
         }
         let suspects = Suspects::of(fleet, links, name, bundle);
-        for cluster in failing {
+        for cluster in (&troubled - bundle.updating(&troubled)) | &failing {
             let effect = match suspects.blame(name, cluster) {
                 Blame::Alone | Blame::Unexplained => continue,
+                Blame::Shared { bundle, .. } if !failing.contains(cluster) => Effect::BrokenBy(bundle.into()),
                 Blame::Shared { bundle, commit } => Effect::TwoCommits { bundle: bundle.into(), commit: commit.into() },
                 Blame::Other(other) | Blame::Rollback(other) => Effect::BrokenBy(other.into()),
             };
@@ -135,26 +136,30 @@ impl<'a> Judge<'a> {
         let earlier = self.bundle.findings().iter().filter(|finding| finding.bundle == name);
         let earlier = earlier.fold(RoaringBitmap::new(), |all, finding| all | &finding.clusters.0);
         // Its own next release hides the trouble: first it has no report, and then the spoke finds it "already broken".
+        let degraded = &*other.with_health(Health::Degraded) - &other.suspended.0;
         let is_hidden = |cluster: &u32| {
-            other.health(*cluster) == Health::Degraded && !other.suspended.contains(*cluster)
-                || other.unconfirmed.contains_key(cluster) && other.assigned.contains_key(cluster)
+            let is_unreported = other.unconfirmed.contains_key(cluster) && other.assigned.contains_key(cluster);
+            other.generation(*cluster) > self.bundle.generation(*cluster)
+                && (is_unreported || degraded.contains(*cluster))
         };
-        let troubled = (other.unready() | earlier.iter().filter(is_hidden).collect::<RoaringBitmap>()) & &self.scope;
+        let hidden: RoaringBitmap = (earlier - other.unready()).into_iter().filter(is_hidden).collect();
+        let undecided = (&degraded & &other.verdicts.no_evidence.0) - &hidden;
+        let troubled = (other.unready() | &hidden | &undecided) & &self.scope;
         if troubled.is_empty() {
             return;
         }
         let baseline = self.rollout.application.baseline(name);
         let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
-        let broken = &troubled & (other.failing_alone() | (&earlier & &*other.with_health(Health::Degraded)));
+        let broken = &troubled & (other.failing_alone() | (hidden & degraded));
         let unready = troubled - &broken - &baseline.unready.0;
         if self.rollout.is_rollback {
-            let affected = (broken | unready) - &other.verdicts.with_own_fault.0;
+            let affected = (broken | unready) - undecided - &other.verdicts.with_own_fault.0;
             return self.add(Effect::Disturbs, name, if is_dependent { affected } else { RoaringBitmap::new() });
         }
         let suspects = Suspects::of(self.fleet, self.links, name, other);
         let is_common = !is_dependent && suspects.is_unready_elsewhere(self.name);
-        // An update has its own deadline.
-        let waiting = if is_dependent { other.updating(&unready) } else { unready.clone() };
+        // An update has its own deadline, and a dead node is no evidence against the release.
+        let waiting = if is_dependent { other.updating(&unready) | (undecided & &unready) } else { unready.clone() };
         if !is_common {
             self.wait(Effect::NeighbourUnready, name, &waiting - &self.rollout.passed.0, is_dependent);
         }

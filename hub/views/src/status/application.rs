@@ -26,7 +26,7 @@ pub(super) fn finding_hold(name: &str, bundle: &Bundle, cluster: &str, number: u
         Effect::BrokenBy(cause) => (
             HoldKind::Neighbour,
             format!(
-                "a later change of bundle {cause} may be the cause, so errors do not count against this release; {}",
+                "a recent change of bundle {cause} may be the cause, so errors do not count against this release; {}",
                 see(cause)
             ),
         ),

@@ -313,7 +313,10 @@ impl Past {
 
     /// Whether a rollout of the bundle may have failed since `from`.
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
-        self.had_own_failure(bundle, from) || bundle.app == App::Db && self.may_share_fate(bundle, from)
+        // A failure of `db` fails no part of `web`, unless it is `web` that breaks.
+        let breaks_web = || self.runs.iter().any(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
+        self.had_own_failure(bundle, from)
+            || (bundle.app == App::Db || breaks_web()) && self.may_share_fate(bundle, from)
     }
 
     /// Whether a cluster of the bundle was unhealthy or unreachable since `from`.

@@ -99,6 +99,8 @@ impl Edit {
     /// The tree of commit number `commit`.
     pub(crate) fn apply(self, mut tree: Tree, setup: &Setup, commit: usize, now_millis: u64) -> Option<Tree> {
         match self {
+            // Nothing would watch the harm.
+            Self::Release(_, _, Quality::BreaksWeb) if !setup.is_linked() && !setup.watches_all => return None,
             Self::Release(app, place, quality) => {
                 let content = tree.apps[..setup.apps().len()].get_mut(app as usize)?;
                 *match place {

@@ -43,10 +43,6 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    fn generation(&self, cluster: u32) -> Option<u64> {
-        self.bundle.unconfirmed.get(&cluster).or_else(|| self.bundle.confirmed.get(&cluster)).copied()
-    }
-
     fn is_in_wave(&self, cluster: u32) -> bool {
         self.on_trial.contains(cluster) && self.bundle.rollout.as_ref().is_some_and(|own| !own.passed.contains(cluster))
     }
@@ -128,11 +124,11 @@ impl<'a> Suspects<'a> {
             return Blame::Rollback(other.name);
         }
         let first_of = |is_selected: &dyn Fn(&Candidate<'a>) -> bool| {
-            open().filter(|other| is_selected(other)).filter_map(|other| other.generation(cluster)).min()
+            open().filter(|other| is_selected(other)).filter_map(|other| other.bundle.generation(cluster)).min()
         };
         let in_wave = first_of(&|other| other.is_in_wave(cluster));
         let first = in_wave.or_else(|| first_of(&|other| other.on_trial.contains(cluster)));
-        let recent = || open().filter(|other| other.generation(cluster) >= first);
+        let recent = || open().filter(|other| other.bundle.generation(cluster) >= first);
         let suspects = || recent().filter(|other| !other.is_rolled_back());
         match suspects().find(is_other_change) {
             Some(other) if suspects().all(|suspect| is_other_change(&suspect)) => Blame::Other(other.name),

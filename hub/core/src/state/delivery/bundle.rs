@@ -240,7 +240,12 @@ impl Bundle {
     /// same.
     #[must_use]
     pub fn is_stale_report(&self, cluster: u32, generation: u64) -> bool {
-        self.unconfirmed.get(&cluster).or_else(|| self.confirmed.get(&cluster)).is_some_and(|at| generation < *at)
+        self.generation(cluster).is_some_and(|at| generation < at)
+    }
+
+    /// The cluster's generation when it got its assignment. It orders the assignments of different bundles.
+    pub(crate) fn generation(&self, cluster: u32) -> Option<u64> {
+        self.unconfirmed.get(&cluster).or_else(|| self.confirmed.get(&cluster)).copied()
     }
 
     /// Whether the cluster reported its current assignment as Applied and Healthy.

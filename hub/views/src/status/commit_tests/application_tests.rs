@@ -127,6 +127,17 @@ fn dependent_that_recovers_only_pauses_the_soak() {
 }
 
 #[test]
+fn back_off_or_a_dead_node_of_a_degraded_dependent_starts_no_grace() {
+    for verdict in [Verdict::Pending, Verdict::NoEvidence] {
+        let mut hub = linked();
+        hub.commit_db(3, "db2").works(DB).says(WEB, Verdict::Pending);
+        hub.report_with("a", WEB, (Sync::Applied, Health::Degraded), |report| report.release.verdict = Some(verdict));
+        assert!(hub.advance(14).assigns_db(["db2", "db1", "db1"]));
+        assert!(hub.works(WEB).advance(10).assigns_db(["db2"; 3]));
+    }
+}
+
+#[test]
 fn dependent_that_was_broken_before_does_not_count() {
     assert!(linked().fails(WEB).commit_db(3, "db2").works(DB).advance(10).assigns_db(["db2"; 3]));
 }

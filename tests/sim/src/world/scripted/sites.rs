@@ -156,6 +156,10 @@ impl World {
         let setup = self.script.setup;
         let now = self.unix_millis();
         let app = *self.script.setup.apps().iter().find(|app| app.name() == identity.name)?;
+        // A rollback resumes a Deployment whose pause keeps outdated Pods.
+        if matches!(op, Op::Patch { patch, .. } if patch.pointer("/spec/paused").is_some()) {
+            self.record(Event::Site(cluster, SiteChange::ResumedWorkload));
+        }
         let state = &mut self.sites.get_mut(cluster)?.state;
         let known = self.script.workloads.get_mut(cluster)?;
         let event = match state.object(&identity) {

@@ -48,7 +48,7 @@ pub struct Finding {
 pub enum Effect {
     /// The release does not work while this dependency does not.
     DependencyDown,
-    /// The release stopped working only after this other bundle had changed.
+    /// The release has stopped working, and a change of this other bundle may be the cause.
     BrokenBy(String),
     /// The release, or this commit of another bundle, may be the cause.
     TwoCommits { bundle: String, commit: String },
