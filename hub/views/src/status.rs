@@ -1,6 +1,6 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
-mod application;
+pub(crate) mod application;
 pub mod changes;
 mod commit;
 mod commit_bundle;

@@ -53,9 +53,8 @@ fn main() -> Result<ExitCode> {
     let releases = if dist.is_none() { application::quick_scenarios()? } else { Vec::new() };
     let plays_releases =
         releases.iter().any(|release| !arguments.is_filtered_out(&Trial::test(&release.name, || Ok(()))));
-    scenarios.extend(releases);
     if arguments.list {
-        let names = scenarios.iter().map(|scenario| Trial::test(&scenario.name, || Ok(())));
+        let names = scenarios.iter().chain(&releases).map(|scenario| Trial::test(&scenario.name, || Ok(())));
         return Ok(libtest_mimic::run(
             &arguments,
             names.chain([migration::NAME, cut_off::NAME].map(|name| Trial::test(name, || Ok(())))).collect(),
@@ -85,7 +84,8 @@ fn main() -> Result<ExitCode> {
     let site = Arc::new(Site::start(cluster, dist.as_deref())?);
     let (last, first): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|one| one.needs == Needs::HubRestart);
     let (mut passed, mut failed) = (alone.num_passed, alone.num_failed);
-    for group in [first, last].into_iter().filter(|group| !group.is_empty()) {
+    // Starting the stores would slow the other scenarios past their short deadlines.
+    for group in [first, releases, last].into_iter().filter(|group| !group.is_empty()) {
         let trials = group.into_iter().map(|scenario| trial(&site, scenario));
         let conclusion = libtest_mimic::run(&arguments, trials.collect());
         passed += conclusion.num_passed;

@@ -4,10 +4,11 @@ mod at_once;
 
 use hub_core::state::notifications::{Change, Phase, ReportedRollout, Subject};
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, RolloutRecord};
+use hub_core::state::{Bundle, Fleet, RolloutRecord};
 use hub_desired::source::catalog::spec::EventType;
 
 use super::{Scan, queue};
+use crate::status::application::{describe_suspicion, is_suspected, without_other_sources};
 use crate::status::rollout_cause::{
     Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause, with_rollback_notes,
 };
@@ -62,11 +63,12 @@ fn recorded_phase(state: &State) -> Phase {
 }
 
 /// The bundle's current rollout; `None` if it updates all clusters at once.
-pub(super) fn current(bundle: &Bundle) -> Option<ReportedRollout> {
+pub(super) fn current(fleet: &Fleet, bundle: &Bundle) -> Option<ReportedRollout> {
     let rollout = bundle.rollout.as_deref()?;
     let phase = match (&rollout.state, &rollout.current) {
         (State::Paused(_), _) => Phase::Paused,
         (State::Running | State::Done, _) if !bundle.held.is_empty() => Phase::DeletionsBlocked,
+        _ if is_suspected(fleet, bundle) => Phase::Suspected,
         (State::Running, Some(group)) if rollout.is_awaiting_approval() => Phase::AwaitingApproval(group.wave),
         (state, _) => recorded_phase(state),
     };
@@ -98,7 +100,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
 
     /// Adds the events since `last`, and returns what has then been reported.
     fn advance(&mut self, bundle: &Bundle, last: Option<&ReportedRollout>) -> Option<ReportedRollout> {
-        let now = current(bundle)?;
+        let now = current(self.scan.fleet, bundle)?;
         // A bundle that was removed and declared again counts its rollouts from 1.
         let last = last.filter(|last| last.number <= now.number);
         let mut reported = match last {
@@ -198,11 +200,24 @@ impl<S: StatusSource> BundleEvents<'_, S> {
             Phase::AwaitingApproval(_) => wait().map(|cause| (EventType::AwaitingApproval, cause)),
             Phase::DeletionsBlocked => wait().map(|cause| (EventType::DeletionsBlocked, cause)),
             Phase::Paused => wait().map(|cause| (EventType::Paused, cause)),
+            Phase::Suspected => {
+                bundle.and_then(|bundle| self.suspicion(bundle)).map(|cause| (EventType::Paused, cause))
+            }
         };
         if let Some((event, cause)) = event {
             self.push(event, *number, commit, &cause);
         }
         Some(next)
+    }
+
+    /// Nothing fails or is rolled back then, so without this message nobody would hear of the outage.
+    fn suspicion(&self, bundle: &Bundle) -> Option<String> {
+        let text = format!("put on hold: it {}", describe_suspicion(self.scan.fleet, self.name, bundle)?);
+        Some(if self.scan.subscriptions.is_root(self.source) {
+            text
+        } else {
+            without_other_sources(self.name, bundle, text)
+        })
     }
 
     /// Whether a new rollout deploys a change. Each cluster that joins starts a rollout too, which is no event.

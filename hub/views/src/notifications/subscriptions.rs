@@ -39,6 +39,7 @@ pub(super) struct Subscription {
 
 #[derive(Clone, Debug, Default)]
 pub struct Subscriptions {
+    root: String,
     receivers: BTreeMap<String, ReceiverSpec>,
     by_source: BTreeMap<String, Vec<Subscription>>,
     /// Sources whose declarations are not available. Their events wait until they are.
@@ -48,7 +49,7 @@ pub struct Subscriptions {
 impl Subscriptions {
     /// `read` is called only for the additional sources that may use a receiver.
     pub fn new(root: &str, declared: &Declarations, mut read: impl FnMut(&str) -> Option<Declarations>) -> Self {
-        let mut all = Self { receivers: declared.receivers.clone(), ..Self::default() };
+        let mut all = Self { root: root.into(), receivers: declared.receivers.clone(), ..Self::default() };
         for (name, spec) in &declared.notifications {
             for source in declared.allowed.keys().map(String::as_str).chain([root]) {
                 let is_listed = spec.sources.contains(source) || spec.sources.contains(ALL_SOURCES);
@@ -83,6 +84,10 @@ impl Subscriptions {
     #[must_use]
     pub fn receivers(&self) -> &BTreeMap<String, ReceiverSpec> {
         &self.receivers
+    }
+
+    pub(super) fn is_root(&self, source: &str) -> bool {
+        self.root == source
     }
 
     pub(super) fn is_unread(&self, source: &str) -> bool {

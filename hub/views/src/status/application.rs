@@ -2,6 +2,9 @@
 //!
 //! **Invariant:** a hold names another bundle and never quotes its report, because that bundle may be another team's.
 
+use std::collections::BTreeSet;
+
+use hub_core::planner;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Effect, Finding, Fleet, is_same_source};
 
@@ -75,6 +78,30 @@ pub(super) fn describe_wait(
             false => format!("{subject}: {cause}"),
         })
     })
+}
+
+/// Whether the release may have broken another bundle in too many clusters to go on.
+pub(crate) fn is_suspected(fleet: &Fleet, bundle: &Bundle) -> bool {
+    let rollout = bundle.rollout.as_ref().filter(|_| !bundle.with_effect(Effect::is_unresolved).is_empty());
+    rollout.is_some_and(|rollout| {
+        planner::rollout::is_suspected(rollout, &planner::wave_groups(fleet, bundle, &rollout.policy))
+    })
+}
+
+/// Continues "wave NAME" with the first such cluster.
+pub(crate) fn describe_suspicion(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    describe_wait(fleet, name, bundle, Effect::is_unresolved)
+}
+
+/// Hides the bundles of other sources in such a text, for a team's receiver.
+pub(crate) fn without_other_sources(name: &str, bundle: &Bundle, text: String) -> String {
+    let named = bundle.findings().iter().flat_map(|finding| match &finding.effect {
+        Effect::TwoCommits { bundle: rival, .. } => vec![&finding.bundle, rival],
+        _ => vec![&finding.bundle],
+    });
+    let foreign: BTreeSet<&String> = named.filter(|other| !is_same_source(name, other)).collect();
+    // One name can begin with another, and then sorts after it.
+    foreign.into_iter().rev().fold(text, |text, other| text.replace(other, "<hidden>"))
 }
 
 /// Why a bundle follows another's rollback.

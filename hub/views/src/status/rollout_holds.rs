@@ -11,7 +11,7 @@ use hub_core::planner::holds::{Decider, Decision};
 use hub_core::planner::rollout::{self, GateInputs};
 use hub_core::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
 use hub_core::state::rollout::{Attribution, Rollout, State};
-use hub_core::state::{Bundle, Effect, Fleet, RolloutRecord, stored_text};
+use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
 use hub_desired::source::window::Gate;
 use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
 use proto_model::time;
@@ -253,7 +253,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// Like [`Self::relapse_hold`], for a release that may have broken another bundle.
     pub(super) fn suspicion_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
-        let cause = super::application::describe_wait(self.fleet, target.name, target.bundle, Effect::is_unresolved);
+        let cause = super::application::describe_suspicion(self.fleet, target.name, target.bundle);
         cause.filter(|_| !self.is_steady).map(|cause| hold(HoldKind::Wave, None, format!("the rollout {cause}")))
     }
 

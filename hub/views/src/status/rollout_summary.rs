@@ -3,10 +3,11 @@
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
 use hub_core::planner::PlannerInputs;
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Candidate, Effect, Fleet};
+use hub_core::state::{Bundle, Candidate, Fleet};
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
 
+use super::application::{describe_suspicion, is_suspected};
 use super::failing::{Failing, FailingClusters};
 use super::rollout_progress::{
     Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
@@ -312,11 +313,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
         return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
     }
-    let suspicion = || {
-        let cause = super::application::describe_wait(fleet, name, bundle, Effect::is_unresolved)?;
-        let groups = hub_core::planner::wave_groups(fleet, bundle, &rollout?.policy);
-        hub_core::planner::rollout::is_suspected(rollout?, &groups).then_some(cause)
-    };
+    let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
     if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
         return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, format!("{wave} {cause}"))));

@@ -81,6 +81,8 @@ pub enum Phase {
     AwaitingApproval(u32),
     DeletionsBlocked,
     Paused,
+    /// It may have broken another bundle. From level 11.
+    Suspected,
     Failed,
     Aborted,
     #[default]

@@ -125,6 +125,20 @@ fn team_may_query_only_listed_prometheus_servers() {
 }
 
 #[test]
+fn only_the_root_source_watches_all_bundles() {
+    let may = serde_json::from_str(r#"{"declare": ["RolloutPolicy"]}"#).unwrap();
+    for (watch, may, defects) in [("all", None, 0), ("dependents", Some(&may), 0), ("all", Some(&may), 1)] {
+        let text = format!(
+            "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{watch: {watch}}}"
+        );
+        let parsed =
+            parse_within(&snapshot(&[("drover.yaml", "1", Some(&text))]), "team", may, None, &mut Cache::default());
+        assert_eq!(parsed.defects.len(), defects, "{:?}", parsed.defects);
+        assert!(parsed.defects.iter().all(|defect| defect.message.contains("only the root source can watch")));
+    }
+}
+
+#[test]
 fn only_the_root_source_grants_enrollment() {
     let files = |grant: &str| {
         let text = format!(

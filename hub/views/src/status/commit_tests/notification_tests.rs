@@ -92,6 +92,18 @@ fn reports_each_step_of_a_rollout_once() {
 }
 
 #[test]
+fn reports_once_that_two_commits_hold_a_rollout() {
+    let mut hub = Hub::notifying();
+    let subscriptions = root_subscriptions(&[
+        document("Receiver", "chat", "{type: slack, credentials: c}"),
+        document("Notification", "chat", "{receiver: chat, events: [paused]}"),
+    ]);
+    let held = "was put on hold: it is waiting for a: bundle main/web is failing after two commits";
+    application_tests::fail_after_two_commits(&mut hub).expect_with(&subscriptions, &[held, held], &[]);
+    hub.advance(5).expect_with(&subscriptions, &[], &[]);
+}
+
+#[test]
 fn reports_a_rollback_only_once_it_has_restored_a_cluster() {
     let mut hub = Hub::notifying();
     hub.waves("", "", "").commit(2, "two").settle().expect(&["started", "succeeded"], &["2 Success"]);

@@ -40,6 +40,12 @@ pub(super) fn rollouts(
         let current = own.waves.iter_mut().flat_map(|wave| &mut wave.issues);
         let past = own.history.iter_mut().chain(&mut own.record).flat_map(|past| &mut past.failed);
         current.chain(past).for_each(|issue| issue.message = visible.mask(fleet, &issue.message));
+        let failing = own.failing.iter_mut().flat_map(|failing| [&mut failing.cause, &mut failing.message]);
+        own.notes
+            .iter_mut()
+            .chain(failing)
+            .chain([&mut own.message])
+            .for_each(|text| *text = visible.mask(fleet, text));
         own.not_rolled_back.iter_mut().for_each(|one| one.message = visible.mask(fleet, &one.message));
         own.waves.iter_mut().for_each(|wave| wave.metric_gate = visible.mask(fleet, &wave.metric_gate));
         Some(own)

@@ -172,9 +172,10 @@ impl World {
         let targets: roaring::RoaringBitmap = targets.map(|cluster| cluster.number).collect();
         let bundles = self.bundles.iter().map(|(name, (pair, policy))| {
             let policy = policy.map(|text| Arc::new(serde_json::from_str(text).unwrap()));
+            let depends_on = Vec::from_iter((*name == "main/web").then(|| "main/db".to_owned()));
             (
                 (*name).to_owned(),
-                DesiredBundle { policy, goal: vec![(*pair, targets.clone())], ..DesiredBundle::default() },
+                DesiredBundle { policy, depends_on, goal: vec![(*pair, targets.clone())], ..DesiredBundle::default() },
             )
         });
         let (source, commit) = ("main".into(), format!("commit-{:03}", self.serial));
@@ -227,6 +228,9 @@ impl World {
                 let (own, has_shared) = (self.random.pick(&[1, 9, 9, 9, 9]), self.random.below(3) == 0);
                 let policy = POLICIES.get(self.random.below(5)).copied();
                 self.edit(bundle, own, has_shared, policy);
+                if bundle == "main/db" && !has_shared {
+                    self.edit("main/web", own, false, policy);
+                }
                 self.commit();
             }
             11 | 12 => {
