@@ -1,0 +1,3 @@
+# The Service of each path. An empty name removes the route.
+routes: {/links: api, /status: indexer}
+securityContext: {}

@@ -1,0 +1,4 @@
+secret: redis
+password: first
+args: []
+replica: false
