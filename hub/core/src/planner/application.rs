@@ -163,13 +163,20 @@ impl<'a> Judge<'a> {
         if !is_common {
             self.wait(Effect::NeighbourUnready, name, &waiting - &self.rollout.passed.0, is_dependent);
         }
+        // Its old Pods still serve there.
+        let without_outage = other.updating(&broken) - &other.crashing.0;
         for cluster in (unready - waiting) | &broken {
             let is_broken = broken.contains(cluster);
             let effect = match suspects.blame(self.name, cluster) {
                 Blame::Alone if is_dependent => {
-                    let is_certain = is_broken && self.knows_dependencies(cluster);
+                    let is_certain = is_broken && !without_outage.contains(cluster) && self.knows_dependencies(cluster);
                     let breaks = is_certain && self.bundle.is_passing_alone(cluster);
                     self.add(if breaks { Effect::Breaks } else { Effect::Disturbs }, name, [cluster].into());
+                    continue;
+                }
+                // If that rollback does not help, this release is the only suspect left.
+                Blame::Rollback(undone) if is_dependent && undone == name && !self.rollout.passed.contains(cluster) => {
+                    self.add(Effect::Disturbs, name, [cluster].into());
                     continue;
                 }
                 Blame::Unexplained if !is_dependent => continue,

@@ -112,15 +112,43 @@ pub(super) fn link_cause(bundle: &Bundle) -> String {
     }
 }
 
-/// After a rollback, names a linked bundle that keeps its part of an undone commit.
-pub(super) fn split_commit_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback || rollout.state.is_refused())?;
-    let linked = fleet.delivery().dependencies(bundle).into_iter().chain(fleet.delivery().links().dependents(name));
-    linked.filter(|(other, _)| is_same_source(name, other)).find_map(|(other_name, other)| {
-        let commit = fleet.split_commit(other, bundle)?;
+/// After a rollback, names the linked bundles that keep their part of an undone commit, or that it may have broken.
+pub(super) fn rollback_warnings(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
+    if !bundle.has_stopped() || bundle.rollout.as_ref().is_none_or(|own| !own.is_rollback && !own.state.is_refused()) {
+        return Vec::new();
+    }
+    let dependents = fleet.delivery().links().dependents(name);
+    let broken = dependents.iter().filter_map(|(other_name, other)| {
+        let restored = bundle.broken_since_update(other_name, other) - bundle.with_effect(|_| true);
+        let cluster = fleet.names().get(&restored.min()?)?;
         Some(format!(
-            "warning: {other_name} keeps its part of commit {commit:.8}; if it does not work with the earlier release of {name}, \
-             revert that commit in Git or roll it back too"
+            "warning: its dependent {other_name} worked before the rollback, and is failing in {}; see `drover explain {cluster} \
+             {other_name}`",
+            with_more(cluster.clone(), restored.len() - 1)
         ))
-    })
+    });
+    let dependencies = fleet.delivery().dependencies(bundle);
+    let linked = dependencies.iter().chain(&dependents).filter(|(other, _)| is_same_source(name, other));
+    let split = linked.filter_map(|(other_name, other)| {
+        let (commit, cluster) = fleet.split_commit(other, bundle)?;
+        Some(format!(
+            "warning: {other_name} keeps its part of commit {commit:.8}, such as in {}; if it does not work with the earlier \
+             release of {name}, revert that commit in Git or roll it back too",
+            fleet.names().get(&cluster)?
+        ))
+    });
+    broken.chain(split).take(proto_model::verdict::NOTES_MAX).collect()
+}
+
+/// Names a dependent whose part of the commit would stay behind when a bundle is approved.
+pub(super) fn unapproved_part_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let commit = &bundle.current_revision()?.commit;
+    let (other, _) = fleet.delivery().links().dependents(name).into_iter().find(|(other, dependent)| {
+        let is_waiting =
+            dependent.rollout.as_ref().is_some_and(|own| own.state == State::Running && own.is_awaiting_approval());
+        is_waiting && is_same_source(name, other) && dependent.changes.last_commit() == Some(commit)
+    })?;
+    Some(format!(
+        "warning: its dependent {other} has a part of the same commit, which is not approved yet; run `drover rollout approve {other}`"
+    ))
 }

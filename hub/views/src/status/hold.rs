@@ -416,7 +416,7 @@ fn of_dependency(holds: &RolloutHolds<'_>, decision: &Decision, target: &Cluster
             )
         }
         None if let Some(commit) = &wait.shared_commit => format!(
-            "waiting for bundle {bundle} to get its part of commit {commit:.8} (dependsOn); {}",
+            "waiting for bundle {bundle}, which commit {commit:.8} also changed (dependsOn); {}",
             holds.shared_commit_step(target, bundle)
         ),
         None => format!(

@@ -60,7 +60,9 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
     }
     let after = fleet.after_action(name, action)?;
     let bundle = after.bundles().get(name)?;
-    approval_warning(&after, name, bundle).or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
+    approval_warning(&after, name, bundle)
+        .or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
+        .or_else(|| super::application::unapproved_part_warning(&after, name, bundle))
 }
 
 fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
@@ -102,7 +104,7 @@ pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<St
             names.join(", ")
         )
     });
-    let split = super::application::split_commit_note(&after, name, after.bundles().get(name)?);
+    let split = super::application::rollback_warnings(&after, name, after.bundles().get(name)?);
     partners.into_iter().chain(dependents).chain(split).reduce(|all, next| format!("{all}; {next}"))
 }
 

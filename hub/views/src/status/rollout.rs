@@ -267,7 +267,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             return "the spoke was offline when its wave started".into();
         }
         // For a cluster that already has the goal, the spoke's report is more useful.
-        let is_held = inputs.off_goal.contains(cluster) || inputs.holds.reasons(cluster).next().is_some();
+        let is_held = inputs.off_goal.contains(cluster)
+            || inputs.holds.reasons(cluster).next().is_some()
+            || self.bundle.finding(cluster).is_some_and(|finding| !finding.effect.counts_against_release());
         if is_held && let Some(hold) = super::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
             return hold.message;
         }

@@ -401,8 +401,12 @@ impl<'a> RolloutHolds<'a> {
     /// The dependency's part may have gone back only because this bundle's part had failed.
     pub(super) fn shared_commit_step(&self, target: &ClusterBundle<'_>, other: &str) -> String {
         let step = self.dependency_step(target, other);
-        let can_retry =
-            |bundle: &Arc<Bundle>| bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused());
+        let can_retry = |bundle: &Arc<Bundle>| {
+            bundle
+                .rollout
+                .as_ref()
+                .is_some_and(|rollout| rollout.state.is_refused() || matches!(rollout.state, State::Failed(_)))
+        };
         match self.fleet.bundles().get(other).is_some_and(can_retry) {
             true => format!("{step}; if that part has no fault, run `drover rollout retry {other}`"),
             false => step,

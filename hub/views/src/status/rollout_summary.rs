@@ -158,7 +158,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
         notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
         notes.extend(super::review::merged_bundle_note(self.fleet, self.bundle));
-        notes.extend(super::application::split_commit_note(self.fleet, self.name, self.bundle));
+        notes.extend(super::application::rollback_warnings(self.fleet, self.name, self.bundle));
         let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
         RolloutSummary {
             bundle: self.name.to_owned(),

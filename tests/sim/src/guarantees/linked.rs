@@ -52,6 +52,18 @@ impl Past {
         })
     }
 
+    /// Whether `web` may have failed together with its dependency, which has been changed or retried since.
+    pub(super) fn has_fix_in_db(&self, bundle: Bundle, withdrawn: &Push) -> bool {
+        let db = Bundle { app: App::Db, ..bundle };
+        let is_changed = self.trees_since(withdrawn).any(|tree| {
+            tree.targets(db).any(|cluster| tree.revision(App::Db, cluster) != withdrawn.tree.revision(App::Db, cluster))
+        });
+        bundle.app == App::Web
+            && self.setup.is_linked()
+            && self.runs_of(db).any(|run| run.undoes.is_some() && run.from > withdrawn.at)
+            && (is_changed || self.was_ordered(db, withdrawn.at, |verb| matches!(verb, Verb::Retry(_))))
+    }
+
     /// Whether a run of `db` broke a `web` that had worked, where its rollout watches that.
     pub(super) fn broke_web(&self, run: &Run) -> bool {
         let just_before = run.from.saturating_sub(2 * LATENCY_MILLIS);

@@ -109,6 +109,7 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                     && (is_last || push.at < at)
                     && (is_repeated || only_updates_other_images(past, withdrawn, push, stage));
                 let is_lifted = [stage, delivery.bundle].iter().any(|bundle| past.was_ordered(*bundle, at, overrides));
+                let is_lifted = is_lifted || cause != "was aborted" && past.has_fix_in_db(stage, withdrawn);
                 if applies && at < delivery.sent_after && !is_lifted && !past.is_forgotten(at) {
                     return Err(format!("although c{commit:03} {cause} in {}", withdrawn.tree.name(stage)));
                 }

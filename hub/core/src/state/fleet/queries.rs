@@ -105,9 +105,9 @@ impl Fleet {
         self.delivery_view().is_one_change(bundles, cluster)
     }
 
-    /// A commit that some cluster keeps in `bundle`, although its part in `stopped` is rolled back.
+    /// A commit, and a cluster that keeps it in `bundle`, although its part in `stopped` is rolled back.
     #[must_use]
-    pub fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<String> {
+    pub fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<(String, u32)> {
         self.delivery_view().split_commit(bundle, stopped)
     }
 

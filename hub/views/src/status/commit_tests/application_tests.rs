@@ -227,7 +227,7 @@ fn dependent_goes_back_with_its_dependency_and_starts_again_with_the_fix() {
     hub.settle().shows(WEB, RolloutState::RolledBack, "together with main/db, because commit 33333333 changed both");
     assert!(hub.commit_db(4, "db3").assigns(AT_CANARY));
     // The fix and the first commit are one release.
-    assert!(hub.works(DB).fails(WEB).advance(2).assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
+    assert!(hub.works(DB).works(WEB).fails(WEB).advance(2).assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
 }
 
 #[test]
@@ -298,4 +298,65 @@ fn power_cut_before_the_release_has_started_is_no_evidence() {
         assert!(hub.offline(&["a"]).advance(600).shows(WEB, RolloutState::Running, "went offline").assigns(AT_CANARY));
         assert!(hub.offline(&[]).works(WEB).advance(10).assigns(["two"; 3]));
     }
+}
+
+#[test]
+fn fix_for_the_dependency_restarts_the_part_that_failed_with_it() {
+    let mut hub = linked();
+    hub.commit_both(3).works(DB).fails(WEB).advance(15).settle();
+    assert!(hub.assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
+    assert!(hub.commit_db(4, "db3").assigns(AT_CANARY));
+}
+
+/// Both parts have passed the canary, and only `web` is approved.
+fn approve_the_dependent(hub: &mut Hub) -> &mut Hub {
+    hub.waves(TEN_MINUTES, APPROVAL, ROLLBACK).commit_both(3).works(DB).works(WEB).advance(10);
+    let approval = RolloutAction::Approve { wave: 1 };
+    assert!(action_warning(&hub.fleet, DB, &approval).unwrap().contains("`drover rollout approve main/web`"));
+    hub.act(approval)
+}
+
+#[test]
+fn revert_of_the_other_part_is_tested_before_the_dependent_goes_on() {
+    for (verdict, assigned) in [(Verdict::Passing, ["two"; 3]), (Verdict::Failing, AT_CANARY)] {
+        let mut hub = linked();
+        assert!(approve_the_dependent(&mut hub).commit_db(4, "db1").works(DB).assigns(AT_CANARY));
+        assert!(hub.says(WEB, verdict).advance(10).works(DB).works(WEB).assigns(assigned));
+    }
+}
+
+fn without_c() -> Hub {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    hub.commit(1, "one").settle();
+    hub
+}
+
+#[test]
+fn new_cluster_gets_no_half_of_a_commit() {
+    let mut hub = without_c();
+    approve_the_dependent(hub.with_db(Some([WEB, DB]))).overrides.clear();
+    assert!(hub.publish(4).settle().assigns(AT_CANARY));
+}
+
+#[test]
+fn cluster_that_joined_after_the_commit_goes_back_in_both_bundles() {
+    let mut hub = without_c();
+    hub.with_db(Some([DB, WEB])).waves("", "", "").commit_both(3).settle().overrides.clear();
+    assert!(hub.publish(4).settle().roll_back().settle().assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
+}
+
+#[test]
+fn remaining_suspect_fails_if_the_rollback_of_the_other_does_not_help() {
+    let mut hub = Hub::new();
+    assert!(
+        fail_after_two_commits(&mut hub).roll_back().says(WEB, Verdict::Pending).advance(15).assigns_db(["db1"; 3])
+    );
+}
+
+#[test]
+fn rollback_names_a_dependent_that_breaks_after_it() {
+    let mut hub = Hub::new();
+    hub.with_db(Some([DB, WEB])).waves("", "", "").commit(3, "two").settle().roll_back().settle().fails(DB);
+    hub.shows(WEB, RolloutState::RolledBack, "main/db worked before the rollback, and is failing in a");
 }

@@ -171,9 +171,10 @@ impl BundleTracker {
         for finding in new.iter().flat_map(|new| new.findings()) {
             self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
         }
-        // A soak ends with the mere passing of time.
-        self.is_rollout_stale |=
-            found.recheck && new.and_then(|new| new.rollout.as_ref()).is_some_and(|one| one.is_in_progress());
+        // A soak ends with the mere passing of time, and the warnings of a rollback depend on other bundles.
+        let is_open =
+            |new: &Arc<Bundle>| new.has_stopped() || new.rollout.as_ref().is_some_and(|one| one.is_in_progress());
+        self.is_rollout_stale |= found.recheck && new.is_some_and(is_open);
         if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) && !found.has_new_labels && !found.has_new_calendar {
             return self.compare_shared_commits(fleet, name);
         }

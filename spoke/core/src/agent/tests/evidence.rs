@@ -28,6 +28,14 @@ fn service_without_pods_starts_the_grace_period_within_half_a_minute() {
 }
 
 #[test]
+fn unready_old_pods_make_a_slow_start_an_outage() {
+    let mut shop = updated("Deployment");
+    let container = running(shop.now(), false);
+    shop.pods("web", &[container]).after(100).is(Pending, "");
+    shop.edit("web", |web| web["status"]["replicas"] = 2.into()).after(10).is_crashing("not ready");
+}
+
+#[test]
 fn slow_start_has_the_whole_deadline() {
     for (kind, has_started) in [("Deployment", false), ("StatefulSet", true)] {
         let mut shop = updated(kind);

@@ -28,7 +28,7 @@ impl ObjectState {
             && (self.has_new_template() || self.pods().is_some_and(|(_, monitor)| !monitor.facts().has_working))
     }
 
-    fn leaves_service_down(&self) -> bool {
+    pub(super) fn leaves_service_down(&self) -> bool {
         let Some((workload, monitor)) = self.pods() else { return false };
         let facts = monitor.facts();
         let is_slow_start = match monitor.cause() {

@@ -203,6 +203,8 @@ impl ObjectState {
             None if monitor.is_between_runs() => Some(Standing::Works),
             Some(Cause::CrashLoop { .. }) => Some(Standing::Fails),
             _ if facts.has_lost_readiness => (workload.pods.ready == 0).then_some(Standing::Fails),
+            // The old Pods of a rolling update have stopped answering, so this is more than a slow start.
+            Some(Cause::NotReady) if workload.pods.outdated > 0 && self.leaves_service_down() => Some(Standing::Fails),
             Some(cause) if !cause.is_routine() => None,
             _ => (stays_available && health == Health::Progressing).then_some(Standing::Works),
         }

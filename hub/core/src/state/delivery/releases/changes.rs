@@ -53,6 +53,7 @@ pub(in crate::state::delivery) struct SharedChange<'a> {
     /// Its index in the changes of each.
     pub(in crate::state::delivery) own: usize,
     pub(in crate::state::delivery) other: usize,
+    pub(in crate::state::delivery) is_reverted_in_other: bool,
     only: [Option<&'a Bits>; 2],
 }
 
@@ -103,12 +104,26 @@ impl GoalChanges {
     pub(in crate::state::delivery) fn shared_with<'a>(
         &'a self,
         others: &'a Self,
+    ) -> impl Iterator<Item = SharedChange<'a>> {
+        self.ever_shared_with(others).filter(|shared| !shared.is_reverted_in_other)
+    }
+
+    /// Also those that the head has taken back only in the other bundle.
+    pub(in crate::state::delivery) fn ever_shared_with<'a>(
+        &'a self,
+        others: &'a Self,
     ) -> impl DoubleEndedIterator<Item = SharedChange<'a>> {
         self.list.iter().enumerate().filter_map(|(own, change)| {
             let (other, same) = others.list.iter().enumerate().rfind(|(_, same)| same.commit == change.commit)?;
-            let stands = !change.commit.is_empty() && !change.is_reverted && !same.is_reverted;
+            let stands = !change.commit.is_empty() && !change.is_reverted;
             let only = [change.only.as_ref(), same.only.as_ref()];
-            stands.then_some(SharedChange { commit: &change.commit, own, other, only })
+            stands.then_some(SharedChange {
+                commit: &change.commit,
+                own,
+                other,
+                is_reverted_in_other: same.is_reverted,
+                only,
+            })
         })
     }
 

@@ -268,7 +268,7 @@ impl Bundle {
         confirms
     }
 
-    fn clear_rejected(&mut self) {
+    pub(super) fn clear_rejected(&mut self) {
         self.rejected.clear();
         self.unrestored.clear();
         self.rejected_in = OrdSet::new();

@@ -133,6 +133,13 @@ impl Bundle {
         self.is_passing_alone(cluster).then_some(&finding.bundle)
     }
 
+    /// The clusters that this bundle's rollout has updated, and in which another bundle has been failing since.
+    #[must_use]
+    pub fn broken_since_update(&self, name: &str, other: &Self) -> RoaringBitmap {
+        let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
+        (other.failing_alone() & &other.installed.0 & &rollout.moved.0) - rollout.application.baseline(name).broken.0
+    }
+
     /// Whether only a recovery, an operator or a fix can move the rollout on.
     pub(in crate::state::delivery) fn awaits_other_bundle(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| rollout.state == State::Running) else {
@@ -154,10 +161,10 @@ impl Bundle {
 
     /// The clusters in which the rollout waits for its release to start working.
     pub(crate) fn updating(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
-        let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
+        let Some(rollout) = self.rollout.as_ref().filter(|_| self.is_soaking()) else { return RoaringBitmap::new() };
         let is_starting =
             |cluster: &u32| rollout.unhealthy.contains_key(cluster) && !rollout.soaks.is_interrupted(*cluster);
-        clusters.iter().filter(is_starting).collect()
+        (clusters - &rollout.failed.0).into_iter().filter(is_starting).collect()
     }
 
     /// A rollout that did not finish passes its comparison on, because its harm still counts against the next release, and a

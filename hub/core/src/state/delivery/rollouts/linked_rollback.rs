@@ -228,6 +228,7 @@ impl DeliveryHandler<'_> {
             self.take_dependents_back(&name, &bundle, leader);
             self.delivery.bundles.insert(name, Arc::new(bundle));
         }
+        self.lift_linked_withdrawals();
         let released = self.delivery.bundles.iter().filter(|(_, bundle)| self.delivery.may_stop_following(bundle));
         for (name, mut bundle) in Vec::from_iter(released.map(|(name, bundle)| (name.clone(), Bundle::clone(bundle)))) {
             bundle.edit_turns(|turns| turns.follows = None);
@@ -263,11 +264,18 @@ impl DeliveryHandler<'_> {
                 bundle.goal_guard = transfer.other_guard.clone();
             }
         }
-        self.begin_following(&mut bundle, goal, leader, rollback);
+        self.begin_following(&mut bundle, goal, &RoaringBitmap::new(), leader, rollback);
         self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
     }
 
-    pub(super) fn begin_following(&mut self, bundle: &mut Bundle, goal: Column<u32>, leader: &str, rollback: &Rollout) {
+    pub(super) fn begin_following(
+        &mut self,
+        bundle: &mut Bundle,
+        goal: Column<u32>,
+        stranded: &RoaringBitmap,
+        leader: &str,
+        rollback: &Rollout,
+    ) {
         if let Some(failed) = bundle.rollout.as_deref().and_then(Rollout::as_failed) {
             let failed_goal = bundle.goal.clone();
             self.delivery.reject(bundle, &failed_goal, &failed);
@@ -277,7 +285,7 @@ impl DeliveryHandler<'_> {
         let last = Rollout { policy: rollback.policy.clone(), ..own };
         let revision = self.delivery.revision_of(bundle, &goal);
         revision.into_iter().for_each(|id| self.delivery.restore_proof(bundle, id));
-        self.replace_goal_for_rollback(bundle, &last, goal, revision, &RoaringBitmap::new());
+        self.replace_goal_for_rollback(bundle, &last, goal, revision, stranded);
         if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
             rollout.broken.0 |= &rollback.broken.0;
             rollout.edit_turns(|turns| turns.follows = Some(leader.to_owned()));

@@ -69,19 +69,32 @@ impl DeliveryView<'_> {
     ) -> Vec<MissingPart> {
         let Some(revision) = dependent.current_revision() else { return Vec::new() };
         let goal = dependent.changes.index_at(self.sources, &revision.commit);
+        // A new cluster can get the proven revision instead, so it lacks what that lacks.
+        let new = updates - dependent.commits.clusters();
+        let proven = dependent.revisions.completed().next();
+        let proven = proven.map_or(0, |proven| dependent.changes.index_at(self.sources, &proven.commit));
+        let latest = dependency.latest_goal();
+        let is_behind =
+            |cluster: &u32| latest.get(cluster).is_some_and(|pair| dependency.assigned.get(cluster) != Some(pair));
         let mut missing = Vec::new();
-        for shared in dependent.changes.shared_with(&dependency.changes).rev().filter(|shared| shared.own <= goal) {
-            let due = self.older_than(dependent, shared.own) & updates;
+        for shared in dependent.changes.ever_shared_with(&dependency.changes).rev().filter(|shared| shared.own <= goal)
+        {
+            let mut due = self.older_than(dependent, shared.own) & updates;
+            if dependent.changes.lacks(proven, shared.own) {
+                due |= &new;
+            }
             if due.is_empty() {
                 break;
             }
-            let due = shared.within(due);
-            let latest = dependency.latest_goal();
-            let is_behind =
-                |cluster: &u32| latest.get(cluster).is_some_and(|pair| dependency.assigned.get(cluster) != Some(pair));
-            let older = self.older_than(dependency, shared.other);
-            let mut clusters: RoaringBitmap = (&due & &older).into_iter().filter(is_behind).collect();
-            clusters |= (due - older) & dependency.in_doubt();
+            let mut clusters = shared.within(due);
+            if !shared.is_reverted_in_other {
+                let updated = dependency.commits.clusters() - self.older_than(dependency, shared.other);
+                let lacking: RoaringBitmap = (&clusters - &updated).into_iter().filter(is_behind).collect();
+                clusters = (clusters & updated & dependency.in_doubt()) | lacking;
+            } else if dependency.has_proven_head() {
+                // Only the rollout of the revert has tested the dependent's part without the other.
+                continue;
+            }
             missing.extend((!clusters.is_empty()).then(|| MissingPart { commit: shared.commit.into(), clusters }));
         }
         missing
@@ -124,8 +137,8 @@ impl DeliveryView<'_> {
             .find(|shared| shared.reaches(cluster) && shared.own <= own && stopped.changes.lacks(other, shared.other))
     }
 
-    /// Such a commit, in any cluster.
-    pub(in crate::state) fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<String> {
+    /// Such a commit, with one of its clusters.
+    pub(in crate::state) fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<(String, u32)> {
         let shared = Vec::from_iter(bundle.changes.shared_with(&stopped.changes));
         shared.first()?;
         let groups = |bundle: &Bundle| -> Vec<RoaringBitmap> {
@@ -136,14 +149,15 @@ impl DeliveryView<'_> {
         // One cluster stands for all that have the same two commits.
         let mut samples =
             groups(bundle).into_iter().flat_map(|own| others.iter().filter_map(move |other| (&own & other).min()));
-        samples.find_map(|cluster| Some(self.split_in(&shared, [bundle, stopped], cluster)?.commit.to_owned()))
+        samples
+            .find_map(|cluster| Some((self.split_in(&shared, [bundle, stopped], cluster)?.commit.to_owned(), cluster)))
     }
 
-    /// The pairs with which a dependent follows the rollback of `leader`, and the commit that they share.
-    fn way_back_with(&self, bundle: &Bundle, leader: &Bundle) -> Option<(BTreeMap<u32, Pair>, String)> {
+    /// `None` if the rollback of `leader` leaves no cluster with a part that can follow it.
+    fn way_back_with(&self, bundle: &Bundle, leader: &Bundle) -> Option<WayBack> {
         let shared = Vec::from_iter(bundle.changes.shared_with(&leader.changes));
-        let mut commit = None;
-        let mut pairs = BTreeMap::new();
+        let mut way_back: Option<WayBack> = None;
+        let mut completed = BTreeMap::new();
         for (&cluster, &pair) in bundle.lasting_pairs().iter().filter(|_| !shared.is_empty()) {
             let Some(split) = self.split_in(&shared, [bundle, leader], cluster) else { continue };
             let is_shared = |index: usize| shared.iter().any(|shared| shared.own == index);
@@ -152,34 +166,50 @@ impl DeliveryView<'_> {
             if (split.own..=finished).any(|index| !is_shared(index) && bundle.changes.reaches(index, cluster)) {
                 continue;
             }
-            if let Some(earlier) = self.last_pair_before(bundle, cluster, split.own) {
-                pairs.insert(cluster, earlier);
-                commit = Some(split.commit);
-            }
+            let is_earlier = |pair: &u32| self.index_of_pair(bundle, cluster, *pair).is_some_and(|own| own < split.own);
+            let earlier = self.delivery.pair_of(bundle.way_back(cluster).filter(is_earlier)).or_else(|| {
+                completed
+                    .entry(split.own)
+                    .or_insert_with(|| self.completed_before(bundle, split.own))
+                    .get(&cluster)
+                    .copied()
+            });
+            let way_back =
+                way_back.get_or_insert_with(|| WayBack { commit: split.commit.into(), ..WayBack::default() });
+            way_back.pairs.extend(earlier.map(|pair| (cluster, pair)));
+            way_back.stranded.extend(earlier.is_none().then_some(cluster));
         }
-        Some((pairs, commit?.to_owned()))
+        way_back
     }
 
-    /// The newest content from before a change that the cluster ran or that passed all waves, and that did not fail there.
-    fn last_pair_before(&self, bundle: &Bundle, cluster: u32, index: usize) -> Option<Pair> {
-        let is_earlier = |pair: &u32| self.index_of_pair(bundle, cluster, *pair).is_some_and(|own| own < index);
-        if let Some(pair) = bundle.way_back(cluster).filter(is_earlier) {
-            return self.delivery.pairs.pair(pair);
-        }
-        let has_failed =
-            |pair: u32| bundle.track_record.has_failed(cluster, pair) || bundle.rejected_in.contains(&(cluster, pair));
-        let all = bundle.revisions.iter().zip(self.delivery.contents_of(bundle, cluster));
-        let completed = all.filter(|(revision, _)| bundle.revisions.completed().any(|done| done.id == revision.id));
-        let usable = completed.filter_map(|(_, content)| content).filter(|(pair, commit)| {
-            bundle.changes.index_at(self.sources, commit) < index
-                && !pair.is_withheld()
-                && !self.delivery.pairs.number(pair).is_some_and(has_failed)
-        });
-        usable.last().map(|(pair, _)| pair)
+    /// The pairs that an operator's rollback to the last completed revision before a change would restore.
+    fn completed_before(&self, bundle: &Bundle, index: usize) -> BTreeMap<u32, Pair> {
+        let mut completed = bundle.revisions.completed();
+        let revision = completed.find(|revision| bundle.changes.index_at(self.sources, &revision.commit) < index);
+        let Some(target) = revision.and_then(|revision| self.rollback_target(bundle, &revision.id)) else {
+            return BTreeMap::new();
+        };
+        let kept = target.stranded | target.unreached | target.spared;
+        target.pairs.into_iter().filter(|(cluster, _)| !kept.contains(*cluster)).collect()
     }
 }
 
+/// How a dependent follows a rollback.
+#[derive(Default)]
+struct WayBack {
+    commit: String,
+    pairs: BTreeMap<u32, Pair>,
+    /// The clusters that have nothing to return to.
+    stranded: RoaringBitmap,
+}
+
 impl Bundle {
+    fn has_proven_head(&self) -> bool {
+        let awaits_promotion =
+            self.promoted_from().is_some() && self.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some());
+        !awaits_promotion && !self.is_soaking() && !self.has_stopped()
+    }
+
     /// The assignments, once a running rollback has ended.
     fn lasting_pairs(&self) -> &Column<u32> {
         if self.is_rolling_back() { &self.goal } else { &self.assigned }
@@ -207,11 +237,15 @@ impl DeliveryHandler<'_> {
         });
         for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone())))
         {
-            let Some((pairs, commit)) = self.view().way_back_with(&bundle, partner) else { continue };
-            let mut goal = bundle.lasting_pairs().clone();
-            goal.extend(pairs.into_iter().map(|(cluster, pair)| (cluster, self.delivery.pairs.intern(pair))));
-            self.begin_following(&mut bundle, goal, leader, rollback);
-            bundle.edit_turns(|turns| turns.shared_commit = Some(commit));
+            if let Some(WayBack { commit, pairs, stranded }) = self.view().way_back_with(&bundle, partner) {
+                let mut goal = bundle.lasting_pairs().clone();
+                goal.extend(pairs.into_iter().map(|(cluster, pair)| (cluster, self.delivery.pairs.intern(pair))));
+                self.begin_following(&mut bundle, goal, &stranded, leader, rollback);
+                bundle.edit_turns(|turns| turns.shared_commit = Some(commit));
+            }
+            if is_automatic {
+                bundle.link_withdrawal(name, partner);
+            }
             self.delivery.bundles.insert(other, Arc::new(bundle));
         }
     }

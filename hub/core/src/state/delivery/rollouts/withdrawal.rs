@@ -8,6 +8,7 @@
 //! | the hub updates `web` | the same | a fix |
 //! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
 //! | someone changes any object of the bundle | | a fix |
+//! | a fix for a dependency whose part of the commit failed with it | this module | a fix |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +37,9 @@ pub struct Withdrawal {
     earlier_commits: BTreeSet<String>,
     /// The newest commit that is known not to fix it; `None` once one does.
     repeated_by: Option<String>,
+    /// A dependency whose part of the commit failed with it. Either part may be at fault, so its fix counts for both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failed_with: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -77,6 +81,18 @@ pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
 }
 
 impl Bundle {
+    /// Call it when the automatic rollback of a dependency has begun.
+    pub(super) fn link_withdrawal(&mut self, name: &str, dependency: &Self) {
+        let Some((own, other)) = self.withdrawal.as_ref().zip(dependency.withdrawal.as_ref()) else { return };
+        let mut shared = self.changes.shared_with(&dependency.changes);
+        let is_joint = shared.any(|shared| shared.commit == own.commit || shared.commit == other.commit);
+        drop(shared);
+        let has_failed = own.samples.iter().any(|sample| self.track_record.has_failed(sample.cluster, sample.pair));
+        if is_joint && has_failed && self.is_rolling_back() {
+            self.withdrawal = Some(Arc::new(Withdrawal { failed_with: Some(name.into()), ..Withdrawal::clone(own) }));
+        }
+    }
+
     /// Whether the withdrawn release is this bundle's own, has failed in a cluster, and gave no object to another bundle.
     pub(crate) fn has_failed_without_transfer(&self) -> bool {
         self.past_transfers.is_empty()
@@ -110,6 +126,7 @@ impl Delivery {
         let commit = rollout.commit.clone();
         bundle.withdrawal = Some(Arc::new(Withdrawal {
             origin: None,
+            failed_with: None,
             clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
             samples,
             repeated_by: Some(commit.clone()),
@@ -143,6 +160,27 @@ impl Delivery {
 }
 
 impl DeliveryHandler<'_> {
+    /// Starts a dependent's part of a commit again, once its dependency has a fix or was retried.
+    pub(super) fn lift_linked_withdrawals(&mut self) {
+        for (name, bundle) in &self.delivery.bundles.clone() {
+            let Some(withdrawal) = &bundle.withdrawal else { continue };
+            let dependency = withdrawal.failed_with.as_ref().and_then(|other| self.delivery.bundles.get(other));
+            if dependency.is_none_or(|dependency| dependency.has_stopped() || dependency.stale) {
+                continue;
+            }
+            let mut bundle = Bundle::clone(bundle);
+            bundle.withdrawal = Some(Arc::new(Withdrawal { failed_with: None, ..Withdrawal::clone(withdrawal) }));
+            if bundle.pinned.is_none() && self.delivery.is_rejected(&bundle, bundle.wanted().0) {
+                bundle.clear_rejected();
+                if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state.is_refused()) {
+                    Arc::make_mut(rollout).state = State::Running;
+                }
+                self.start_next_rollout(&mut bundle);
+            }
+            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
+
     /// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
     pub(in crate::state::delivery) fn extend_withdrawal(&self, bundle: &mut Bundle, goal: &Column<u32>, commit: &str) {
         let Some(withdrawal) = bundle.withdrawal.clone() else { return };
