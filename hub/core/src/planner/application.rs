@@ -11,7 +11,8 @@
 //! | `app`, and `data` after that wave had ended | `app` | `Breaks` | `BrokenBy` |
 //! | `data`, and `app` after that wave had ended | `app` | nothing | its own verdict |
 //!
-//! A dependent in another source, and any bundle under `watch: all`, is a *neighbour*: it holds a release, and never fails it.
+//! A sibling, a dependent in another source and any bundle under `watch: all` is a *neighbour*: it holds a release, and never
+//! fails it.
 //!
 //! **Invariant:** findings depend on no other rollout's findings, so two rollouts cannot wait for each other.
 
@@ -120,7 +121,7 @@ impl<'a> Judge<'a> {
             let down = (other.unready() & &troubled) - harmless - (&inexcusable - other.failing_alone());
             self.add(Effect::DependencyDown, other_name, down);
         }
-        let suspects = Suspects::of(fleet, links, name, bundle);
+        let suspects = Suspects::of(fleet, links.watchers_of(bundle), name, bundle);
         for cluster in (&troubled - bundle.updating(&troubled)) | &failing {
             let effect = match suspects.blame(name, cluster) {
                 Blame::Alone | Blame::Unexplained => continue,
@@ -156,7 +157,9 @@ impl<'a> Judge<'a> {
             let affected = (broken | unready) - undecided - &other.verdicts.with_own_fault.0;
             return self.add(Effect::Disturbs, name, if is_dependent { affected } else { RoaringBitmap::new() });
         }
-        let suspects = Suspects::of(self.fleet, self.links, name, other);
+        let mut watchers = self.links.watchers_of(other);
+        let is_sibling = watchers.insert(self.name, self.bundle).is_none();
+        let suspects = Suspects::of(self.fleet, watchers, name, other);
         let is_common = !is_dependent && suspects.is_unready_elsewhere(self.name);
         // An update has its own deadline, and a dead node is no evidence against the release.
         let waiting = if is_dependent { other.updating(&unready) | (undecided & &unready) } else { unready.clone() };
@@ -181,7 +184,7 @@ impl<'a> Judge<'a> {
                 }
                 Blame::Unexplained if !is_dependent => continue,
                 Blame::Other(_) | Blame::Unexplained if self.rollout.passed.contains(cluster) => continue,
-                Blame::Shared { bundle, commit } if is_broken => {
+                Blame::Shared { bundle, commit } if is_broken && !is_sibling => {
                     Effect::TwoCommits { bundle: bundle.into(), commit: commit.into() }
                 }
                 _ if is_broken => Effect::NeighbourBroken,

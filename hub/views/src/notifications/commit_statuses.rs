@@ -125,7 +125,7 @@ fn pending_limits(fleet: &Fleet, source: &str, subscription: &Subscription) -> (
 }
 
 fn has_stopped_rollout(fleet: &Fleet, source: &str, subscription: &Subscription) -> bool {
-    let mut rollouts = selected(fleet, source, subscription).filter_map(rollouts::current);
+    let mut rollouts = selected(fleet, source, subscription).filter_map(|bundle| rollouts::current(fleet, bundle));
     rollouts.any(|rollout| rollout.is_rollback || matches!(rollout.phase, Phase::Failed | Phase::Aborted))
 }
 

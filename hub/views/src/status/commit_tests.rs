@@ -45,8 +45,8 @@ struct Hub {
     bundles: BTreeMap<&'static str, &'static str>,
     /// Other content for single clusters; empty to leave a cluster out.
     overrides: BTreeMap<&'static str, &'static str>,
-    /// The bundle that each one depends on.
-    dependencies: BTreeMap<&'static str, &'static str>,
+    /// Each dependent with a dependency.
+    dependencies: Vec<[&'static str; 2]>,
     defects: HeadDefects,
     gap: Option<UnrenderedGap>,
     mono_millis: u64,
@@ -168,7 +168,7 @@ impl Hub {
             policy: r#"{"waves": [{}]}"#.into(),
             bundles: BTreeMap::new(),
             overrides: BTreeMap::new(),
-            dependencies: BTreeMap::new(),
+            dependencies: Vec::new(),
             defects: HeadDefects::default(),
             gap: None,
             mono_millis: 0,
@@ -226,7 +226,8 @@ impl Hub {
             let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());
             let goal = goal.map(|(content, cluster)| (pair(content), [cluster].into())).collect();
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
-            let depends_on = Vec::from_iter(self.dependencies.get(name).map(ToString::to_string));
+            let own = self.dependencies.iter().filter(|[dependent, _]| dependent == name);
+            let depends_on = own.map(|[_, dependency]| (*dependency).to_owned()).collect();
             ((*name).to_owned(), DesiredBundle { policy, goal, depends_on, ..Default::default() })
         };
         let (bundles, gap) = (self.bundles.iter().map(desired).collect(), self.gap.clone());

@@ -16,16 +16,18 @@
   change:
     redis: {password: second}
 
-# The API follows the new name. The indexer exits when Redis restarts, and then cannot start.
+# Only the API follows the new name. The old Secret stays for as long as the indexer uses it.
 - name: bad-secret-renamed-for-one-client
-  expect: undone
+  expect: kept
+  message: [is no longer declared, stops using it]
   change:
     redis: {secret: redis-credentials}
     api: {secret: redis-credentials}
 
 # The indexer exits while the API announces a schema that it cannot read. Neither depends on the other.
 - name: bad-producer-before-consumer
-  expect: undone
+  expect: held
+  message: [worked before this release and is failing]
   change:
     api: {tag: new-schema}
 
@@ -37,12 +39,11 @@
     indexer: {securityContext: {readOnlyRootFilesystem: true}}
     gateway: {securityContext: {readOnlyRootFilesystem: true}}
 
-# Only the indexer's chart follows the new path. The kubelet stops the API every 30 s, and it exits with 0.
+# The chart does not follow the new path. The kubelet stops the API every 30 s, and it exits with 0.
 - name: bad-liveness-path-moved
   expect: undone
   change:
     api: {tag: moved-liveness}
-    indexer: {tag: moved-liveness, livenessPath: /livez}
 
 # Good releases.
 

@@ -103,6 +103,7 @@ pub(super) enum Expectation {
     Kept,
     Undone,
     Stopped,
+    Held,
 }
 
 /// An operator's action during the rollout.

@@ -5,8 +5,9 @@
 //! | `kept` | a bundle goes back | both clusters have every changed bundle, and the application answers |
 //! | `undone` | the later wave gets any part | every changed bundle has gone back, and the application answers |
 //! | `stopped` | the same | every changed bundle has gone back |
+//! | `held` | the same, or a bundle goes back | the canary has had the release for two soaks |
 //!
-//! The last two also fail if an outage with a reported cause outlasts `crashGrace` by a minute before a rollback
+//! `undone` and `stopped` also fail if an outage with a reported cause outlasts `crashGrace` by a minute before a rollback
 //! begins. Drover's status starts that clock. It also shows the rollback of a bundle that changed nothing at the canary,
 //! such as one whose first hook failed.
 
@@ -23,6 +24,9 @@ use super::observer::Snapshot;
 pub(super) struct Judge {
     expectation: Expectation,
     reaction_max: Duration,
+    soak: Duration,
+    /// When the canary got a release that is to be held.
+    held_since: Option<Instant>,
     /// The highest revision of each bundle that the canary has had.
     applied: BTreeMap<String, usize>,
     /// When the first bundle went back.
@@ -37,6 +41,8 @@ impl Judge {
         Self {
             expectation,
             reaction_max: Duration::from_secs(timers.crash_grace_secs + 60),
+            soak: Duration::from_secs(timers.soak_secs),
+            held_since: None,
             applied: BTreeMap::new(),
             rollback_began: None,
             outage_reported: None,
@@ -62,7 +68,12 @@ impl Judge {
                 continue;
             }
             ensure!(later == 0, "{bundle} reached the later wave");
-            if is_back {
+            if self.expectation == Expectation::Held {
+                ensure!(!is_back, "{bundle} was rolled back");
+                if canary < revision || self.held_since.get_or_insert_with(Instant::now).elapsed() < 2 * self.soak {
+                    missing = Some(format!("{bundle} has not stayed at the canary for two soaks"));
+                }
+            } else if is_back {
                 self.rollback_began.get_or_insert_with(Instant::now);
             } else {
                 missing = Some(format!("{bundle} has not been rolled back"));
@@ -72,7 +83,10 @@ impl Judge {
     }
 
     pub(super) fn check_outage(&mut self, is_down: bool, is_reported: bool) -> Result<()> {
-        if !is_down || self.rollback_began.is_some() || self.expectation == Expectation::Kept {
+        if !is_down
+            || self.rollback_began.is_some()
+            || matches!(self.expectation, Expectation::Kept | Expectation::Held)
+        {
             self.outage_reported = None;
         } else if is_reported {
             self.outage_reported.get_or_insert_with(Instant::now);

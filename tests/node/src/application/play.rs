@@ -88,6 +88,10 @@ impl<'a> Play<'a> {
         self.instance.commit(&self.release.change, self.suite.timers)?;
         self.timeline.origin = Instant::now();
         thread::scope(|scope| self.watch(scope, &mut client))?;
+        if self.release.expect == Expectation::Held {
+            self.ensure_message()?;
+            return Ok(format!("held at the canary; {}", client.summary()));
+        }
         client.wait_recorded(&self.instance, &self.release.skip_records)?;
         self.ensure_message()?;
         let requests = client.summary();

@@ -6,7 +6,7 @@
 use roaring::RoaringBitmap;
 
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Fleet, Links, is_same_source};
+use crate::state::{Bundle, Fleet, Named, is_same_source};
 
 /// The answer for one release.
 pub(super) enum Blame<'a> {
@@ -73,10 +73,9 @@ fn is_as_common_elsewhere(
 }
 
 impl<'a> Suspects<'a> {
-    pub(super) fn of(fleet: &'a Fleet, links: &Links<'a>, name: &'a str, victim: &'a Bundle) -> Self {
+    pub(super) fn of(fleet: &'a Fleet, mut all: Named<'a>, name: &'a str, victim: &'a Bundle) -> Self {
         let dependencies = fleet.delivery().dependencies(victim);
         let failing = victim.failing_alone() & &victim.installed.0;
-        let mut all = links.watchers_of(victim);
         all.insert(name, victim);
         let candidate = |(other, bundle): (&'a str, &'a Bundle)| {
             let down = if dependencies.contains_key(other) { bundle.unready() } else { RoaringBitmap::new() };

@@ -73,17 +73,27 @@ impl<'a> Links<'a> {
         self.delivery.reachable(direct(name), |name, _| direct(name))
     }
 
+    /// The other bundles of its source that its dependents need, such as two services behind one gateway.
+    fn siblings(&self, name: &str) -> Named<'a> {
+        let own = self.delivery.bundles.get(name).map(|bundle| self.delivery.dependencies(bundle)).unwrap_or_default();
+        let dependents = self.dependents(name).into_iter().filter(|(other, _)| is_same_source(name, other));
+        let needed = dependents.flat_map(|(_, dependent)| &dependent.depends_on);
+        let needed = needed.filter(|other| is_same_source(name, other) && !own.contains_key(other.as_str()));
+        needed.filter_map(|other| Some((other.as_str(), &**self.delivery.bundles.get(other)?))).collect()
+    }
+
     /// The other bundles that a release must not break.
     pub(crate) fn watched_by(&self, name: &str) -> Named<'a> {
-        let mut watched = match self.watching_all.contains_key(name) {
+        let mut watched: Named<'a> = match self.watching_all.contains_key(name) {
             true => self.delivery.bundles.iter().map(|(name, bundle)| (name.as_str(), &**bundle)).collect(),
-            false => self.dependents(name),
+            false => self.dependents(name).into_iter().chain(self.siblings(name)).collect(),
         };
         watched.remove(name);
         watched
     }
 
-    /// The bundles whose releases can break this one.
+    /// The bundles whose releases share the blame if this one fails. A sibling's does not, or services that are released all
+    /// day would seldom be rolled back.
     pub(crate) fn watchers_of(&self, bundle: &'a Bundle) -> Named<'a> {
         let mut watchers = self.delivery.dependencies(bundle);
         watchers.extend(&self.watching_all);

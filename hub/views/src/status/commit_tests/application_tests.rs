@@ -18,7 +18,7 @@ impl Hub {
         for content in ["db1", "db2", "db3"] {
             self.content(content, &["db"]);
         }
-        self.dependencies.extend(link.map(|[dependent, dependency]| (dependent, dependency)));
+        self.dependencies.extend(link);
         self.commit_db(2, "db1").settle().waves(TEN_MINUTES, "", ROLLBACK)
     }
 
@@ -359,4 +359,21 @@ fn rollback_names_a_dependent_that_breaks_after_it() {
     let mut hub = Hub::new();
     hub.with_db(Some([DB, WEB])).waves("", "", "").commit(3, "two").settle().roll_back().settle().fails(DB);
     hub.shows(WEB, RolloutState::RolledBack, "main/db worked before the rollback, and is failing in a");
+}
+
+#[test]
+fn broken_sibling_holds_a_release_and_keeps_its_own_rollback() {
+    for has_own_release in [false, true] {
+        let mut hub = Hub::new();
+        hub.content("gateway", &["gateway"]);
+        hub.bundles.insert("main/gateway", "gateway");
+        hub.dependencies.push(["main/gateway", WEB]);
+        hub.with_db(Some(["main/gateway", DB])).commit(3, "two").works(WEB);
+        if has_own_release {
+            hub.commit_db(4, "db2");
+        }
+        hub.fails(DB).shows(WEB, RolloutState::Blocked, "bundle main/db worked before this release");
+        assert!(hub.advance(15).assigns(AT_CANARY) && hub.assigns_db(["db1"; 3]));
+        assert!(hub.works(DB).advance(10).assigns(["two"; 3]));
+    }
 }
