@@ -102,7 +102,10 @@ pub(super) fn hold(
     }
     for wait in shared_commit_waits(fleet, name, bundle, updates) {
         let Some(other) = fleet.bundles().get(&wait.bundle) else { continue };
-        holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, &wait.bundle, other, &wait.clusters));
+        // In the first wave, the wait follows from the wave's members, which `take` picks from the clusters not deferred.
+        if !is_in_first_wave(bundle) || other.has_stopped() {
+            holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, &wait.bundle, other, &wait.clusters));
+        }
         holds.add(Reason::SharedCommit, wait.clusters.clone());
         waits.push(wait);
     }
@@ -124,9 +127,7 @@ pub fn shared_commit_waits(
     let updates = updates();
     let later = match rollout {
         None => RoaringBitmap::new(),
-        Some(rollout) if bundle.promoted_from().is_none() && rollout.is_in_first_wave() => {
-            &updates - &rollout.members.0
-        }
+        Some(rollout) if is_in_first_wave(bundle) => &updates - &rollout.members.0,
         Some(_) => updates.clone(),
     };
     let mut waits = Vec::new();
@@ -143,6 +144,11 @@ pub fn shared_commit_waits(
         }));
     }
     waits
+}
+
+/// A promoted release had its first wave in an earlier stage.
+fn is_in_first_wave(bundle: &Bundle) -> bool {
+    bundle.promoted_from().is_none() && bundle.rollout.as_deref().is_some_and(Rollout::is_in_first_wave)
 }
 
 /// Those of `clusters` in which two named bundles exchange objects. Neither can go first there, so no site waits for that.

@@ -106,6 +106,10 @@ impl World {
 
     /// Applies one log entry, and returns whether there was one.
     pub(super) fn apply_entry(&mut self) -> bool {
+        self.next_entry().is_some()
+    }
+
+    fn next_entry(&mut self) -> Option<impl std::fmt::Debug + use<>> {
         let unix_millis = 1_700_000_000_000 + self.now_millis;
         let away = self.fleet.clusters().iter().filter(|(name, _)| !self.is_connected(name));
         let offline: roaring::RoaringBitmap = away.map(|(_, cluster)| cluster.number).collect();
@@ -115,11 +119,12 @@ impl World {
         self.replica.inputs = self.queue.inputs().clone();
         let next = self.queue.next(&self.fleet, &self.replica, &Guard::default(), unix_millis);
         // Many random operator requests do not fit the state, and are refused.
-        next.map(|next| self.fleet.apply(&next.entry)).is_some()
+        next.map(|next| (self.fleet.apply(&next.entry), next.entry))
     }
 
     pub(super) fn settle(&mut self) {
-        while self.apply_entry() {}
+        let excess: Vec<_> = std::iter::from_fn(|| self.next_entry()).skip(2_000).take(4).collect();
+        assert!(excess.is_empty(), "the planner does not come to rest: {excess:?}");
     }
 
     pub(super) fn wait(&mut self, millis: u64) {
