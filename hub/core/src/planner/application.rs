@@ -71,6 +71,14 @@ pub(super) fn new_findings<'a>(
     Some(judge.finish()).filter(|findings| findings != bundle.findings())
 }
 
+/// The clusters in which a watched bundle worked before the release, and no longer does.
+struct Trouble {
+    broken: RoaringBitmap,
+    unready: RoaringBitmap,
+    /// Degraded for a cause such as a dead node. That is no evidence against the release, but it needs an operator.
+    undecided: RoaringBitmap,
+}
+
 struct Judge<'a> {
     fleet: &'a Fleet,
     links: &'a Links<'a>,
@@ -122,7 +130,8 @@ impl<'a> Judge<'a> {
             self.add(Effect::DependencyDown, other_name, down);
         }
         let suspects = Suspects::of(fleet, links.watchers_of(bundle), name, bundle);
-        for cluster in (&troubled - bundle.updating(&troubled)) | &failing {
+        let starting = bundle.updating(&troubled) - &failing - &*bundle.with_health(Health::Degraded);
+        for cluster in troubled - starting {
             let effect = match suspects.blame(name, cluster) {
                 Blame::Alone | Blame::Unexplained => continue,
                 Blame::Shared { bundle, .. } if !failing.contains(cluster) => Effect::BrokenBy(bundle.into()),
@@ -133,41 +142,49 @@ impl<'a> Judge<'a> {
         }
     }
 
-    fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {
-        let earlier = self.bundle.findings().iter().filter(|finding| finding.bundle == name);
+    /// `None` if the bundle works wherever the release is judged.
+    fn trouble_of(&self, name: &str, other: &Bundle, is_dependent: bool) -> Option<Trouble> {
+        let is_earlier =
+            |finding: &&Finding| finding.bundle == name && !(is_dependent && finding.effect == Effect::NeighbourBroken);
+        let earlier = self.bundle.findings().iter().filter(is_earlier);
         let earlier = earlier.fold(RoaringBitmap::new(), |all, finding| all | &finding.clusters.0);
-        // Its own next release hides the trouble: first it has no report, and then the spoke finds it "already broken".
+        let unready = other.unready();
         let degraded = &*other.with_health(Health::Degraded) - &other.suspended.0;
+        // Its own next release hides the trouble: first it has no report, and then the spoke finds it "already broken".
         let is_hidden = |cluster: &u32| {
             let is_unreported = other.unconfirmed.contains_key(cluster) && other.assigned.contains_key(cluster);
-            other.generation(*cluster) > self.bundle.generation(*cluster)
+            other.generation(*cluster) >= self.bundle.generation(*cluster)
                 && (is_unreported || degraded.contains(*cluster))
         };
-        let hidden: RoaringBitmap = (earlier - other.unready()).into_iter().filter(is_hidden).collect();
-        let undecided = (&degraded & &other.verdicts.no_evidence.0) - &hidden;
-        let troubled = (other.unready() | &hidden | &undecided) & &self.scope;
-        if troubled.is_empty() {
-            return;
-        }
+        let hidden: RoaringBitmap = (earlier - &unready).into_iter().filter(is_hidden).collect();
+        let undecided =
+            if is_dependent { (&degraded & &other.verdicts.no_evidence.0) - &hidden } else { RoaringBitmap::new() };
+        let troubled = Some((unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
         let baseline = self.rollout.application.baseline(name);
         let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
         let broken = &troubled & (other.failing_alone() | (hidden & degraded));
-        let unready = troubled - &broken - &baseline.unready.0;
+        let others = troubled - &broken - &baseline.unready.0;
+        Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
+    }
+
+    fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {
+        let Some(Trouble { broken, unready, undecided }) = self.trouble_of(name, other, is_dependent) else { return };
         if self.rollout.is_rollback {
-            let affected = (broken | unready) - undecided - &other.verdicts.with_own_fault.0;
+            let affected = (broken | unready) - &other.verdicts.with_own_fault.0;
             return self.add(Effect::Disturbs, name, if is_dependent { affected } else { RoaringBitmap::new() });
         }
+        self.wait(Effect::NeighbourBroken, name, undecided - &self.rollout.passed.0, is_dependent);
         let mut watchers = self.links.watchers_of(other);
         let is_sibling = watchers.insert(self.name, self.bundle).is_none();
         let suspects = Suspects::of(self.fleet, watchers, name, other);
         let is_common = !is_dependent && suspects.is_unready_elsewhere(self.name);
-        // An update has its own deadline, and a dead node is no evidence against the release.
-        let waiting = if is_dependent { other.updating(&unready) | (undecided & &unready) } else { unready.clone() };
+        // An update has its own deadline.
+        let waiting = if is_dependent { other.updating(&unready) } else { unready.clone() };
         if !is_common {
             self.wait(Effect::NeighbourUnready, name, &waiting - &self.rollout.passed.0, is_dependent);
         }
         // Its old Pods still serve there.
-        let without_outage = other.updating(&broken) - &other.crashing.0;
+        let without_outage = (other.updating(&broken) & other.failing_alone()) - &other.crashing.0;
         for cluster in (unready - waiting) | &broken {
             let is_broken = broken.contains(cluster);
             let effect = match suspects.blame(self.name, cluster) {

@@ -74,14 +74,9 @@ pub(super) fn evaluate_plan(
     if rollout.turns.is_some() && !bundle.proven.is_empty() {
         first_observed.clear();
     }
-    let is_taken_over = |removals: &Removals| !removals.transferred.is_empty() && removals.pending_owners.is_empty();
-    let relabelled = plan
-        .removals
-        .iter()
-        .filter(|(cluster, removals)| is_taken_over(removals) && plan.joint_route(**cluster) == Route::Relabel);
     plan.requested = BTreeMap::from([
         (holds.goal_route(), start),
-        (Route::Relabel, relabelled.map(|(cluster, _)| *cluster).collect()),
+        (Route::Relabel, relabelled(plan)),
         (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
         // It is compared with what the old tool has already deployed from the same commit.
         (Route::Observe, (observing & &members.off_goal) - (plan.recalls() - &members.targeted)),
@@ -93,6 +88,13 @@ pub(super) fn evaluate_plan(
     plan.steps = if bundle.stale || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
+}
+
+/// The clusters whose new labels hand the bundle's objects to another bundle.
+fn relabelled(plan: &BundlePlan<'_>) -> RoaringBitmap {
+    let is_taken_over = |removals: &Removals| !removals.transferred.is_empty() && removals.pending_owners.is_empty();
+    let taken_over = plan.removals.iter().filter(|(_, removals)| is_taken_over(removals));
+    taken_over.map(|(cluster, _)| *cluster).filter(|cluster| plan.joint_route(*cluster) == Route::Relabel).collect()
 }
 
 /// A lab that has run a new image says nothing about a new value that only production gets. This looks at one cluster of

@@ -319,17 +319,10 @@ fn describe(
             // the real cause.
             let is_handed_over =
                 view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused);
-            let transfer = || {
-                holds
-                    .queued_transfer_hold(decision, number)
-                    .or_else(|| of_outgoing_transfer(fleet, replica, holds, target))
-            };
+            let outgoing = || of_outgoing_transfer(fleet, replica, holds, target);
+            let transfer = is_handed_over.then(|| holds.queued_transfer_hold(decision, number).or_else(outgoing));
             // A problem with the cluster itself is more useful than its position in the rollout.
-            is_handed_over
-                .then(transfer)
-                .flatten()
-                .or_else(|| of_state(target, view))
-                .or_else(|| holds.gate_hold(replica, target, reason))
+            transfer.flatten().or_else(|| of_state(target, view)).or_else(|| holds.gate_hold(replica, target, reason))
         }
         Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))

@@ -300,11 +300,7 @@ impl PodMonitor {
         let finding = match &self.state.pods {
             Pods::Unread => return None,
             Pods::Forbidden(permission) => {
-                let suffix = format!("; cannot read its Pods: {permission}");
-                let end =
-                    assessment.message.floor_char_boundary(limits::PROBLEM_BYTES_MAX.saturating_sub(suffix.len()));
-                let diagnosis =
-                    own(assessment.health, truncate_message(&format!("{}{suffix}", &assessment.message[..end])));
+                let diagnosis = own(assessment.health, with_missing_permission(&assessment.message, permission));
                 return Some(Diagnosis {
                     reason: assessment.reason.or(Some(ProblemReason::PodsForbidden)),
                     ..diagnosis
@@ -352,6 +348,13 @@ impl PodMonitor {
             )
         })
     }
+}
+
+/// Shortens the message so that the permission still fits.
+fn with_missing_permission(message: &str, permission: &impl std::fmt::Display) -> String {
+    let suffix = format!("; cannot read its Pods: {permission}");
+    let end = message.floor_char_boundary(limits::PROBLEM_BYTES_MAX.saturating_sub(suffix.len()));
+    truncate_message(&format!("{}{suffix}", &message[..end]))
 }
 
 /// Whether the trouble is unlikely to pass by itself.

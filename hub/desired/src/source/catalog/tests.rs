@@ -126,10 +126,11 @@ fn team_may_query_only_listed_prometheus_servers() {
 
 #[test]
 fn only_the_root_source_watches_all_bundles() {
-    let may = serde_json::from_str(r#"{"declare": ["RolloutPolicy"]}"#).unwrap();
+    let may: May = serde_json::from_str("{}").unwrap();
     for (watch, may, defects) in [("all", None, 0), ("dependents", Some(&may), 0), ("all", Some(&may), 1)] {
         let text = format!(
-            "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{watch: {watch}}}"
+            "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{watch: {watch}}}\n---\n\
+             apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: web}}\nspec: {{targets: [{{selector: {{}}}}]}}"
         );
         let parsed =
             parse_within(&snapshot(&[("drover.yaml", "1", Some(&text))]), "team", may, None, &mut Cache::default());

@@ -40,16 +40,8 @@ fn case(reason: Reason) -> Case {
         Reason::SuspendedAfterAssignment => {
             case(|hub| suspend_on_site(release(hub), Sync::Pending), ["two"; 3], HoldKind::Suspended)
         }
-        Reason::NoEvidence => case(
-            |hub| verdict_tests::soak(hub).judge("a", Verdict::NoEvidence).advance(16),
-            ["two", "one", "one"],
-            HoldKind::NoEvidence,
-        ),
-        Reason::Interrupted => case(
-            |hub| verdict_tests::soak(hub).judge("a", Verdict::Passing).offline(&["a"]).advance(16).offline(&[]),
-            ["two", "one", "one"],
-            HoldKind::Wave,
-        ),
+        Reason::NoEvidence => case(soak_without_evidence, AT_CANARY, HoldKind::NoEvidence),
+        Reason::Interrupted => case(interrupt_the_soak, AT_CANARY, HoldKind::Wave),
         Reason::DependencyDown => case(application_tests::lose_the_dependency, AT_CANARY, HoldKind::Dependency),
         Reason::TwoCommits => case(application_tests::fail_after_two_commits, AT_CANARY, HoldKind::Neighbour),
         Reason::Neighbour => case(application_tests::break_a_neighbour, AT_CANARY, HoldKind::Neighbour),
@@ -96,6 +88,14 @@ fn case(reason: Reason) -> Case {
         Reason::TransferLeftBehind => case(|hub| release(suspend(take_over(hub), DB)), GOES_ON, HoldKind::Owner),
         Reason::MissingContent => Case { play: release_unloaded, assigned: GOES_ON, shown: None },
     }
+}
+
+fn soak_without_evidence(hub: &mut Hub) -> &mut Hub {
+    verdict_tests::soak(hub).judge("a", Verdict::NoEvidence).advance(16)
+}
+
+fn interrupt_the_soak(hub: &mut Hub) -> &mut Hub {
+    verdict_tests::soak(hub).judge("a", Verdict::Passing).offline(&["a"]).advance(16).offline(&[])
 }
 
 fn release(hub: &mut Hub) -> &mut Hub {
