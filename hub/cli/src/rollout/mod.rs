@@ -77,7 +77,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::History(arguments) => history::run(client, arguments).await,
         Action::Describe(arguments) => show::describe(client, arguments).await,
         Action::Diff(arguments) => diff::run(client, arguments).await,
-        Action::Watch(arguments) => watch::run(client, arguments).await,
+        Action::Watch(arguments) => Box::pin(watch::run(client, arguments)).await,
         Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,
         Action::Resume(arguments) => actions::order(client, arguments, Order::Resume).await,
         Action::Approve(arguments) => approve::run(client, arguments).await,
