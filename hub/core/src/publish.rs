@@ -173,13 +173,14 @@ impl BundleUpdate {
                 other_charts: BTreeMap::new(),
                 stage: desired.stage.clone(),
                 is_held: false,
+                is_settings_only: false,
                 has_late_checks: false,
                 image_policies: BTreeSet::new(),
                 replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, &pairs))
         });
-        Self { clusters, change }
+        Self { clusters, change: change.or_else(|| Some((new_settings(fleet, name, desired)?, Vec::new()))) }
     }
 
     /// Names the chart that the goal was rendered from. That alone is no change.
@@ -426,7 +427,20 @@ fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
     desired.keeps_stuck_pods && fleet.supports(Feature::Applications)
 }
 
-/// Whether the bundle has all of `desired` besides its goal.
+/// The head for a change to only those settings that need no rollout.
+fn new_settings(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<BundleHead> {
+    let bundle = fleet.bundles().get(name)?;
+    let (depends_on, keeps_stuck_pods) = (depends_on(fleet, desired), keeps_stuck_pods(fleet, desired));
+    (bundle.depends_on != depends_on || bundle.keeps_stuck_pods != keeps_stuck_pods).then(|| BundleHead {
+        bundle: name.to_owned(),
+        depends_on: depends_on.to_vec(),
+        keeps_stuck_pods,
+        is_settings_only: true,
+        ..BundleHead::default()
+    })
+}
+
+/// Whether the bundle has all of `desired` besides its goal and [`new_settings`].
 fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Digest) -> bool {
     let Some(bundle) = fleet.bundles().get(name) else {
         return false;
@@ -441,8 +455,6 @@ fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Di
         && stage.is_some() == desired.stage.is_some()
         && bundle.path == desired.path
         && bundle.site_dependencies == desired.site_dependencies
-        && bundle.depends_on == depends_on(fleet, desired)
-        && bundle.keeps_stuck_pods == keeps_stuck_pods(fleet, desired)
         && guard == Some(&desired.guard)
         && known_policy == policy(fleet, name, desired).as_ref()
 }

@@ -345,6 +345,10 @@ pub struct BundleHead {
     /// Whether it has an explicit `replaceStuckPods: false`. From level 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_stuck_pods: bool,
+    /// Marks a head of which only `depends_on` and `keeps_stuck_pods` count. It starts no rollout, so that an upgrade can
+    /// fill them in. From level 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_settings_only: bool,
     /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,

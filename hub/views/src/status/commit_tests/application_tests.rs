@@ -377,3 +377,15 @@ fn broken_sibling_holds_a_release_and_keeps_its_own_rollback() {
         assert!(hub.works(DB).advance(10).assigns(["two"; 3]));
     }
 }
+
+#[test]
+fn upgrade_records_dependencies_without_a_rollout() {
+    let mut hub = Hub::at_level(10);
+    hub.with_db(Some([WEB, DB])).waves("", "", "").commit(3, "two").settle();
+    let before = hub.fleet.bundles()[WEB].clone();
+    assert!(before.depends_on.is_empty());
+    hub.apply(Command::Level(hub_desired::feature::LEVEL)).publish(3);
+    let after = &hub.fleet.bundles()[WEB];
+    assert_eq!(after.depends_on, [DB]);
+    assert_eq!((&after.rollout, &after.history), (&before.rollout, &before.history));
+}

@@ -52,14 +52,25 @@ impl DeliveryHandler<'_> {
         let before = self.delivery.bundles.clone();
         self.publish_goals(publish, staged, *is_rewritten)?;
         for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
+            if head.is_settings_only {
+                self.store_settings(head);
+                continue;
+            }
             self.record_behind(&head.bundle, before.get(&head.bundle).map(|bundle| &**bundle), &publish.commit);
         }
         Ok(())
     }
 
+    fn store_settings(&mut self, head: &BundleHead) {
+        let Some(bundle) = self.delivery.bundles.get_mut(&head.bundle).map(Arc::make_mut) else { return };
+        bundle.depends_on.clone_from(&head.depends_on);
+        bundle.keeps_stuck_pods = head.keeps_stuck_pods;
+    }
+
     fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
         let at = self.header.at_unix_millis();
-        let all = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+        let listed = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+        let all = || listed().filter(|head| !head.is_settings_only);
         let heads = || all().filter(|head| head.sets_goal());
         let kept = all().map(|head| Ok((&head.bundle, (head, self.kept_goal(head)?))));
         let (kept, mut stages): (BTreeMap<_, _>, BTreeMap<_, _>) =
