@@ -36,7 +36,12 @@ fn published_bundles(before: &Fleet, entry: &Entry, publish: &Publish) -> BTreeS
     let own = entry.commands.iter().filter_map(|one| if let Command::Heads(part) = one { Some(part) } else { None });
     let parts = staged.chain(own).filter(|part| part.publish == publish.publish);
     let lists = parts.map(|part| (&part.bundles, &part.gone)).chain([(&publish.bundles, &publish.gone)]);
-    lists.flat_map(|(heads, gone)| heads.iter().map(|head| &head.bundle).chain(gone)).cloned().collect()
+    lists
+        .flat_map(|(heads, gone)| {
+            heads.iter().filter(|head| !head.is_settings_only).map(|head| &head.bundle).chain(gone)
+        })
+        .cloned()
+        .collect()
 }
 
 pub(super) fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTreeSet<String>) -> Event {

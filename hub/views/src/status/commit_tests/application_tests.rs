@@ -382,9 +382,9 @@ fn broken_sibling_holds_a_release_and_keeps_its_own_rollback() {
 fn upgrade_records_dependencies_without_a_rollout() {
     let mut hub = Hub::at_level(10);
     hub.with_db(Some([WEB, DB])).waves("", "", "").commit(3, "two").settle();
-    let before = hub.fleet.bundles()[WEB].clone();
+    let before = hub.apply(Command::Level(hub_desired::feature::LEVEL)).fleet.bundles()[WEB].clone();
     assert!(before.depends_on.is_empty());
-    hub.apply(Command::Level(hub_desired::feature::LEVEL)).publish(3);
+    hub.publish(3);
     let after = &hub.fleet.bundles()[WEB];
     assert_eq!(after.depends_on, [DB]);
     assert_eq!((&after.rollout, &after.history), (&before.rollout, &before.history));
