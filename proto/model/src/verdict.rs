@@ -51,7 +51,7 @@ pub struct ReleaseStatus {
     pub has_postponed_deletions: bool,
     /// Whether any object of [`Permit::keep`](crate::Permit::keep) exists.
     pub has_kept_objects: bool,
-    /// Whether a hook of this release has failed for good. This and the following fields are from [`APPLICATION_RULES`].
+    /// Whether a hook of this release has failed permanently. This and the following fields are from [`APPLICATION_RULES`].
     #[serde(skip_serializing_if = "is_default")]
     pub has_failed_hook: bool,
     /// Whether an install or upgrade hook has run that may have changed data, and that no hook of a rollback would revert.

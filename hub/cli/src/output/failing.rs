@@ -14,9 +14,9 @@ pub struct Failing {
     pub cluster: String,
     /// Number of failing clusters, including that one.
     pub clusters: u32,
-    /// What that cluster reports.
+    /// The failure that this cluster reports.
     pub cause: String,
-    /// What Drover does unless they recover: roll_back, stop, count_against_budget or mark_failed. Releases may add values.
+    /// The next action unless they recover: roll_back, stop, count_against_budget or mark_failed. Releases may add values.
     pub action: String,
     /// Seconds until then; null while no deadline runs.
     pub remaining_secs: Option<u64>,

@@ -36,7 +36,7 @@ pub(super) fn evaluate_plan(
     let rollout = &*rollout;
     application::set_holds(&mut plan.holds, rollout);
     let with_findings = rollout.application.clusters_where(|_| true);
-    // A hook that has failed for good leaves nothing to wait for.
+    // A hook that has failed permanently leaves nothing to wait for.
     let failed_hooks = &bundle.verdicts.with_failed_hook.0 - plan.holds.without_deadline();
     let reverted = succession::reverted(fleet, plan);
     plan.holds.set(Reason::Reverted, if rollout.ignores_revert() { RoaringBitmap::new() } else { reverted.clone() });

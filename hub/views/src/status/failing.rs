@@ -20,7 +20,7 @@ use super::StatusSource;
 use super::rollout_stop::active_rollout;
 use crate::limits;
 
-/// What Drover does unless the clusters recover, most drastic first.
+/// The next action unless the clusters recover, most drastic first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureAction {
     RollBack,
@@ -135,7 +135,7 @@ fn own_cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bu
     truncate(text, limits::STATUS_TEXT_BYTES_MAX)
 }
 
-/// What follows when a wave exceeds its failure budget.
+/// The action taken when a wave exceeds its failure budget.
 fn action_over_budget(bundle: &Bundle, rollout: &Rollout) -> FailureAction {
     let has_way_back = |cluster: u32| {
         let earlier = [rollout.previous_pairs.get(&cluster).copied().flatten(), bundle.proven.get(&cluster).copied()];

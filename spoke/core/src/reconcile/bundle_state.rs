@@ -69,7 +69,7 @@ pub(super) struct Bundle {
     pub(super) report: Option<Report>,
     /// The values that dependents last saw for the conditions `installed`, `current` and `healthy`.
     pub(super) dependency_conditions: Option<(bool, bool, bool)>,
-    /// What dependents last saw of [`super::outages::is_down`].
+    /// The value of [`super::outages::is_down`] that dependents last saw.
     pub(super) is_down: bool,
     /// Steps that were computed but did not fit within the request limit.
     pub(super) queued_steps: VecDeque<Step>,

@@ -23,7 +23,7 @@ struct FailedRuns {
     message: String,
 }
 
-/// What the pages of a Job list say about one CronJob. Times are Unix seconds.
+/// A summary of one CronJob's Jobs, from the pages of a list. Times are Unix seconds.
 #[derive(Debug, Default)]
 pub(super) struct JobScan {
     pub(super) pages: usize,
