@@ -2,13 +2,13 @@
 #![allow(clippy::print_stdout, reason = "the sweep prints its counts and histories")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tests_sim::guarantees::Guarantee;
 use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
 use tests_sim::guarantees::git::{App, Env, Quality};
-use tests_sim::guarantees::setup::{Layout, Setup};
+use tests_sim::guarantees::setup::{Dependency, Layout, Setup};
 use tests_sim::team::{Action, Edit, Month, Place, Played, report, shrink};
 
 fn env_number(name: &str) -> Option<u64> {
@@ -117,6 +117,20 @@ fn an_unchecked_store_waits_alone_and_skips_the_release_that_was_never_checked()
             |event: &Event| matches!(event, Event::Viewed(views) if views.messages().any(|line| line.contains(text)));
         assert!(events().any(shows), "{text}");
     }
+}
+
+#[test]
+fn a_release_that_breaks_a_dependent_stays_in_the_lab_when_that_is_renamed() {
+    let release = Action::Commit(Edit::Release(App::Db, Place::Manifest, Quality::BreaksWeb));
+    let dependency = Some(Dependency::UntilCurrent);
+    let setup = Setup { web: Layout::Plain, db: Some(Layout::Plain), dependency, ..Setup::default() };
+    let played = Month { setup, actions: vec![release, Action::Commit(Edit::Rename), Action::Settle] }.play();
+    assert_eq!(played.breaches, []);
+    let reached = played.records.iter().filter_map(|record| match &record.event {
+        Event::Deployed(cluster, workload) if workload.revision.manifest.commit == 1 => Some(*cluster),
+        _ => None,
+    });
+    assert_eq!(BTreeSet::from_iter(reached), ["dev", "stg"].into());
 }
 
 #[test]

@@ -75,8 +75,14 @@ pub(super) fn new_findings<'a>(
 struct Trouble {
     broken: RoaringBitmap,
     unready: RoaringBitmap,
-    /// Degraded for a cause such as a dead node. That is no evidence against the release, but it needs an operator.
+    /// Degraded for a cause such as a dead node, or since a new installation. That is no evidence against the release, but it needs an operator.
     undecided: RoaringBitmap,
+}
+
+/// The clusters in which a proven bundle has never worked, as after a rename or `drover cluster replace`.
+fn failing_after_reinstall(bundle: &Bundle) -> RoaringBitmap {
+    let failing = bundle.failing_alone() - &bundle.installed.0 - &bundle.verdicts.with_own_fault.0;
+    failing.into_iter().filter(|cluster| bundle.proven.contains_key(cluster)).collect()
 }
 
 struct Judge<'a> {
@@ -157,12 +163,14 @@ impl<'a> Judge<'a> {
                 && (is_unreported || degraded.contains(*cluster))
         };
         let hidden: RoaringBitmap = (earlier - &unready).into_iter().filter(is_hidden).collect();
-        let undecided =
-            if is_dependent { (&degraded & &other.verdicts.no_evidence.0) - &hidden } else { RoaringBitmap::new() };
+        let undecided = match is_dependent {
+            true => (&degraded & (failing_after_reinstall(other) | &other.verdicts.no_evidence.0)) - &hidden,
+            false => RoaringBitmap::new(),
+        };
         let troubled = Some((unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
         let baseline = self.rollout.application.baseline(name);
         let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
-        let broken = &troubled & (other.failing_alone() | (hidden & degraded));
+        let broken = &troubled & ((other.failing_alone() - &undecided) | (hidden & degraded));
         let others = troubled - &broken - &baseline.unready.0;
         Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
     }

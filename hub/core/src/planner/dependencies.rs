@@ -146,6 +146,23 @@ pub fn shared_commit_waits(
     waits
 }
 
+/// The clusters that wait for a dependency, and would also have to for the bundle's last proven release. The dependency
+/// catches up first there.
+pub(super) fn lacking_proven(fleet: &Fleet, name: &str, bundle: &Bundle, holds: &Holds) -> RoaringBitmap {
+    let waiting = (holds.of(Reason::Dependency) | holds.of(Reason::SharedCommit)) & &bundle.missed.0;
+    let mut lacking = RoaringBitmap::new();
+    let Some(proven) = bundle.last_completed_revision().filter(|_| !waiting.is_empty()) else { return lacking };
+    for (other_name, other) in fleet.delivery().dependencies(bundle) {
+        let is_later =
+            |commit: &str| is_same_source(name, other_name) && fleet.commit_order(name, commit, &proven.commit).is_gt();
+        let behind = &waiting - other.behind_since.clusters_where(|commit| is_later(commit));
+        let has_missed =
+            |cluster: &u32| !other.has_goal(*cluster) && other.proven.get(cluster) != other.assigned.get(cluster);
+        lacking.extend(behind.into_iter().filter(has_missed));
+    }
+    lacking
+}
+
 /// A promoted release had its first wave in an earlier stage.
 fn is_in_first_wave(bundle: &Bundle) -> bool {
     bundle.promoted_from().is_none() && bundle.rollout.as_deref().is_some_and(Rollout::is_in_first_wave)

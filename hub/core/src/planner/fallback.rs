@@ -17,8 +17,8 @@ use super::bundle_plan::BundlePlan;
 use super::decision::Route;
 use super::holds::stored_holds;
 use super::inputs::PlannerInputs;
-use super::rollout;
 use super::succession::RevertFinder;
+use super::{dependencies, rollout};
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::state::rollout::{Rollout, State};
@@ -71,7 +71,8 @@ pub(super) fn plan_fallback(
     for (cluster, pair) in installs.take(limits::FALLBACKS_PER_ENTRY_MAX) {
         fallback.assignments.entry((Route::FirstInstall, pair)).or_default().insert(cluster);
     }
-    let missed = plan.holds.admit(Route::CatchUp, &(waiting & &bundle.missed.0));
+    let missed = (waiting & &bundle.missed.0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
+    let missed = plan.holds.admit(Route::CatchUp, &missed);
     let catching_up = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, missed.clusters());
     for (cluster, pair, permit) in catching_up.into_iter().filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
         fallback.assignments.entry((Route::CatchUp, pair)).or_default().insert(cluster);

@@ -17,7 +17,7 @@ pub(super) const RULES: &[Rule] = &[
         |past, delivery| if is_update(past, delivery) { approval(past, delivery) } else { Ok(()) },
     ),
     Rule::Delivery("order", |past, delivery| if is_update(past, delivery) { order(past, delivery) } else { Ok(()) }),
-    Rule::Delivery("shared-commit", super::linked::part_waits_for_dependency),
+    Rule::Arrival("shared-commit", super::linked::part_waits_for_dependency),
     Rule::Delivery("freeze", freeze),
     Rule::Delivery("window", window),
     Rule::Delivery("added-approval", added_approval),

@@ -179,7 +179,7 @@ fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
         let follows = transfer.is_some_and(|transfer| {
             past.clusters.iter().any(|cluster| past.may_have_gone_back(past.partner(bundle.app, cluster), transfer.at))
         });
-        let follows = follows || past.may_share_fate(bundle, 0);
+        let follows = follows || past.may_share_fate(bundle, 0) || past.may_have_lost_waiting_part(bundle);
         let has_failed = row.state == "failed" || row.is_rollback && !past.was_pinned(bundle, 0) && !follows;
         if has_failed && !past.had_failure(bundle, 0) {
             return Err(format!("{} failed, although all its workloads were healthy: {}", row.bundle, row.message));

@@ -5,7 +5,7 @@
 use super::command::Verb;
 use super::event::Views;
 use super::git::{App, Env, Quality};
-use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Period, Push, Run};
 use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Verdict, gates};
 
@@ -52,6 +52,33 @@ impl Past {
         })
     }
 
+    /// Whether a rollback of `db` may have withdrawn a part of `web` that its spokes had not applied yet.
+    pub(super) fn may_have_lost_waiting_part(&self, bundle: Bundle) -> bool {
+        let undoes_shared = |cluster| {
+            self.runs_in(cluster, App::Db).any(|run| {
+                let restored = self.commits_of(run).next().map_or(0, |push| push.number);
+                run.undoes.is_some_and(|undone| self.has_shared_commit(run, restored + 1..=undone))
+            })
+        };
+        bundle.app == App::Web && self.members(bundle).any(undoes_shared)
+    }
+
+    /// Whether `db` broke `web` where the hub has no earlier state to compare: around a restore, a rename or a new
+    /// installation. `web` is then judged alone.
+    pub(super) fn is_broken_without_baseline(&self, bundle: Bundle, from: u64) -> bool {
+        let runs = self.members(bundle).flat_map(|cluster| self.runs_in(cluster, App::Db));
+        let mut breaking = runs.filter(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
+        let lacks_baseline = |run: &Run| {
+            let during = run.from.saturating_sub(SOAK_MILLIS)..=run.until;
+            let is_rename =
+                |pair: &[Push]| pair[0].tree.renames != pair[1].tree.renames && during.contains(&pair[1].at);
+            let is_join =
+                |period: &Period| period.condition == Condition::Joined(run.cluster) && during.contains(&period.from);
+            self.is_forgotten(run.from) || self.pushes.windows(2).any(is_rename) || self.periods.iter().any(is_join)
+        };
+        bundle.app == App::Web && breaking.any(lacks_baseline)
+    }
+
     /// Whether `web` may have failed together with its dependency, which has been changed or retried since.
     pub(super) fn has_fix_in_db(&self, bundle: Bundle, withdrawn: &Push) -> bool {
         let db = Bundle { app: App::Db, ..bundle };
@@ -96,15 +123,11 @@ pub(super) fn part_waits_for_dependency(past: &Past, delivery: &Delivery) -> Ver
         // Both sides of a transfer change together.
         || previous.revision.has_config_map != delivery.revision.has_config_map;
     let has_part = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
-    // The spoke applies two assignments that it gets at once in any order.
-    let may_be_on_its_way =
-        || past.runs_of(past.partner(App::Web, delivery.cluster)).any(|run| has_part(run) && !run.fails());
     let is_kept = past.trees_since(push).all(|tree| tree.content(App::Db).manifest.commit >= push.number);
     if previous.revision.manifest != tag
         && is_kept
         && !is_waived
         && !past.runs_in(delivery.cluster, App::Db).any(has_part)
-        && !may_be_on_its_way()
     {
         return Err(format!("{delivery} ahead of the part of c{:03} for db", push.number));
     }

@@ -22,7 +22,7 @@ mod views;
 mod withdrawn;
 
 use event::{Event, Record};
-use past::Past;
+use past::{LATENCY_MILLIS, Past};
 use setup::Setup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +57,8 @@ type Verdict = Result<(), String>;
 /// A named part of a guarantee, by the kind of event that it judges.
 enum Rule {
     Delivery(&'static str, fn(&Past, &past::Delivery) -> Verdict),
+    /// Judged once all that the hub sent with it has arrived, because a spoke applies those assignments in any order.
+    Arrival(&'static str, fn(&Past, &past::Delivery) -> Verdict),
     Answer(&'static str, fn(&Past, &event::Exchange) -> Verdict),
     Views(&'static str, fn(&Past, &event::Views) -> Verdict),
     End(&'static str, fn(&Past) -> Verdict),
@@ -76,9 +78,12 @@ pub struct Breach {
 pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
     let mut past = Past::new(setup);
     let mut breaches: Vec<Breach> = Vec::new();
+    let mut arriving: Vec<past::Delivery> = Vec::new();
     for (index, record) in records.iter().enumerate() {
         past.now = record.at_millis;
         let delivery = past.delivery(&record.event);
+        let arrived = Vec::from_iter(arriving.extract_if(.., |earlier| earlier.from + LATENCY_MILLIS < past.now));
+        arriving.extend(delivery.clone());
         for guarantee in Guarantee::ALL {
             let mut note = |rule: &'static str, verdict: Verdict| {
                 if let Err(message) = verdict
@@ -90,6 +95,9 @@ pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
             for rule in guarantee.rules() {
                 match (rule, &record.event, &delivery) {
                     (Rule::Delivery(name, judge), _, Some(delivery)) => note(name, judge(&past, delivery)),
+                    (Rule::Arrival(name, judge), ..) => {
+                        note(name, arrived.iter().try_for_each(|one| judge(&past, one)))
+                    }
                     (Rule::Answer(name, judge), Event::Answered(exchange), _) => note(name, judge(&past, exchange)),
                     (Rule::Views(name, judge), Event::Viewed(views), _) => note(name, judge(&past, views)),
                     (Rule::End(name, judge), Event::Ended, _) => note(name, judge(&past)),

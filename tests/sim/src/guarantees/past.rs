@@ -73,6 +73,7 @@ impl Run {
 }
 
 /// The start of a run.
+#[derive(Clone)]
 pub(super) struct Delivery {
     run: Run,
     /// The cluster's last run of the same bundle; `None` for a first install.
@@ -316,6 +317,7 @@ impl Past {
         // A failure of `db` fails no part of `web`, unless it is `web` that breaks.
         let breaks_web = || self.runs.iter().any(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
         self.had_own_failure(bundle, from)
+            || self.is_broken_without_baseline(bundle, from)
             || (bundle.app == App::Db || breaks_web()) && self.may_share_fate(bundle, from)
     }
 

@@ -64,7 +64,7 @@ fn moves_only_what_the_failure_reached(past: &Past, delivery: &Delivery) -> Verd
             && past.commits_of(&previous).any(|push| push.number == failed);
         run.until >= previous.from && may_have_failed(past, run) && (failed <= own || is_same_release)
     };
-    if past.runs_of(delivery.bundle).any(is_cause) {
+    if past.runs_of(delivery.bundle).any(is_cause) || past.is_broken_without_baseline(delivery.bundle, previous.from) {
         return Ok(());
     }
     Err(format!("{delivery} in an automatic rollback, although the failed release never reached it"))
