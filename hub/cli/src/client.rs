@@ -3,10 +3,13 @@
 mod ca;
 mod credential;
 mod discovery;
+mod failures;
+mod id_token;
 mod incident;
 mod pages;
 mod snapshots;
 
+use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,9 +17,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use proto_dial::{Dialer, Identity, Proxy, Tls, Trust};
 use proto_model::limits;
+use proto_model::token::WEBSOCKET_SCHEME;
 use proto_wire::LEADERLESS;
+use proto_wire::access::GetCallerRequest;
 use proto_wire::access::access_service_client::AccessServiceClient;
-use proto_wire::access::{ExchangeIdTokenRequest, GetCallerRequest};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::{BackupPart, BackupRequest, ExecuteRequest, ExecuteResponse};
@@ -33,6 +37,8 @@ use crate::output;
 
 use credential::{BearerHeader, Validity};
 use discovery::Discovered;
+use failures::Failures;
+use id_token::IdToken;
 pub use pages::Page;
 pub use snapshots::Snapshots;
 
@@ -47,6 +53,8 @@ pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to keep retrying the addresses before a command fails.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Passes over the addresses if one is a `wss://` address, whose load balancer may pick another replica each time.
+const BALANCED_PASSES_MIN: u32 = 3;
 /// Delay between two passes over the addresses. It starts short, because a leader transfer is, and then doubles.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
@@ -77,14 +85,14 @@ impl Settings {
         if api_token.is_some() || id_token.is_some() {
             context = context.with_token(api_token.unwrap_or_default());
         }
-        Ok(Client { request_timeout, id_token, ..Client::new(context) })
+        Ok(Client { request_timeout, id_token: id_token.map(IdToken::new), ..Client::new(context) })
     }
 }
 
 pub struct Client {
     context: Context,
-    /// `None` once it has been exchanged for a session.
-    id_token: Option<String>,
+    /// With one, the context's token is its session, or empty.
+    id_token: Option<IdToken>,
     discovered: Discovered,
     /// Whether the connected replica has been asked for the addresses of the others.
     has_discovered: bool,
@@ -167,25 +175,23 @@ impl Client {
         F: Fn(Transport) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
     {
-        if let Some(id_token) = self.id_token.clone() {
-            Box::pin(self.exchange(id_token)).await?;
+        if self.id_token.is_none() {
+            return self.try_replicas(&request).await;
         }
-        self.try_replicas(request).await
+        if !self.needs_session() {
+            match self.try_replicas(&request).await {
+                // A command can outlast its session. Only the hub's clock decides when that ends.
+                Err(Error::Unauthenticated(_)) => self.context.token.clear(),
+                result => return result.map_err(id_token::for_job),
+            }
+        }
+        Box::pin(self.start_session()).await.map_err(id_token::for_job)?;
+        self.try_replicas(&request).await.map_err(id_token::for_job)
     }
 
-    async fn exchange(&mut self, id_token: String) -> Result<(), Error> {
-        let exchange = |channel| {
-            let request = ExchangeIdTokenRequest { id_token: id_token.clone() };
-            async move { AccessServiceClient::new(channel).exchange_id_token(request).await }
-        };
-        self.context.token = self.try_replicas(exchange).await?.token;
-        self.id_token = None;
-        Ok(())
-    }
-
-    /// Tries each address in turn until one responds or `RETRY_TIMEOUT` passes. A response from a replica without a
+    /// Asks one replica after another until one responds or `RETRY_TIMEOUT` passes. A response from a replica without a
     /// leader may be stale, so it is used only if no other replica responds.
-    async fn try_replicas<T, F, A>(&mut self, request: F) -> Result<T, Error>
+    async fn try_replicas<T, F, A>(&mut self, request: &F) -> Result<T, Error>
     where
         F: Fn(Transport) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
@@ -193,21 +199,18 @@ impl Client {
         self.check_expiry(Validity::of_certificate(&self.context))?;
         let (started, header) = (Instant::now(), BearerHeader::new(&self.context)?);
         let mut delay = RETRY_DELAY_MIN;
+        let is_balanced = self.addresses().iter().any(|address| address.starts_with(WEBSOCKET_SCHEME));
+        let mut passes = 0;
         loop {
-            let (mut reasons, mut stale, mut slow) = (Vec::new(), None, Vec::new());
-            let mut has_answered = false;
-            for address in self.addresses() {
-                let channel = match self.connect(&address).await {
-                    Ok(channel) => Transport::new(channel, header.clone()),
-                    Err(reason) => {
-                        reasons.push(reason);
-                        continue;
-                    }
-                };
+            let mut failures = Failures::default();
+            let mut stale = None;
+            let mut untried = self.addresses();
+            while let Some((address, channel)) = Box::pin(self.connect(&mut untried, &mut failures.reasons)).await {
+                let channel = Transport::new(channel, header.clone());
                 let response = request(channel.clone());
                 let Ok(response) = tokio::time::timeout(self.request_timeout, response).await else {
                     self.connection = None;
-                    slow.push(address);
+                    failures.slow.push((address, channel));
                     continue;
                 };
                 match response {
@@ -216,7 +219,7 @@ impl Client {
                         stale.get_or_insert((address, response));
                     }
                     // Discovery needs the session.
-                    Ok(response) if self.id_token.is_some() => return Ok(response.into_inner()),
+                    Ok(response) if self.needs_session() => return Ok(response.into_inner()),
                     Ok(response) => {
                         Box::pin(self.discover(channel.clone())).await;
                         if let Some(current) = proto_wire::current_ca(response.metadata()) {
@@ -225,9 +228,11 @@ impl Client {
                         return Ok(response.into_inner());
                     }
                     Err(status) if can_retry(&status) => {
-                        has_answered |= status.code() == Code::Unavailable && status.source().is_none();
                         self.connection = None;
-                        reasons.push(format!("{address}: {}", error_chain(&status)));
+                        failures.reasons.push(format!("{address}: {}", error_chain(&status)));
+                        if status.code() == Code::Unavailable && status.source().is_none() {
+                            failures.unavailable.push((address, channel));
+                        }
                     }
                     Err(status) => return Err(Error::from_status(&status)),
                 }
@@ -238,15 +243,10 @@ impl Client {
                 ));
                 return Ok(response.into_inner());
             }
-            if !slow.is_empty() {
-                return Err(Error::TimedOut { addresses: slow.join(", "), limit: self.request_timeout });
-            }
-            if started.elapsed() >= RETRY_TIMEOUT {
-                if has_answered {
-                    return Err(Error::Unavailable(reasons.join("; ")));
-                }
-                let context = self.context.path.display().to_string();
-                return Err(Error::Unreachable { reasons: reasons.join("; "), context });
+            passes += 1;
+            let may_reach_another = is_balanced && passes < BALANCED_PASSES_MIN && failures.unavailable.is_empty();
+            if !failures.slow.is_empty() || (started.elapsed() >= RETRY_TIMEOUT && !may_reach_another) {
+                return Err(Box::pin(failures.into_error(&self.context, self.request_timeout)).await);
             }
             tokio::time::sleep(delay).await;
             delay = RETRY_DELAY_MAX.min(2 * delay);
@@ -290,28 +290,29 @@ impl Client {
     /// The addresses to try: the one that responded last, those of the context, then the discovered ones.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
-        let last = self.connection.as_ref().map(|(address, _)| address.clone());
-        let known = self.context.addresses.iter().chain(self.discovered.addresses());
-        let others = known.filter(|address| Some(*address) != last.as_ref()).cloned();
-        last.iter().cloned().chain(others).collect()
+        let last = self.connection.iter().map(|(address, _)| address);
+        let all = last.chain(&self.context.addresses).chain(self.discovered.addresses());
+        let mut seen = BTreeSet::new();
+        all.filter(|address| seen.insert(*address)).cloned().collect()
     }
 
-    async fn connect(&mut self, address: &str) -> Result<Channel, String> {
-        if let Some((connected, channel)) = &self.connection
-            && connected == address
-        {
-            return Ok(channel.clone());
+    /// Connects to whichever of `untried` answers first. Removes that address and those that failed.
+    async fn connect(&mut self, untried: &mut Vec<String>, reasons: &mut Vec<String>) -> Option<(String, Channel)> {
+        if self.connection.is_none() {
+            let unusable = |error| reasons.push(format!("cannot use the context's certificates: {error}"));
+            let tls = self.tls().map_err(unusable).ok()?;
+            let dialers = untried.iter().map(|address| dialer(address, tls.clone())).collect();
+            let configure =
+                |endpoint: Endpoint| endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
+            let race = Box::pin(proto_dial::race(dialers, configure)).await;
+            for (address, error) in race.failures {
+                untried.retain(|other| *other != address);
+                reasons.push(error.to_string());
+            }
+            self.connection = race.winner;
+            self.has_discovered = false;
         }
-        let tls = self.tls().map_err(|error| format!("{address}: cannot use the context's certificates: {error}"))?;
-        let dialer = Dialer::new(address, tls, CONNECT_TIMEOUT).with_proxy(Proxy::from_env(), |error| {
-            output::write_stderr(&format!("warning: connected to the hub without the proxy: {error}"));
-        });
-        let configure =
-            |endpoint: Endpoint| endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
-        let channel = Box::pin(dialer.connect(configure)).await.map_err(|error| error.to_string())?;
-        self.connection = Some((address.to_owned(), channel.clone()));
-        self.has_discovered = false;
-        Ok(channel)
+        self.connection.clone().inspect(|(address, _)| untried.retain(|other| other != address))
     }
 
     fn tls(&self) -> Result<Tls, rustls::Error> {
@@ -319,6 +320,12 @@ impl Client {
         let identity = (token.is_empty() && !certificate.is_empty()).then(|| Identity::from_pem(certificate, key));
         Tls::new(Trust::Roots(ca), identity.transpose()?)
     }
+}
+
+fn dialer(address: &str, tls: Tls) -> Dialer {
+    Dialer::new(address, tls, CONNECT_TIMEOUT).with_proxy(Proxy::from_env(), |error| {
+        output::write_stderr(&format!("warning: connected to the hub without the proxy: {error}"));
+    })
 }
 
 /// A page has at least one item, and a single item may exceed the default limit.
@@ -370,8 +377,8 @@ mod tests {
 
     #[tokio::test]
     async fn slow_response_is_reported_as_a_timeout() {
-        // The request below never uses the channel, so nothing connects.
-        let channel = Endpoint::from_static("http://hub.invalid").connect_lazy();
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let channel = Endpoint::from_shared(format!("http://{}", silent.local_addr().unwrap())).unwrap().connect_lazy();
         let mut client = Client {
             connection: Some(("hub.invalid".into(), channel)),
             request_timeout: Duration::from_secs(1),

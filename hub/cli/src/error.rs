@@ -7,6 +7,8 @@ use proto_install::failure::Failure as JoinFailure;
 use proto_model::time::format_duration;
 use tonic::Code;
 
+const SELECT_CONTEXT: &str = "select the context of an authorized operator with --context or $DROVER_CONTEXT";
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// None of the addresses in the context responded.
@@ -24,6 +26,13 @@ pub enum Error {
     /// A replica answered, but none could serve the request.
     #[error("the hub is running, but cannot serve this request: {0}")]
     Unavailable(String),
+    /// The replicas at these addresses answer, but know of no leader.
+    #[error(
+        "no quorum: no majority of the hub's replicas is reachable from {0}, so the hub has no leader\nstart or \
+         reconnect the replicas that `drover hub status` names. If the command changes something, it may still take \
+         effect then; check `drover get audit` before you repeat it"
+    )]
+    NoQuorum(String),
     /// The URL given to `drover login` did not respond.
     #[error(
         "cannot reach the hub at {url}: {reason}\ncheck the URL and that drover-hub runs with --web; for a private \
@@ -37,9 +46,15 @@ pub enum Error {
         format_duration(.limit.as_secs())
     )]
     TimedOut { addresses: String, limit: Duration },
-    /// The operator is not authenticated, or lacks the required role.
-    #[error("access denied: {0}\nselect the context of an authorized operator with --context or $DROVER_CONTEXT")]
+    /// The hub does not accept the credential, or no longer.
+    #[error("access denied: {0}\n{SELECT_CONTEXT}")]
+    Unauthenticated(String),
+    /// The operator lacks the required role, or a usable credential.
+    #[error("access denied: {0}\n{SELECT_CONTEXT}")]
     Forbidden(String),
+    /// Either of those, for a job with an ID token.
+    #[error("access denied: {0}\ncheck the job's $DROVER_ID_TOKEN, and the RoleBinding that has its Workload")]
+    JobDenied(String),
     #[error("{0}")]
     NotFound(String),
     /// The request was rejected, for example because a precondition failed.
@@ -59,7 +74,8 @@ impl Error {
     pub fn from_status(status: &tonic::Status) -> Self {
         let message = status.message().to_owned();
         match status.code() {
-            Code::PermissionDenied | Code::Unauthenticated => Self::Forbidden(message),
+            Code::Unauthenticated => Self::Unauthenticated(message),
+            Code::PermissionDenied => Self::Forbidden(message),
             Code::NotFound => Self::NotFound(message),
             Code::Unimplemented => Self::Unsupported,
             // This program always sets one, so the hub does not know the field. Released hubs say so only in words.
@@ -74,10 +90,11 @@ impl Error {
     fn page(&self) -> Option<&'static str> {
         Some(match self {
             Self::Unreachable { .. } => "docs/guides/networking.md",
-            Self::Unavailable(_) => "docs/guides/operating-the-hub.md#handle-failures",
+            Self::Unavailable(_) | Self::NoQuorum(_) => "docs/guides/operating-the-hub.md#handle-failures",
             Self::ConsoleUnreachable { .. } => "docs/guides/single-sign-on.md#serve-it-on-a-network",
             Self::TimedOut { .. } => "docs/troubleshooting.md#the-cli-or-the-hub-does-not-work",
-            Self::Forbidden(_) => "docs/guides/access.md",
+            Self::Unauthenticated(_) | Self::Forbidden(_) => "docs/guides/access.md",
+            Self::JobDenied(_) => "docs/guides/access.md#ci-without-a-stored-token",
             Self::Unsupported => "docs/upgrading.md#version-skew",
             Self::SpokeUnavailable(_) => "docs/guides/on-call.md#when-something-is-missing",
             Self::NotFound(_) | Self::Refused(_) => return None,
@@ -91,9 +108,10 @@ impl Error {
             Self::Refused(_) | Self::Unsupported => 1,
             Self::Unreachable { .. }
             | Self::Unavailable(_)
+            | Self::NoQuorum(_)
             | Self::ConsoleUnreachable { .. }
             | Self::TimedOut { .. } => 3,
-            Self::Forbidden(_) => 4,
+            Self::Unauthenticated(_) | Self::Forbidden(_) | Self::JobDenied(_) => 4,
             Self::NotFound(_) => 5,
             Self::SpokeUnavailable(_) => 8,
         })

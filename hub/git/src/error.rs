@@ -74,7 +74,7 @@ pub enum FetchError {
     /// The child exceeded its memory limit. The download was discarded.
     #[error(
         "fetching {url} needs more than {max} bytes of memory: look for a file that is very large when \
-             uncompressed, and remove it from the repository"
+             uncompressed, and remove it from the repository, or raise the hub's memory limit if it is nearly used up"
     )]
     TooMuchMemory { url: String, max: u64 },
     /// The server's response or its objects are invalid.

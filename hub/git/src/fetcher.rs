@@ -1,17 +1,19 @@
-//! The parent's side of a fetch: starts the child, enforces the timeout and parses the response.
+//! The parent's side of a fetch: starts the child, enforces the timeout and the memory budget, and parses the response.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
+use proto_os::budget::{Budget, POLL_INTERVAL, Reservation, anonymous_bytes};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::de::DeserializeOwned;
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::child::{CHILD_ARG, RESPONSE, WARNING};
 use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
@@ -38,6 +40,7 @@ pub struct Fetcher {
     private: Option<PathBuf>,
     app_tokens: AppTokens,
     rate_limits: RateLimits,
+    budget: Arc<Budget>,
 }
 
 impl Default for Fetcher {
@@ -63,6 +66,7 @@ impl Fetcher {
             private,
             app_tokens: AppTokens::default(),
             rate_limits: RateLimits::default(),
+            budget: Arc::default(),
         }
     }
 
@@ -92,6 +96,13 @@ impl Fetcher {
     #[must_use]
     pub fn memory_bytes_max(mut self, bytes: u64) -> Self {
         self.limits.memory_bytes_max = bytes;
+        self
+    }
+
+    /// Takes the children's memory from `budget`, because under cgroup v2 the kernel kills the whole container.
+    #[must_use]
+    pub fn budget(mut self, budget: Arc<Budget>) -> Self {
+        self.budget = budget;
         self
     }
 
@@ -169,17 +180,50 @@ impl Fetcher {
         app_token: Option<String>,
         update: Option<serde_json::Value>,
     ) -> Result<T, FetchError> {
-        let mut child = self.start(source, location)?;
         let private = self.private.as_deref().map(absolute).transpose()?;
-        let request = Request { source: source.clone(), limits: self.limits, private, app_token, update };
-        match timeout(self.deadline, exchange(&mut child.0, &request, location)).await {
-            Ok(response) => response,
-            Err(_) => {
-                // Wait, so that the child is gone before the next fetch starts.
-                child.kill();
-                let _ = child.0.wait().await;
-                Err(FetchError::TimedOut { url: request.source.url, secs: self.deadline.as_secs() })
+        let memory_bytes_max = self.limits.memory_bytes_max.min(self.budget.capacity());
+        let limits = Limits { memory_bytes_max, ..self.limits };
+        let request = Request { source: source.clone(), limits, private, app_token, update };
+        // A child whose reservation cannot grow starts again with its whole limit.
+        for bytes in [0, memory_bytes_max] {
+            let Ok(memory) = timeout(self.deadline, self.reserve(bytes)).await else { break };
+            if let Some(response) = Box::pin(self.run_within(memory, &request, location)).await? {
+                return Ok(response);
             }
+        }
+        Err(failed(source, "renderings and other fetches left it no memory in time; raise the hub's memory limit"))
+    }
+
+    async fn reserve(&self, bytes: u64) -> Reservation<'_> {
+        loop {
+            if let Some(memory) = self.budget.try_reserve(bytes) {
+                return memory;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// `None` if the child was stopped, because others hold the memory that it needs.
+    async fn run_within<T: DeserializeOwned>(
+        &self,
+        mut memory: Reservation<'_>,
+        request: &Request,
+        location: &Location,
+    ) -> Result<Option<T>, FetchError> {
+        let mut child = self.start(&request.source, location)?;
+        let pid = child.0.id().unwrap_or_default();
+        let is_late = tokio::select! {
+            biased;
+            response = exchange(&mut child.0, request, location) => return response.map(Some),
+            () = sleep(self.deadline) => true,
+            () = outgrown(&mut memory, pid, request.limits.memory_bytes_max) => false,
+        };
+        // Wait, so that the child is gone before the next fetch starts.
+        child.kill();
+        let _ = child.0.wait().await;
+        match is_late {
+            true => Err(FetchError::TimedOut { url: request.source.url.clone(), secs: self.deadline.as_secs() }),
+            false => Ok(None),
         }
     }
 
@@ -203,6 +247,17 @@ impl Fetcher {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         command.spawn().map(ProcessGroup).map_err(|error| failed(source, &format!("cannot start it: {error}")))
+    }
+}
+
+/// Grows the reservation with the child, and resolves when that fails. The child's watchdog enforces `limit_bytes`.
+async fn outgrown(memory: &mut Reservation<'_>, pid: u32, limit_bytes: u64) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let bytes = anonymous_bytes(pid);
+        if bytes > limits::FETCH_UNRESERVED_BYTES_MAX && !memory.cover(bytes, limit_bytes) {
+            return;
+        }
     }
 }
 

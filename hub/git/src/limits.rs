@@ -33,6 +33,8 @@ pub const FETCH_BYTES_MAX: u64 = 1 << 30;
 pub const FETCH_ADDRESS_BYTES_MAX: u64 = 12 << 30;
 /// Memory of a fetch process, excluding mapped packs.
 pub const FETCH_MEMORY_BYTES_MAX: u64 = 1 << 30;
+/// Memory that a fetch may use without a reservation, so that polls and hanging servers compete with no rendering.
+pub const FETCH_UNRESERVED_BYTES_MAX: u64 = 16 << 20;
 /// Largest fetched Git object, uncompressed.
 pub const FETCH_OBJECT_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Memory that the hub may use to unpack one Git object, including its delta bases.

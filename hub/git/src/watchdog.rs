@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use parking_lot::Mutex;
-use rustix::process::getpid;
+use proto_os::budget::anonymous_bytes;
 
 use crate::error::FetchError;
 use crate::source::{Fetched, Request};
@@ -32,7 +32,7 @@ impl PartialResult {
 
 /// Starts the watchdog. When a limit is reached it sends a response and exits the process.
 pub(crate) fn start(request: &Request) -> PartialResult {
-    // Under memory pressure the kernel should kill this process, not the hub.
+    // Where the kernel kills single processes, as under cgroup v1, it should kill this one and not the hub.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     let partial = PartialResult::default();
     let (watched, source, limits) = (partial.clone(), request.source.clone(), request.limits);
@@ -45,7 +45,7 @@ pub(crate) fn start(request: &Request) -> PartialResult {
             if mirror::bytes(&source.dir) > before.saturating_add(limits.fetch_bytes_max) {
                 break FetchError::TooLarge { url, max: limits.fetch_bytes_max };
             }
-            if memory_bytes() > limits.memory_bytes_max {
+            if anonymous_bytes("self") > limits.memory_bytes_max {
                 break FetchError::TooMuchMemory { url, max: limits.memory_bytes_max };
             }
             // Without a partial result, the parent enforces the timeout.
@@ -65,22 +65,15 @@ pub(crate) fn start(request: &Request) -> PartialResult {
     partial
 }
 
-/// This process's anonymous memory. Mapped packs do not count, because the kernel can reclaim them.
-fn memory_bytes() -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", getpid().as_raw_nonzero())).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap_or_default();
-    line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).map_or(0, |kib| kib.saturating_mul(1024))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn measures_anonymous_memory() {
-        let before = memory_bytes();
+        let before = anonymous_bytes("self");
         let buffer = vec![1_u8; 64 << 20];
-        let after = memory_bytes();
+        let after = anonymous_bytes("self");
         assert!(before > 0 && after > before + (48 << 20), "{before} {after} {}", buffer.len());
     }
 }

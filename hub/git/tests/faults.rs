@@ -314,3 +314,29 @@ async fn an_oversized_mirror_is_rebuilt() {
     assert!(fetch(&fixture.mirror.source).await.unwrap().unchanged);
     assert_eq!(repositories(&fixture.mirror), ["mirror.git"]);
 }
+
+#[tokio::test]
+async fn only_a_large_fetch_waits_for_the_memory_budget() {
+    let repo = Repo::new();
+    repo.commit("a.yaml", "one");
+    let mirror = Mirror::main(&repo);
+    let budget = std::sync::Arc::new(proto_os::budget::Budget::new(Some(1)));
+    let rendering = budget.try_reserve(budget.capacity()).unwrap();
+    let run = async |script: &str| {
+        let fetcher = hub_git::Fetcher::new("/bin/sh", ["-c", script]).deadline(Duration::from_secs(60));
+        fetcher.budget(std::sync::Arc::clone(&budget)).fetch(&mirror.source).await.unwrap_err().to_string()
+    };
+    assert!(run("sleep 0.1; echo small one >&2").await.contains("small one"));
+
+    let large = r"[ -e pid ] && { ls released >&2; exit; }; echo $$ >pid; x=$(head -c 40000000 /dev/zero | tr '\0' a); sleep 99; :";
+    let release = async {
+        let is_gone = |pid: String| !std::path::Path::new("/proc").join(pid.trim()).exists();
+        while !std::fs::read_to_string(mirror.source.dir.join("pid")).is_ok_and(is_gone) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        std::fs::write(mirror.source.dir.join("released"), "").unwrap();
+        drop(rendering);
+    };
+    let (second_run, ()) = tokio::join!(run(large), release);
+    assert!(second_run.contains("(exit status: 0): released"), "{second_run}");
+}

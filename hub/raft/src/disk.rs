@@ -147,11 +147,24 @@ impl Disk {
         if !path.exists() {
             return Err(OpenError::NotInitialised { dir: dir.to_owned() });
         }
+        hub_store::catch_damage(|| Self::open_file(path.clone()))
+            .map_err(|damage| DiskError::database(&path, damage))?
+    }
+
+    fn open_file(path: PathBuf) -> Result<Arc<Self>, OpenError> {
         let database = builder().open(&path).map_err(|error| match error {
             redb::DatabaseError::DatabaseAlreadyOpen => OpenError::InUse { path: path.clone() },
             other => DiskError::database(&path, other).into(),
         })?;
-        Ok(Arc::new(Self::with(path, database)?))
+        let disk = Self::with(path, database)?;
+        // Finds damage in the pages that recovery reads first.
+        disk.bounds()?;
+        Ok(Arc::new(disk))
+    }
+
+    /// Names the file if `read` meets a damaged page.
+    pub(crate) fn checked<T>(&self, read: impl FnOnce(&Self) -> Result<T, DiskError>) -> Result<T, DiskError> {
+        hub_store::catch_damage(|| read(self)).map_err(|damage| self.failed(damage))?
     }
 
     pub(crate) fn with(path: PathBuf, database: Database) -> Result<Self, DiskError> {

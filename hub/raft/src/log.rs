@@ -43,7 +43,7 @@ impl Reader {
         read: impl FnOnce(&Disk) -> Result<T, DiskError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let disk = Arc::clone(&self.disk);
-        let result = spawn_blocking(move || read(&disk)).await;
+        let result = spawn_blocking(move || disk.checked(read)).await;
         result
             .map_err(|e| StorageIOError::read_logs(AnyError::new(&e)))?
             .map_err(|e| StorageIOError::read_logs(AnyError::new(&e)).into())

@@ -46,6 +46,12 @@ pub enum StoreError {
     Corrupt { digest: Digest, path: PathBuf, reason: &'static str },
 }
 
+/// Reports a panic as corruption. redb trusts the pages of a file that was closed cleanly, and panics at a damaged one.
+pub fn catch_damage<T>(access: impl FnOnce() -> T) -> Result<T, redb::Error> {
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(access));
+    result.map_err(|_| redb::Error::Corrupted("a page cannot be decoded".into()))
+}
+
 /// Whether a database file is corrupt or truncated, so that a retry cannot help.
 #[must_use]
 pub fn is_damaged(error: &redb::Error) -> bool {

@@ -12,7 +12,7 @@ mod key;
 mod record;
 mod store;
 
-pub use error::{KeyError, StoreError, is_damaged};
+pub use error::{KeyError, StoreError, catch_damage, is_damaged};
 pub use file::open_or_create;
 pub use key::{SealError, SealingKey};
 pub use record::Kind;

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use proto_model::{Digest, limits};
 use redb::{Database, DatabaseError, ReadableDatabase, TableDefinition};
 
-use crate::error::{StoreError, is_damaged};
+use crate::error::{StoreError, catch_damage, is_damaged};
 use crate::key::SealingKey;
 use crate::record::{self, Kind, VERSION};
 
@@ -214,7 +214,8 @@ impl Shared {
     /// Runs a read. redb fails permanently after one I/O error, so the database is then reopened and the read retried
     /// once.
     fn read<T>(&self, read: impl Fn(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
-        let first = self.database.read().as_ref().map(&read);
+        let read = |database: &Database| catch_damage(|| read(database))?;
+        let first = self.database.read().as_ref().map(read);
         match first {
             Some(Ok(value)) => return Ok(value),
             Some(Err(error)) if !is_permanent(&error) => return Err(self.read_error(error)),
@@ -234,7 +235,7 @@ impl Shared {
         let result = {
             let guard = self.database.read();
             let database = guard.as_ref().ok_or_else(|| self.read_error(redb::Error::DatabaseClosed))?;
-            commit(database, change)
+            catch_damage(|| commit(database, change)).map_err(|damage| self.read_error(damage))?
         };
         result.map_err(|error| {
             if let Err(error) = self.reopen() {
@@ -248,7 +249,8 @@ impl Shared {
         let mut database = self.database.write();
         // Drop the old handle first, because it holds the file lock.
         *database = None;
-        let opened = (self.opener)().map_err(|error| match error {
+        let opened = catch_damage(&self.opener).map_err(|damage| self.read_error(damage))?;
+        let opened = opened.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => StoreError::InUse { path: self.path.clone() },
             other => self.read_error(other.into()),
         })?;

@@ -116,6 +116,8 @@ pub struct Connection {
     pub nack: Option<Nack>,
     /// Whether the spoke is too old to honour suspensions set at the hub.
     pub ignores_suspensions: bool,
+    /// Why the spoke could not renew its Lease, which makes it disconnect; empty if it has reported nothing.
+    pub cluster_error: String,
 }
 
 /// A spoke's rejection of a delta.
@@ -138,6 +140,7 @@ impl Connection {
     pub fn has_same_state(&self, other: &Self) -> bool {
         (self.connected, &self.version, &self.nack, self.ignores_suspensions)
             == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
+            && self.cluster_error == other.cluster_error
             && (self.connected || self.seen_unix_millis == other.seen_unix_millis)
     }
 }

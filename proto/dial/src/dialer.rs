@@ -1,6 +1,8 @@
 //! Opens gRPC channels to one address of a hub, directly or through a proxy.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Uri;
@@ -21,13 +23,15 @@ type Connecting = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<Transport
 
 #[derive(Clone)]
 pub struct Dialer {
-    address: String,
+    pub(crate) address: String,
     tls: Tls,
     timeout: Duration,
-    handshake_timeout: Duration,
+    pub(crate) handshake_timeout: Duration,
     proxy: Proxy,
     on_bypass: fn(&Error),
     websocket_ca: Option<String>,
+    /// Set once a server has accepted the TCP connection.
+    pub(crate) is_accepted: Arc<AtomicBool>,
 }
 
 impl Dialer {
@@ -37,7 +41,16 @@ impl Dialer {
         let address = address.to_owned();
         let websocket_ca = std::env::var(websocket::WEBSOCKET_CA_VAR).ok().filter(|value| !value.trim().is_empty());
         let (proxy, on_bypass) = (Proxy::default(), |_: &Error| {});
-        Self { address, tls, timeout, handshake_timeout: timeout, proxy, on_bypass, websocket_ca }
+        Self {
+            address,
+            tls,
+            timeout,
+            handshake_timeout: timeout,
+            proxy,
+            on_bypass,
+            websocket_ca,
+            is_accepted: Arc::default(),
+        }
     }
 
     /// Replaces the value of [`WEBSOCKET_CA_VAR`](crate::WEBSOCKET_CA_VAR).
@@ -136,6 +149,7 @@ impl Dialer {
     }
 
     async fn handshake(&self, address: &Address, socket: TcpStream) -> Result<TlsStream<Transport>, Error> {
+        self.is_accepted.store(true, Ordering::Relaxed);
         let limit = self.handshake_timeout;
         let transport: Transport = match self.is_websocket() {
             true => Box::new(Box::pin(websocket::open(address, socket, self.websocket_ca.clone(), limit)).await?),

@@ -8,6 +8,7 @@ mod address;
 mod dialer;
 mod error;
 mod proxy;
+mod race;
 mod tcp;
 mod tls;
 pub mod tunnel;
@@ -16,6 +17,7 @@ mod websocket;
 pub use dialer::Dialer;
 pub use error::{Error, Step};
 pub use proxy::{Proxy, ProxyServer};
+pub use race::{Race, race};
 pub use tls::{Identity, Tls, Trust};
 pub use websocket::WEBSOCKET_CA_VAR;
 

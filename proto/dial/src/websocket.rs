@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_tungstenite::tungstenite;
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder};
 
 use crate::address::Address;
 use crate::error::{Error, Step, timed_out};
@@ -24,6 +24,9 @@ use crate::tunnel::{self, Tunnel};
 
 /// The variable with the CAs of the outer connection, which replace the system's: a PEM file, or its content.
 pub const WEBSOCKET_CA_VAR: &str = "DROVER_WEBSOCKET_CA";
+
+/// Web application firewalls refuse a request without one.
+const USER_AGENT: &str = concat!("drover/", env!("CARGO_PKG_VERSION"));
 
 const CHECK_CA: &str = "set DROVER_WEBSOCKET_CA to a PEM file with the CA of the load balancer, or of the proxy that \
                         inspects TLS; it is not the hub's own CA";
@@ -56,7 +59,9 @@ pub(crate) async fn open(
     // Some routers do not match a Host header that has the default port.
     let authority = address.to_string();
     let url = format!("wss://{}{}", authority.strip_suffix(":443").unwrap_or(&authority), tunnel::PATH);
-    match timeout(limit, tokio_tungstenite::client_async_with_config(url, stream, Some(tunnel::config()))).await {
+    let url = url.parse::<http::Uri>().map_err(|error| refused(error.to_string(), CHECK_NAME))?;
+    let request = ClientRequestBuilder::new(url).with_header("User-Agent", USER_AGENT);
+    match timeout(limit, tokio_tungstenite::client_async_with_config(request, stream, Some(tunnel::config()))).await {
         Ok(Ok((socket, _))) => Ok(Tunnel::new(socket)),
         Ok(Err(tungstenite::Error::Http(response))) => {
             Err(refused(format!("the server answered {}", response.status()), upgrade_hint(response.status())))

@@ -187,6 +187,8 @@ pub enum ToHub {
     Holding(BTreeMap<String, HeldEntry>),
     Recount(Recount),
     Strays(Strays),
+    /// Why the spoke cannot renew its Lease; empty once it can again. Sent only to a hub that asks for it.
+    ClusterError(String),
     /// The parts that the spoke kept from an interrupted delta.
     Resume(ReceivedVariants),
     /// The variants and bodies that the spoke still needs to complete the current delta.

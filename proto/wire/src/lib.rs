@@ -35,6 +35,9 @@ pub const WANTS_PROFILE: &str = "drover-wants-profile";
 /// Like [`WANTS_PROFILE`], for `SpokeMessage.strays`.
 pub const WANTS_STRAYS: &str = "drover-wants-strays";
 
+/// Like [`WANTS_PROFILE`], for `SpokeMessage.cluster_error`.
+pub const WANTS_CLUSTER_ERROR: &str = "drover-wants-cluster-error";
+
 /// The value of [`CURRENT_CA`].
 #[must_use]
 pub fn current_ca(metadata: &tonic::metadata::MetadataMap) -> Option<proto_model::Digest> {

@@ -26,6 +26,9 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
             let nack = msg::Nack { generation: *generation, message: report::truncate_message(message) };
             return single("nack", Kind::Nack(nack));
         }
+        ToHub::ClusterError(message) => {
+            return single("cluster_error", Kind::ClusterError(report::abridge_message(message)));
+        }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
         ToHub::Recount(recount) => (Blob::Recount, msg::Recount::from(recount).encode_to_vec().into()),
         ToHub::Strays(strays) => (Blob::Strays, msg::Strays::from(strays).encode_to_vec().into()),
@@ -81,7 +84,7 @@ impl Reader {
             Kind::Renew(chunk) => (Blob::Renew, chunk),
             Kind::Answer(chunk) => (Blob::Answer, chunk),
             Kind::ObjectList(chunk) => (Blob::ObjectList, chunk),
-            single @ (Kind::Hello(_) | Kind::Ack(_) | Kind::Nack(_)) => {
+            single @ (Kind::Hello(_) | Kind::Ack(_) | Kind::Nack(_) | Kind::ClusterError(_)) => {
                 self.assembler.expect_idle()?;
                 return read_single(single).map(Some);
             }
@@ -156,6 +159,10 @@ fn read_single(kind: Kind) -> Result<ToHub, WireError> {
         Kind::Nack(nack) => {
             at_most("nack.message", nack.message.len(), limits::PROBLEM_BYTES_MAX)?;
             ToHub::Nack { generation: nack.generation, message: nack.message }
+        }
+        Kind::ClusterError(message) => {
+            at_most("cluster_error", message.len(), limits::PROBLEM_BYTES_MAX)?;
+            ToHub::ClusterError(message)
         }
         _ => return Err(WireError::UnknownField("spoke message")),
     })

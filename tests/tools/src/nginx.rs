@@ -38,13 +38,15 @@ impl Nginx {
     }
 
     /// Balances WebSockets over `backends` (`HOST:PORT`) on a port that the hubs already advertise. Its certificate is also
-    /// valid for `hub.test` and `stripped.test`; requests for the latter lose their upgrade headers.
+    /// valid for `hub.test` and `stripped.test`; requests for the latter lose their upgrade headers. Like a web application
+    /// firewall, it refuses a request without a `User-Agent`.
     pub fn for_websockets(port: u16, backends: &[String]) -> Result<Self> {
         let servers: String = backends.iter().flat_map(|backend| ["server ", backend, " max_fails=0; "]).collect();
         let http = format!(
             "upstream hubs {{ {servers}}}\n  map $host $upgrade {{ default $http_upgrade; stripped.test ''; }}"
         );
-        let server = "location / {\n      proxy_pass http://hubs;\n      proxy_http_version 1.1;\n      \
+        let server = "if ($http_user_agent = '') { return 403; }\n    \
+                      location / {\n      proxy_pass http://hubs;\n      proxy_http_version 1.1;\n      \
                       proxy_set_header Upgrade $upgrade;\n      proxy_set_header Connection upgrade;\n    }";
         Self::start(Some(port), &http, server)
     }

@@ -43,7 +43,7 @@ pub struct Arguments {
     #[arg(long)]
     exit_code: bool,
     /// Plan for the hub's clusters, and dry-run the changed objects on one cluster per rendering. Needs the role
-    /// operator and spokes with `--ask plan`. Exits 1 if an object is rejected, and 8 if nothing could be checked
+    /// planner and spokes with `--ask plan`. Exits 1 if an object is rejected, and 8 if nothing could be checked
     #[arg(long)]
     live: bool,
     #[command(flatten)]

@@ -17,6 +17,18 @@ use crate::output::{self, Output};
 /// Further clusters with the same change are only counted.
 const CLUSTERS_SHOWN: usize = 5;
 
+/// The only list of what a restore forgets. The manual quotes it.
+const FORGOTTEN: &str = "\
+Soaks start again. The hub has forgotten these, if they happened after the backup:
+  revocations of operators, users, tokens and clusters: repeat them now
+  aborts, pauses, `drover freeze` and removals of clusters: repeat them before you resume
+  suspensions: the resume ends them, so repeat them right after it
+  pins, approvals and all other rollout commands: repeat them after you resume
+  new API tokens and join tokens: create them again
+  clusters that joined or were replaced: join them again with a new token
+  a CA rotation: see docs/guides/rotating-the-ca.md
+  entries of the audit log";
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Only list the deployments that differ from Git
@@ -81,6 +93,16 @@ fn describe_changes(status: &FleetStatus) -> String {
         };
         let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
     }
-    text + "Soaks start again. Revocations, pins, aborts, pauses, freezes, suspensions and approvals since \
-            the backup are lost; earlier ones still apply."
+    text + FORGOTTEN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guide_quotes_the_list_that_is_printed() {
+        assert!(describe_changes(&FleetStatus::default()).ends_with(FORGOTTEN));
+        assert!(include_str!("../../../../docs/guides/disaster-recovery.md").contains(FORGOTTEN));
+    }
 }

@@ -216,3 +216,20 @@ fn a_workload_without_exact_conditions_grants_nothing() {
         assert!(parsed.catalog.role_bindings.is_empty() && !parsed.defects.is_empty(), "{fields}");
     }
 }
+
+#[test]
+fn a_workload_needs_a_claim_that_may_name_its_owner() {
+    for (claims, is_valid, has_note) in [
+        ("deployment_tier: production, ref_protected: 'true'", false, false),
+        ("project_visibility: private, run_attempt: '1', runner_id: '7'", false, false),
+        ("job_workflow_ref: acme/ci, actor: ann, repo_property_team: shop", false, false),
+        ("namespace_id: '7', tenant: acme", true, false),
+        ("tenant: acme, ref: main", true, true),
+        ("pipeline_id: 0184990a-4782", true, true),
+    ] {
+        let fields = format!("issuer: 'https://ci.example', audience: a, claims: {{{claims}}}");
+        let parsed = parse(&workload_binding("ci", "admin", &fields), None, None);
+        assert_eq!(parsed.catalog.role_bindings.len(), usize::from(is_valid), "{claims}");
+        assert_eq!(parsed.defects.iter().any(|defect| defect.note), has_note, "{claims}");
+    }
+}

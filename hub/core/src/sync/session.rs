@@ -91,6 +91,7 @@ pub enum SessionEvent {
     ResyncComplete,
     Report(Report),
     Strays(proto_model::delta::Strays),
+    ClusterError(String),
     Fields(proto_model::live_fields::FieldReport),
     Profile(Box<proto_model::profile::Profile>),
     /// A certificate signing request, PEM.
@@ -302,6 +303,7 @@ impl Session {
             ToHub::Ack { generation, root } => self.acked(generation, root),
             ToHub::Nack { generation, message } => self.nacked(generation, message),
             ToHub::Report(report) => Some(SessionEvent::Report(report)),
+            ToHub::ClusterError(message) => Some(SessionEvent::ClusterError(message)),
             ToHub::Strays(strays) => Some(SessionEvent::Strays(strays)),
             ToHub::Fields(report) => Some(SessionEvent::Fields(report)),
             ToHub::Profile(profile) => Some(SessionEvent::Profile(profile)),

@@ -40,6 +40,7 @@ mod source_spec;
 pub mod spec;
 mod stages;
 mod validate;
+mod workload_claims;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,12 +2,11 @@
 //!
 //! Each run re-executes this binary as a child ([`child`]), which drops file and network access ([`sandbox`]) before it
 //! executes the program. The parent enforces the limits on time, memory and output ([`run`]), and shares the
-//! container's memory between runs ([`budget`]).
+//! container's memory between runs ([`Budget`]).
 //!
 //! **Invariant:** on Linux, a program can read only its work directory, its own executable and the system libraries.
 //! Other systems run only the CLI, and have no sandbox.
 
-mod budget;
 mod child;
 mod pull;
 mod run;
@@ -27,6 +26,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use proto_model::Digest;
+use proto_os::budget::Budget;
 
 pub use child::{CHILD_ARG, child_main};
 pub(crate) use run::Failure;
@@ -35,7 +35,6 @@ pub(crate) use work_dir::WorkDir;
 
 use crate::decryption::Decryption;
 use crate::limits;
-use budget::Budget;
 use child::{Enforced, NetworkAccess, Request};
 use run::{Job, Secret, run};
 use scratch::Scratch;
@@ -82,7 +81,7 @@ pub struct Options {
 #[derive(Debug, Default)]
 pub struct Programs {
     options: Options,
-    budget: Budget,
+    budget: Arc<Budget>,
     scratch: Mutex<Option<Arc<Scratch>>>,
     helm: Mutex<Option<Executable>>,
     kustomize: Mutex<Option<Executable>>,
@@ -184,7 +183,12 @@ impl Programs {
     /// Does no I/O; programs are located on first use.
     #[must_use]
     pub fn new(options: Options) -> Self {
-        Self { budget: Budget::new(options.container_bytes), options, ..Self::default() }
+        Self { budget: Arc::new(Budget::new(options.container_bytes)), options, ..Self::default() }
+    }
+
+    /// For other child processes in the same container.
+    pub fn budget(&self) -> Arc<Budget> {
+        Arc::clone(&self.budget)
     }
 
     /// The number of runs of `helm template` since the last call.

@@ -8,10 +8,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use proto_os::budget::{Budget, Reservation, START_BYTES};
 use rustix::process::{Pid, Signal, kill_process_group};
 use zeroize::Zeroizing;
 
-use super::budget::{Budget, Reservation, START_BYTES};
 use super::child::{CHILD_ARG, Request};
 use super::spawn::spawn;
 use crate::limits;

@@ -50,6 +50,7 @@ impl SyncService {
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         response.headers_mut().insert(proto_wire::WANTS_PROFILE, HeaderValue::from_static("1"));
         response.headers_mut().insert(proto_wire::WANTS_STRAYS, HeaderValue::from_static("1"));
+        response.headers_mut().insert(proto_wire::WANTS_CLUSTER_ERROR, HeaderValue::from_static("1"));
         Ok(response)
     }
 }

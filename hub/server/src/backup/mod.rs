@@ -67,7 +67,7 @@ pub enum Error {
     Store(#[from] hub_store::StoreError),
     #[error("the replica in {} has an empty log; recover from another replica, or restore a backup", .0.display())]
     Empty(PathBuf),
-    #[error("incomplete or corrupt backup: {0}; take a new backup")]
+    #[error("incomplete or corrupt backup: {0}; copy the file again, or restore an earlier backup")]
     Corrupt(String),
     #[error("the backup is encrypted with age; pass a recipient's private key with --age-key-file FILE")]
     NoKey,

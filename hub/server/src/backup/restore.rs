@@ -16,7 +16,7 @@ use crate::runtime::unix_millis;
 use crate::storage::{DataDir, gc};
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
-/// leaves the init marker behind. Blocks.
+/// leaves the init marker behind, and a failed one an empty directory. Blocks.
 pub fn restore(
     dir: &DataDir,
     advertise: &[String],
@@ -24,6 +24,33 @@ pub fn restore(
     backup: impl Read,
 ) -> Result<RestoreSummary, Error> {
     identity::begin(dir, advertise)?;
+    let restored = fill(dir, advertise, context, backup);
+    if restored.is_err() && !dir.hub_file().exists() {
+        // If this fails too, the marker stays, and the next attempt says what to do.
+        let _ = empty(dir);
+    }
+    restored
+}
+
+/// `begin` accepts only an empty directory, so all its content is from this run. The directory may be a mount point.
+fn empty(dir: &DataDir) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(dir.root())? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            std::fs::remove_dir_all(entry.path())?;
+        } else if entry.path() != dir.init_marker() {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    std::fs::remove_file(dir.init_marker())
+}
+
+fn fill(
+    dir: &DataDir,
+    advertise: &[String],
+    context: Option<&Path>,
+    backup: impl Read,
+) -> Result<RestoreSummary, Error> {
     let sealing = SealingKey::create(&dir.sealing_key()).map_err(identity::Error::from)?;
     let store_key = SealingKey::load(&dir.sealing_key()).map_err(identity::Error::from)?;
     let store = Store::open(&dir.bodies(), store_key)?;

@@ -273,3 +273,12 @@ fn truncated_file_names_its_cause_once_and_the_remedy() {
         );
     }
 }
+
+#[test]
+fn a_panic_of_the_database_names_the_file_and_the_remedy() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = SealingKey::create(&dir.path().join("key")).unwrap();
+    let opener = || std::panic::resume_unwind(Box::new("a damaged page"));
+    let error = Store::open_with(FILE.into(), key, Box::new(opener)).unwrap_err().to_string();
+    assert!(error.starts_with("bodies.redb is damaged") && error.contains("move the file away"), "{error}");
+}

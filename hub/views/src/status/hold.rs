@@ -216,6 +216,13 @@ pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> 
             );
             return Some(hold(HoldKind::Offline, since, message));
         }
+        if let Some(error) = connection.map(|one| &one.cluster_error).filter(|error| !error.is_empty()) {
+            return Some(hold(
+                HoldKind::Offline,
+                since,
+                format!("the spoke is not connected; it last reported: {error}"),
+            ));
+        }
         return Some(hold(HoldKind::Offline, since, "the spoke is not connected"));
     }
     None

@@ -50,12 +50,43 @@ pub struct IssuerAccess {
 
 /// The keys of each issuer that has been asked for.
 #[derive(Default)]
-pub struct Issuers(Mutex<HashMap<String, Arc<Mutex<Option<Fetched>>>>>);
+pub struct Issuers(Mutex<HashMap<String, Arc<Mutex<KeyCache>>>>);
 
-struct Fetched {
-    at: Instant,
-    /// `None` if the request failed.
-    keys: Option<CoreJsonWebKeySet>,
+#[derive(Default)]
+struct KeyCache {
+    keys: CoreJsonWebKeySet,
+    fetched_at: Option<Instant>,
+    /// Set if the last request failed. That neither discards the keys nor prolongs their use.
+    failed_at: Option<Instant>,
+}
+
+impl KeyCache {
+    /// `None` without recent keys.
+    fn check(&self, token: &IdToken, issuer: &str) -> Option<Result<(), ClaimsVerificationError>> {
+        is_within(self.fetched_at, limits::ISSUER_KEYS_SECS).then(|| check_signature(token, issuer, self.keys.clone()))
+    }
+
+    async fn refresh(&mut self, issuer: &str, access: impl Future<Output = anyhow::Result<IssuerAccess>>) {
+        if is_within(self.failed_at.or(self.fetched_at), limits::OIDC_DISCOVERY_SECS) {
+            return;
+        }
+        match fetch_keys(issuer, access).await {
+            Ok(keys) => *self = Self { keys, fetched_at: Some(Instant::now()), failed_at: None },
+            Err(error) => {
+                warn!(issuer, "cannot get the issuer's keys: {}", printable::line(&format!("{error:#}")));
+                self.failed_at = Some(Instant::now());
+            }
+        }
+    }
+}
+
+fn is_within(since: Option<Instant>, secs: u64) -> bool {
+    since.is_some_and(|at| at.elapsed() < Duration::from_secs(secs))
+}
+
+/// A JWT's time may have a fraction, which is dropped. `None` if it is no number.
+fn unix_secs(time: &Json) -> Option<u64> {
+    Some(Duration::try_from_secs_f64(time.as_f64()?.max(0.0)).unwrap_or(Duration::MAX).as_secs())
 }
 
 #[derive(Deserialize)]
@@ -92,33 +123,27 @@ impl Issuers {
         let parsed: IdToken = token.parse().map_err(|_| malformed())?;
         let entry = Arc::clone(self.0.lock().await.entry(issuer.to_owned()).or_default());
         // Locked during a fetch, so that anonymous callers cannot multiply the requests to the issuer.
-        let mut fetched = entry.lock().await;
-        let is_within = |fetched: &Fetched, secs| fetched.at.elapsed() < Duration::from_secs(secs);
-        let check = |fetched: &Fetched| fetched.keys.clone().map(|keys| check_signature(&parsed, issuer, keys));
-        let mut result = fetched.as_ref().filter(|last| is_within(last, limits::ISSUER_KEYS_SECS)).and_then(check);
+        let mut cache = entry.lock().await;
+        let mut result = cache.check(&parsed, issuer);
         // The issuer may have a new key.
-        let needs_keys = matches!(result, None | Some(Err(ClaimsVerificationError::SignatureVerification(_))));
-        if needs_keys && !fetched.as_ref().is_some_and(|last| is_within(last, limits::OIDC_DISCOVERY_SECS)) {
-            let keys = fetch_keys(issuer, access).await;
-            let keys = keys.inspect_err(|error| {
-                warn!(issuer, "cannot get the issuer's keys: {}", printable::line(&format!("{error:#}")))
-            });
-            result = check(fetched.insert(Fetched { at: Instant::now(), keys: keys.ok() }));
+        if matches!(result, None | Some(Err(ClaimsVerificationError::SignatureVerification(_)))) {
+            cache.refresh(issuer, access).await;
+            result = cache.check(&parsed, issuer).filter(|_| cache.failed_at.is_none());
         }
         let claims = unverified_claims(token)?;
-        let time = |name: &str| utc(claims[name].as_u64().unwrap_or_default().saturating_mul(1_000));
+        let time = |name: &str| utc(unix_secs(&claims[name]).unwrap_or_default().saturating_mul(1_000));
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let start = if claims["nbf"].is_null() { Some(0) } else { unix_secs(&claims["nbf"]) };
+        let start = start.ok_or_else(|| {
+            TokenError::Invalid("the ID token's claim `nbf` is not a number; correct it at the issuer".into())
+        })?;
         Err(match result {
-            Some(Ok(()))
-                if claims["nbf"].as_u64().is_none_or(|start| start <= now + limits::ID_TOKEN_CLOCK_SKEW_SECS) =>
-            {
-                return Ok(claims);
-            }
+            Some(Ok(())) if start <= now + limits::ID_TOKEN_CLOCK_SKEW_SECS => return Ok(claims),
             Some(Ok(())) => {
                 TokenError::Invalid(format!("the ID token is not valid before {}; check the clocks", time("nbf")))
             }
             Some(Err(ClaimsVerificationError::Expired(_))) => TokenError::Invalid(format!(
-                "the ID token expired on {}; request a new one for each command",
+                "the ID token expired on {}; request a new one for each command, which lasts as long as the command",
                 time("exp")
             )),
             Some(Err(_)) => TokenError::Invalid(format!(

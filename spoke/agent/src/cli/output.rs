@@ -89,7 +89,12 @@ fn hub(status: &Status) -> String {
     let since = hub.since_unix_millis.map_or_else(String::new, |at| {
         format!(" for {} (since {})", format_duration(status.now_unix_millis.saturating_sub(at) / 1_000), utc(at))
     });
-    let state = if hub.is_attached { "connected" } else { "UNREACHABLE" };
+    let state = match hub.is_attached {
+        true => "connected",
+        false if status.idle_because.is_empty() => "UNREACHABLE",
+        // A spoke that cannot use its cluster opens no session, although the hub may be up.
+        false => "not connected",
+    };
     let reason = if hub.trouble.is_empty() { String::new() } else { format!(": {}", line(&hub.trouble)) };
     format!("{id}, {state}{since}{reason}")
 }
@@ -325,5 +330,11 @@ mod tests {
              and 2 more\n"
         );
         assert_eq!(explained(&[]), "No problems found.\n");
+    }
+
+    #[test]
+    fn idle_spoke_does_not_blame_the_hub() {
+        let text = status(&Status { idle_because: "Unauthorized".into(), ..disconnected() });
+        assert!(text.contains("h, not connected for 2h"), "{text}");
     }
 }

@@ -44,8 +44,17 @@ impl Addresses {
         next
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.known.iter().collect::<std::collections::BTreeSet<_>>().len()
+    /// All addresses, in the order in which [`Self::next`] would return them.
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = &String> {
+        self.preferred.iter().chain(&self.known)
+    }
+
+    /// Puts `address` last. Otherwise a replica that accepts connections but serves none could win every attempt.
+    pub(crate) fn move_past(&mut self, address: &str) {
+        self.preferred.retain(|one| one != address);
+        if let Some(at) = self.known.iter().position(|one| one == address) {
+            self.known.rotate_left(at + 1);
+        }
     }
 
     /// Keeps using `address`, because the connection to it worked.
@@ -105,5 +114,13 @@ mod tests {
         addresses.stay("a:1");
         addresses.redirect(vec![], "a:1");
         assert_eq!(addresses.next(), "b:1");
+    }
+
+    #[test]
+    fn address_that_was_used_comes_last() {
+        let mut addresses = Addresses::new(&["a:1".into(), "b:1".into(), "c:1".into()], 0.0);
+        addresses.redirect(vec!["b:1".into()], "a:1");
+        addresses.move_past("b:1");
+        assert_eq!(Vec::from_iter(addresses.upcoming()), ["c:1", "a:1", "b:1"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Opens gRPC channels to a hub replica: HTTP/2 over TLS, with small flow-control windows and keepalive pings.
 
+use std::collections::BTreeSet;
 use std::error::Error as StdError;
 use std::time::Duration;
 
@@ -22,10 +23,43 @@ pub fn configure_channel(endpoint: Endpoint) -> Endpoint {
         .keep_alive_while_idle(true)
 }
 
-pub(crate) async fn connect(address: &str, tls: Tls) -> Result<Channel, proto_dial::Error> {
-    let dialer = Dialer::new(address, tls, Duration::from_secs(limits::CONNECT_SECS_MAX));
-    let on_bypass = |error: &proto_dial::Error| warn!("connected to the hub without the proxy: {error}");
-    Box::pin(dialer.with_proxy(Proxy::from_env(), on_bypass).connect(configure_channel)).await
+/// The addresses of one attempt to reach the hub, which may need several connections.
+#[derive(Debug)]
+pub(crate) struct Candidates {
+    /// The address that the last result is about. The next connection prefers it.
+    pub(super) current: String,
+    others: Vec<String>,
+    /// The other addresses that failed during the last connection.
+    pub(super) failures: Vec<(String, proto_dial::Error)>,
+}
+
+impl Candidates {
+    pub(super) fn new(current: String, fallbacks: impl IntoIterator<Item = String>) -> Self {
+        let mut seen = BTreeSet::from([current.clone()]);
+        let others = fallbacks.into_iter().filter(|address| seen.insert(address.clone())).collect();
+        Self { current, others, failures: Vec::new() }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        1 + self.others.len()
+    }
+
+    /// Connects to whichever address answers first.
+    pub(super) async fn connect(&mut self, tls: Tls) -> Result<Channel, proto_dial::Error> {
+        let on_bypass = |error: &proto_dial::Error| warn!("connected to the hub without the proxy: {error}");
+        let timeout = Duration::from_secs(limits::CONNECT_SECS_MAX);
+        let dialer =
+            |address: &String| Dialer::new(address, tls.clone(), timeout).with_proxy(Proxy::from_env(), on_bypass);
+        let dialers = std::iter::once(&self.current).chain(&self.others).map(dialer).collect();
+        let race = Box::pin(proto_dial::race(dialers, configure_channel)).await;
+        self.failures = race.failures;
+        // Without a winner every address has failed, and `current` is listed first.
+        let (winner, channel) = race.winner.ok_or_else(|| self.failures.remove(0).1)?;
+        if let Some(other) = self.others.iter_mut().find(|other| **other == winner) {
+            std::mem::swap(other, &mut self.current);
+        }
+        Ok(channel)
+    }
 }
 
 /// Formats an error and all its causes on one line.

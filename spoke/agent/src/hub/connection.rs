@@ -77,6 +77,10 @@ impl HubConnection {
         &self.last_error
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.outbox.is_some()
+    }
+
     /// The number of connections after the first.
     pub(crate) fn reconnects(&self) -> u64 {
         self.connections.saturating_sub(1)

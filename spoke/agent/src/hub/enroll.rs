@@ -1,5 +1,7 @@
 //! Client of the hub's Enroll service: joins with a token and renews an expired certificate.
 
+use std::time::Duration;
+
 use proto_dial::Tls;
 use proto_model::token::JoinToken;
 use proto_model::{Digest, limits};
@@ -8,7 +10,7 @@ use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::hub::channel::connect;
+use crate::hub::channel::Candidates;
 use crate::hub::tls;
 use crate::identity::roots;
 use crate::identity::state_dir::DirError;
@@ -21,6 +23,8 @@ pub(crate) enum EnrollError {
     Connect(#[from] proto_dial::Error),
     #[error("the hub rejected enrollment: {}", .0.message())]
     Refused(Status),
+    #[error("timed out waiting for the hub to issue a certificate")]
+    TimedOut,
     #[error("invalid enrollment response from the hub: {0}")]
     InvalidResponse(&'static str),
     #[error("cannot use the stored certificates: {0}")]
@@ -31,15 +35,15 @@ pub(crate) enum EnrollError {
 
 /// Exchanges the token for a certificate for the spoke's key. Safe to retry: the same token and key yield another
 /// certificate.
-pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, address: &str) -> Result<(), EnrollError> {
+pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, hub: &mut Candidates) -> Result<(), EnrollError> {
     let request = JoinRequest {
         token_id: token.id.clone(),
         secret: token.secret.clone(),
         cluster: identity.cluster().to_owned(),
         csr: identity.signing_request().map_err(DirError::from)?.into(),
     };
-    let mut client = client(address, tls::joining(token.ca)?).await?;
-    let response = client.join(request).await.map_err(EnrollError::Refused)?.into_inner();
+    let mut client = client(hub, tls::joining(token.ca)?).await?;
+    let response = answer(Box::pin(client.join(request))).await?;
     let response = validate(identity, &response)?;
     if !certificates(&response.roots).iter().any(|root| Digest::of(root) == token.ca) {
         return Err(EnrollError::InvalidResponse("its roots do not include the token's CA"));
@@ -60,7 +64,7 @@ pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, address: &s
 }
 
 /// Renews a certificate that has expired or is from the old CA, by proving possession of its key.
-pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), EnrollError> {
+pub(crate) async fn renew(identity: &mut Identity, hub: &mut Candidates) -> Result<(), EnrollError> {
     let Some(current) = identity.enrollment().cloned() else {
         return Err(EnrollError::InvalidResponse("there is no certificate to renew"));
     };
@@ -68,8 +72,8 @@ pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), 
         certificate: current.next.as_ref().unwrap_or(&current.certificates).clone().into(),
         csr: identity.signing_request().map_err(DirError::from)?.into(),
     };
-    let mut client = client(address, tls::enrolled(&current.roots, None)?).await?;
-    let response = client.renew(request).await.map_err(EnrollError::Refused)?.into_inner();
+    let mut client = client(hub, tls::enrolled(&current.roots, None)?).await?;
+    let response = answer(Box::pin(client.renew(request))).await?;
     let response = validate(identity, &response)?;
     if response.hub_id != current.hub_id {
         return Err(EnrollError::InvalidResponse("it comes from a different hub"));
@@ -82,9 +86,17 @@ pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), 
 
 type Client = EnrollClient<Channel>;
 
-async fn client(address: &str, tls: Tls) -> Result<Client, EnrollError> {
-    let channel = connect(address, tls).await?;
+async fn client(hub: &mut Candidates, tls: Tls) -> Result<Client, EnrollError> {
+    let channel = hub.connect(tls).await?;
     Ok(EnrollClient::new(channel).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+}
+
+/// A replica that hangs must not keep the spoke from the others.
+async fn answer(
+    call: impl Future<Output = tonic::Result<tonic::Response<JoinResponse>>>,
+) -> Result<JoinResponse, EnrollError> {
+    let answered = tokio::time::timeout(Duration::from_secs(limits::WELCOME_SECS_MAX), call).await;
+    Ok(answered.map_err(|_| EnrollError::TimedOut)?.map_err(EnrollError::Refused)?.into_inner())
 }
 
 /// Validates a response and converts it. The fields that come from the request are left empty.

@@ -13,8 +13,10 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use crate::backoff::Backoff;
-use crate::hub::stream::ConnectError;
+use crate::hub::stream::{ConnectError, with_address};
 use crate::limits;
+
+const DNS_STEP: &str = "DNS";
 
 /// Decides what to publish. Without a [`publish`] task, it has no effect.
 #[derive(Debug, Default)]
@@ -56,7 +58,7 @@ impl JoinReporter {
         }
         // A hub that restarts refuses connections for a while, so those failures are never final.
         let (step, can_be_final) = match Step::in_message(reason) {
-            Some(Step::Dns) => ("DNS", true),
+            Some(Step::Dns) => (DNS_STEP, true),
             Some(Step::Proxy) => ("proxy", true),
             Some(Step::Tls) => ("TLS", true),
             // A load balancer answers 502 while its hub restarts.
@@ -69,11 +71,18 @@ impl JoinReporter {
         let is_final = can_be_final && count >= limits::JOIN_ATTEMPTS_MAX;
         self.failures
             .insert(address.into(), (JoinFailure { step: step.into(), message: reason.into(), is_final }, count));
-        // An address that may still work decides, because one is enough.
-        let least_final = self.failures.values().map(|(failure, _)| failure).min_by_key(|failure| failure.is_final);
         if self.failures.len() >= known {
-            self.set(least_final.cloned());
+            self.set(self.summary());
         }
+    }
+
+    /// Names every address. One that may still work decides, because one is enough. A name that does not resolve says
+    /// the least, because hubs also advertise internal names.
+    fn summary(&self) -> Option<JoinFailure> {
+        let mut all = Vec::from_iter(self.failures.iter().map(|(address, (failure, _))| (address, failure)));
+        all.sort_by_key(|(_, failure)| (failure.is_final, failure.step == DNS_STEP));
+        let causes = Vec::from_iter(all.iter().map(|(address, failure)| with_address(address, &failure.message)));
+        Some(JoinFailure { message: causes.join("; "), ..all.first()?.1.clone() })
     }
 
     fn set(&self, failure: Option<JoinFailure>) {
@@ -146,5 +155,15 @@ mod tests {
         assert_eq!(published(&reporter), None);
         reporter.failed("a:1", &Refused(Status::permission_denied("the token has expired")).into(), 1);
         assert_eq!(published(&reporter), Some(("token".into(), true)));
+    }
+
+    #[test]
+    fn report_names_every_address_and_an_unresolved_name_last() {
+        let tls = "wss://b: TLS handshake failed: UnknownIssuer";
+        let mut reporter = JoinReporter::default();
+        reporter.failed("a:1", &ConnectError::new(DNS), 2);
+        reporter.failed("wss://b", &ConnectError::new(tls), 2);
+        assert_eq!(published(&reporter), Some(("TLS".into(), false)));
+        assert_eq!(reporter.summary().map(|failure| failure.message), Some(format!("{tls}; {DNS}")));
     }
 }

@@ -28,11 +28,15 @@ struct Queue {
     fields: VecDeque<FieldReport>,
     /// By bundle. `None` unless the hub accepts them.
     strays: Option<BTreeMap<String, proto_model::delta::Strays>>,
+    accepts_cluster_errors: bool,
 }
 
 impl Queue {
     /// Returns false if the queue has overflowed.
     fn push(&mut self, message: ToHub) -> bool {
+        if matches!(message, ToHub::ClusterError(_)) && !self.accepts_cluster_errors {
+            return true;
+        }
         if let ToHub::Strays(strays) = message {
             if let Some(queued) = &mut self.strays {
                 queued.insert(strays.bundle.clone(), strays);
@@ -92,6 +96,11 @@ impl Outbox {
     /// An older hub would end the stream at a message that it does not know.
     pub(crate) fn allow_strays(&self) {
         self.state.lock().queue.strays = Some(BTreeMap::new());
+    }
+
+    /// See [`Self::allow_strays`].
+    pub(crate) fn allow_cluster_errors(&self) {
+        self.state.lock().queue.accepts_cluster_errors = true;
     }
 
     /// `partial` is added to the Hello, because the agent sees only complete messages.
@@ -275,5 +284,14 @@ mod tests {
         assert_eq!(outbox.poll(&context), Poll::Ready(None));
         outbox.close("later");
         assert!(outbox.closed().await.contains("send queue overflow"));
+    }
+
+    #[test]
+    fn older_hub_gets_no_cluster_error() {
+        for accepts_cluster_errors in [false, true] {
+            let mut queue = Queue { accepts_cluster_errors, ..Queue::default() };
+            assert!(queue.push(ToHub::ClusterError("Unauthorized".into())));
+            assert_eq!(queue.pop().is_some(), accepts_cluster_errors);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use proto_dial::Tls;
 
-use crate::hub::channel;
+use crate::hub::channel::Candidates;
 
 /// How the current stream was opened.
 #[derive(Clone)]
@@ -15,12 +15,9 @@ pub(crate) struct Route {
 impl Route {
     /// Takes the steps of a reconnect up to the TLS handshake, which only the hub can complete. Any replica will do.
     pub(super) async fn probe(self) -> Result<(), String> {
-        let mut first_error = None;
-        for address in &self.addresses {
-            let Err(error) = channel::connect(address, self.tls.clone()).await else { return Ok(()) };
-            first_error.get_or_insert_with(|| format!("{address}: {} failed: {}", error.step, error.cause));
-        }
-        Err(first_error.unwrap_or_default())
+        let own = self.addresses.first().cloned().unwrap_or_default();
+        let connected = Candidates::new(own.clone(), self.addresses).connect(self.tls).await;
+        connected.map(drop).map_err(|error| format!("{own}: {} failed: {}", error.step, error.cause))
     }
 }
 

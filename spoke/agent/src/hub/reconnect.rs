@@ -1,6 +1,7 @@
 //! The task that keeps the spoke connected: it joins the hub, renews an expired certificate, runs a stream, and
 //! reconnects with backoff when the stream ends.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -16,13 +17,14 @@ use tracing::{debug, info, warn};
 
 use crate::backoff::Backoff;
 use crate::hub::addresses::Addresses;
+use crate::hub::channel::Candidates;
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
 use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::Outbox;
 use crate::hub::probe::Route;
-use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
-use crate::hub::{channel, tls};
+use crate::hub::stream::{ConnectError, StreamEnd, SyncStream, with_address};
+use crate::hub::tls;
 use crate::identity::roots;
 use crate::identity::store::{Identity, Validity};
 
@@ -33,7 +35,7 @@ impl From<EnrollError> for ConnectError {
                 status.code(),
                 Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded | Code::Unknown
             ),
-            EnrollError::Connect(_) => false,
+            EnrollError::Connect(_) | EnrollError::TimedOut => false,
             _ => true,
         };
         Self { is_permanent, is_rejected: matches!(error, EnrollError::Refused(_)), ..Self::new(error.to_string()) }
@@ -56,7 +58,8 @@ pub(crate) struct Reconnector {
     /// The last attempt with the renewed certificate failed, so the next one uses the previous certificate.
     renewed_cert_failed: bool,
     has_warned_of_ca: bool,
-    has_warned_of_outage: bool,
+    /// The last failure of each address in this outage.
+    causes: BTreeMap<String, String>,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Tls)>,
     channel: watch::Sender<Option<Channel>>,
@@ -87,7 +90,7 @@ impl Reconnector {
             must_join: false,
             renewed_cert_failed: false,
             has_warned_of_ca: false,
-            has_warned_of_outage: false,
+            causes: BTreeMap::new(),
             tls: None,
             channel: watch::Sender::default(),
             profile: watch::Sender::default(),
@@ -108,18 +111,22 @@ impl Reconnector {
     /// Runs until the event loop has stopped.
     pub(crate) async fn run(mut self) {
         while !self.events.is_closed() {
-            let address = self.addresses.next();
-            let (wait, reason) = match self.attempt(&address).await {
+            let mut hub = self.candidates();
+            let result = self.attempt(&mut hub).await;
+            if let Some(enrollment) = self.identity.enrollment() {
+                self.addresses.update(&enrollment.addresses);
+            }
+            self.addresses.move_past(&hub.current);
+            let (wait, reason) = match result {
                 Ok(end) => {
-                    let reason = end.reason();
-                    (self.after_stream(end, &address), reason)
+                    let reason = with_address(&hub.current, &end.reason());
+                    (self.after_stream(end, &hub.current), reason)
                 }
-                Err(mut error) => {
-                    self.explain_unknown_ca(&mut error);
-                    (self.after_failure(&error, &address), error.reason)
+                Err(error) => {
+                    let wait = self.after_failure(error, &hub);
+                    (wait, Vec::from_iter(self.causes.values().map(String::as_str)).join("; "))
                 }
             };
-            let reason = if reason.starts_with(&address) { reason } else { format!("{address}: {reason}") };
             // Fails only if the event loop has stopped.
             let _ = self.events.send(HubEvent::Error(reason)).await;
             debug!(millis = wait.as_millis(), "waiting before reconnecting to the hub");
@@ -127,19 +134,30 @@ impl Reconnector {
         }
     }
 
-    async fn attempt(&mut self, address: &str) -> Result<StreamEnd, ConnectError> {
-        self.join_after_missed_rotation(address).await;
-        self.ensure_enrolled(address).await?;
+    /// A new token may be from a restored hub, which has other addresses than the stored ones.
+    fn candidates(&mut self) -> Candidates {
+        let first = self.addresses.next();
+        let of_token = self.token.iter().filter(|_| self.has_new_token()).flat_map(|token| &token.addresses);
+        Candidates::new(first, self.addresses.upcoming().chain(of_token).cloned())
+    }
+
+    async fn attempt(&mut self, hub: &mut Candidates) -> Result<StreamEnd, ConnectError> {
+        self.join_after_missed_rotation(hub).await;
+        self.ensure_enrolled(hub).await?;
         self.identity.flush_or_warn().await;
         if self.ready.wait_for(|ready| *ready).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (tls, validity) = self.tls()?;
+        let channel = hub.connect(tls.clone()).await.map_err(|error| ConnectError::new(error.to_string()))?;
+        for (address, error) in &hub.failures {
+            self.log_failure(address, &mut ConnectError::new(error.to_string()));
+        }
+        let address = hub.current.as_str();
         let mut addresses = self.identity.enrollment().map(|own| own.addresses.clone()).unwrap_or_default();
         addresses.retain(|other| other != address);
         addresses.insert(0, address.to_owned());
-        let route = Box::new(Route { addresses, tls: tls.clone() });
-        let channel = channel::connect(address, tls).await.map_err(|error| ConnectError::new(error.to_string()))?;
+        let route = Box::new(Route { addresses, tls });
         let outbox = Arc::new(Outbox::new(self.reader.restart()));
         if self.events.send(HubEvent::Connected(Arc::clone(&outbox), route)).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
@@ -164,13 +182,15 @@ impl Reconnector {
     }
 
     /// Joins the hub if the spoke has never joined or must join again. Otherwise renews an expired certificate.
-    async fn ensure_enrolled(&mut self, address: &str) -> Result<(), ConnectError> {
+    async fn ensure_enrolled(&mut self, hub: &mut Candidates) -> Result<(), ConnectError> {
         let wants_to_join = self.identity.enrollment().is_none() || self.must_join;
         if let Some(token) = self.token.as_ref().filter(|_| wants_to_join) {
-            self.must_join = false;
-            enroll::join(&mut self.identity, token, address).await?;
+            let joined = enroll::join(&mut self.identity, token, hub).await.map_err(ConnectError::from);
+            // Only a hub's answer settles it.
+            self.must_join &= joined.as_ref().is_err_and(|error| !error.is_permanent);
+            joined?;
             self.tls = None;
-            info!(address, "joined the hub");
+            info!(address = hub.current, "joined the hub");
             return Ok(());
         }
         let enrollment = self.identity.enrollment();
@@ -179,9 +199,9 @@ impl Reconnector {
             newest.and_then(|chain| Validity::of(chain)).is_none_or(|validity| validity.has_expired(SystemTime::now()));
         if is_expired || self.must_renew {
             self.must_renew = false;
-            if let Err(error) = enroll::renew(&mut self.identity, address).await {
-                self.must_join = self.has_new_token();
-                return Err(error.into());
+            if let Err(error) = enroll::renew(&mut self.identity, hub).await.map_err(ConnectError::from) {
+                self.must_join = error.is_permanent && self.has_new_token();
+                return Err(error);
             }
             self.tls = None;
             info!("renewed the expired client certificate");
@@ -190,11 +210,14 @@ impl Reconnector {
     }
 
     /// Joins again if the token pins a CA that this spoke has never had. After a failure the old CA may still work.
-    async fn join_after_missed_rotation(&mut self, address: &str) {
+    async fn join_after_missed_rotation(&mut self, hub: &mut Candidates) {
         let has_missed =
             |token: &&JoinToken| self.identity.enrollment().is_some_and(|own| !roots::knows_ca(own, token));
         let Some(token) = self.token.as_ref().filter(has_missed).filter(|_| self.has_new_token()) else { return };
-        match Box::pin(enroll::join(&mut self.identity, token, address)).await {
+        let joined = Box::pin(enroll::join(&mut self.identity, token, hub)).await;
+        self.must_join &= joined.is_err();
+        let address = hub.current.as_str();
+        match joined {
             Ok(()) => info!(address, "joined the hub again, with its new CA"),
             Err(error @ EnrollError::Connect { .. }) => debug!(address, "cannot join the hub again: {error}"),
             Err(error) => warn!(address, "cannot join the hub again with the new token: {error}"),
@@ -247,10 +270,7 @@ impl Reconnector {
         // Each attempt costs a busy hub a TLS handshake, so the delay keeps growing until a stream is accepted.
         if !matches!(end, StreamEnd::Busy) {
             self.backoff.reset();
-            self.has_warned_of_outage = false;
-        }
-        if let Some(enrollment) = self.identity.enrollment() {
-            self.addresses.update(&enrollment.addresses);
+            self.causes.clear();
         }
         match end {
             StreamEnd::Closed(reason) => {
@@ -277,6 +297,7 @@ impl Reconnector {
                 if self.must_join {
                     // Each token is used to join at most once, so a short delay cannot cause a tight loop.
                     info!("joining the hub again with the new token");
+                    self.addresses.stay(address);
                     return self.backoff.next(rand::random());
                 }
                 if refusal != Refusal::Displaced {
@@ -287,15 +308,28 @@ impl Reconnector {
         }
     }
 
-    fn after_failure(&mut self, error: &ConnectError, address: &str) -> Duration {
-        // Warn about the first failure only, unless an operator has to act.
-        if !std::mem::replace(&mut self.has_warned_of_outage, true) || error.is_permanent {
+    /// Warns of each new cause at each address, and repeats a warning only if an operator has to act.
+    fn log_failure(&mut self, address: &str, error: &mut ConnectError) {
+        self.explain_unknown_ca(error);
+        let cause = with_address(address, &error.reason);
+        if self.causes.get(address) != Some(&cause) || error.is_permanent {
             warn!(address, "cannot connect to the hub: {}", error.reason);
         } else {
             debug!(address, "cannot connect to the hub: {}", error.reason);
         }
-        if !self.must_join {
-            self.reporter.failed(address, error, self.addresses.count());
+        self.causes.insert(address.to_owned(), cause);
+    }
+
+    fn after_failure(&mut self, mut error: ConnectError, hub: &Candidates) -> Duration {
+        for (address, failure) in &hub.failures {
+            let mut failure = ConnectError::new(failure.to_string());
+            self.log_failure(address, &mut failure);
+            self.reporter.failed(address, &failure, hub.count());
+        }
+        self.log_failure(&hub.current, &mut error);
+        // A refused renewal is not final while a token remains to be tried.
+        if !(self.must_join && error.is_permanent) {
+            self.reporter.failed(&hub.current, &error, hub.count());
         }
         self.must_renew |= error.is_expired;
         self.renewed_cert_failed =

@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tracing::{info, warn};
 
-use crate::hub::channel::{chain, is_expired};
+use crate::hub::channel::{Candidates, chain, is_expired};
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll;
 use crate::hub::join_report::JoinReporter;
@@ -46,6 +46,11 @@ impl ConnectError {
     pub(super) fn caused_by(error: &(dyn StdError + 'static), reason: String) -> Self {
         Self { is_expired: is_expired(error), ..Self::new(reason) }
     }
+}
+
+/// A reason that begins with the address that it is about.
+pub(super) fn with_address(address: &str, reason: &str) -> String {
+    if reason.starts_with(address) { reason.to_owned() } else { format!("{address}: {reason}") }
 }
 
 /// How an established stream ended.
@@ -116,6 +121,9 @@ impl SyncStream<'_> {
         let wants_profile = response.metadata().contains_key(proto_wire::WANTS_PROFILE);
         if response.metadata().contains_key(proto_wire::WANTS_STRAYS) {
             self.outbox.allow_strays();
+        }
+        if response.metadata().contains_key(proto_wire::WANTS_CLUSTER_ERROR) {
+            self.outbox.allow_cluster_errors();
         }
         self.profile.mark_changed();
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
@@ -205,7 +213,8 @@ impl SyncStream<'_> {
 
     /// Gets the hub's new CA and a certificate from it. After a failure the stream goes on with the old one.
     async fn move_to_new_ca(&mut self) -> bool {
-        let renewal = Box::pin(enroll::renew(self.identity, self.address));
+        let mut hub = Candidates::new(self.address.to_owned(), []);
+        let renewal = Box::pin(enroll::renew(self.identity, &mut hub));
         let renewed = tokio::time::timeout(Duration::from_secs(limits::CA_MOVE_SECS_MAX), renewal).await;
         let renewed = renewed.map_or_else(|_| Err("timed out".into()), |one| one.map_err(|error| error.to_string()));
         match &renewed {

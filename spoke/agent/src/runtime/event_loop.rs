@@ -208,6 +208,9 @@ impl EventLoop {
             }
             Ok(Completion::LeaseRenewal { sent_at, result }) => {
                 self.monitor.api_requests().count("lease", result.as_ref().err());
+                if let Some(error) = self.lease.error_report(&result).filter(|_| self.agent.statistics().is_connected) {
+                    self.hub.send(ToHub::ClusterError(error));
+                }
                 let change = self.lease.complete_renewal(sent_at, self.clock.millis(), &result);
                 self.step_if_some(change)
             }
@@ -241,7 +244,10 @@ impl EventLoop {
                 let errors = RuntimeErrors {
                     lease_error: self.lease.wait_reason().to_owned(),
                     ledger_error: self.executor.ledger_error(),
-                    hub_error: self.hub.last_error().to_owned(),
+                    hub_error: match self.lease.held_as() {
+                        None if self.hub.is_open() => "the hub answers, but a session needs the Lease".to_owned(),
+                        _ => self.hub.last_error().to_owned(),
+                    },
                 };
                 Ok(AdminResponse::Status(Box::new(self.agent.status(&errors, now))))
             }

@@ -2,7 +2,7 @@
 //! milliseconds.
 
 use spoke_core::agent::Event;
-use spoke_core::port::Failure;
+use spoke_core::port::{Failure, Reason};
 use tracing::{debug, info, warn};
 
 #[derive(Debug)]
@@ -13,11 +13,19 @@ pub(crate) struct Lease {
     /// Why the Lease is not held, as last logged.
     wait_reason: String,
     is_standby: bool,
+    has_reported_error: bool,
 }
 
 impl Lease {
     pub(crate) fn new(holder: String, secs: u32) -> Self {
-        Self { holder, secs, schedule: Schedule::new(secs), wait_reason: String::new(), is_standby: false }
+        Self {
+            holder,
+            secs,
+            schedule: Schedule::new(secs),
+            wait_reason: String::new(),
+            is_standby: false,
+            has_reported_error: false,
+        }
     }
 
     pub(crate) fn wake_at(&self) -> Option<u64> {
@@ -73,6 +81,21 @@ impl Lease {
             warn!("lost the cluster lease; reconciliation is paused");
         }
         Some(Event::Lease(is_held))
+    }
+
+    /// The cause of a failed renewal, for the hub. It is sent at once, because the session ends with the Lease. An empty
+    /// text withdraws it.
+    pub(crate) fn error_report(&mut self, result: &Result<bool, Failure>) -> Option<String> {
+        let had_error = std::mem::replace(&mut self.has_reported_error, result.is_err());
+        let Err(failure) = result else { return had_error.then(String::new) };
+        Some(match failure.reason {
+            Reason::Unauthorized => {
+                format!(
+                    "the API server rejects its credentials ({failure}); renew its kubeconfig or service account token"
+                )
+            }
+            _ => format!("cannot renew its Lease ({failure}); run `drover-spoke status` at the site"),
+        })
     }
 
     /// A spoke without the Lease does nothing, so it warns once per reason. A failed renewal is harmless while the
@@ -229,7 +252,7 @@ mod tests {
     #[test]
     fn is_a_standby_only_behind_another_holder() {
         let mut lease = Lease::new("a".into(), 30);
-        let failure = Failure::new(spoke_core::port::Reason::Forbidden, "no");
+        let failure = Failure::new(Reason::Forbidden, "no");
         for (result, is_standby) in
             [(Err(failure.clone()), false), (Ok(false), true), (Err(failure), true), (Ok(true), false)]
         {
@@ -244,5 +267,14 @@ mod tests {
         assert_eq!(lease.complete(0, 0, Some(true)), Some(true));
         let free_at = u64::from(limits::LEASE_SECS) * 1_000;
         assert!(lease.take_expiry(free_at - limits::API_REQUEST_SECS_MAX * 1_000));
+    }
+
+    #[test]
+    fn failed_renewal_is_reported_and_withdrawn_once() {
+        let mut lease = Lease::new("a".into(), 30);
+        let report = lease.error_report(&Err(Failure::new(Reason::Unauthorized, "Unauthorized")));
+        assert!(report.is_some_and(|text| text.contains("rejects its credentials (Unauthorized)")));
+        assert_eq!(lease.error_report(&Ok(true)), Some(String::new()));
+        assert_eq!(lease.error_report(&Ok(true)), None);
     }
 }

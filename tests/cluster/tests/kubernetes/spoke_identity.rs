@@ -180,3 +180,21 @@ fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
         Ok(String::from_utf8_lossy(&site.spoke(&["inventory"])?.stdout).matches("ConfigMap").count() == 8)
     })
 }
+
+#[test]
+fn hub_names_cluster_credentials_that_were_revoked() -> Result<()> {
+    let mut site = Site::start(Options::bare("revoked"))?;
+    for line in [
+        "create namespace drover-system",
+        "create serviceaccount spoke -n drover-system",
+        "create clusterrolebinding spoke --clusterrole cluster-admin --serviceaccount drover-system:spoke",
+    ] {
+        site.cluster.kubectl_text(line.split(' '), "")?;
+    }
+    let kubeconfig = site.fleet.dir().join("kubeconfig.json");
+    tests_cluster::site::kubeconfig_of(&site.cluster, "spoke", &kubeconfig)?;
+    site.fleet.env(lease_setting());
+    site.join(kubeconfig)?;
+    site.kubectl(&["delete", "serviceaccount", "spoke", "-n", "drover-system"])?;
+    fleet::wait_for("the cause", || Ok(site.fleet.drover(&["explain", "revoked"])?.contains("rejects its credentials")))
+}

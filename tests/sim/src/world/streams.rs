@@ -108,6 +108,7 @@ impl World {
                 SessionEvent::Acked(_)
                 | SessionEvent::Fields(_)
                 | SessionEvent::Strays(_)
+                | SessionEvent::ClusterError(_)
                 | SessionEvent::Profile(_)
                 | SessionEvent::Renew(_)
                 | SessionEvent::Answer(..),

@@ -79,6 +79,11 @@ fn a_wave_needs_two_people_of_the_group_for_one_revision() -> Result<()> {
     let second = release(&fleet.repo, "value-two")?;
     wait_rollout(&fleet, "web", &second, "awaiting_approval")?;
     bob.expect("rollout approve web", 0, "has 1 of 2 approvals")?;
+    let revoke = "operator revoke --user bob@example.com";
+    Cli::new(&fleet, "admin").expect(revoke, 0, "discarded their approvals of main/web")?;
+    ann.expect("rollout describe web", 0, "0 of 2")?;
+    let again = session(&provider.sign_in(&url, "bob")?)?.to_owned();
+    Cli { token: &again, ..bob }.expect("rollout approve web", 0, "has 1 of 2 approvals")?;
     ensure!(!holds(&fleet, "value-")?);
     ann.expect("rollout approve web", 0, "approved wave 1")?;
     let done = wait_rollout(&fleet, "web", &second, "succeeded")?;

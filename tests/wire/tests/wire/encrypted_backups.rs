@@ -28,7 +28,8 @@ fn backup_is_encrypted_for_age_and_restores_with_a_key() -> Result<()> {
     ensure!(!user.shell("ls", 0)?.contains("refused"));
     expect(&format!("head -c -1 hub.age | {restore} cut - --age-key-file key"), 1, "incomplete or corrupt backup")?;
     for script in [
-        format!("{restore} a hub.age --age-key-file key"),
+        // The failed attempt has left nothing in the way.
+        format!("{restore} cut hub.age --age-key-file key"),
         format!("age --decrypt -i ~/config/sops/age/keys.txt hub.age | {restore} b -"),
         format!("age --armor -r $(age-keygen -y key) plain | {restore} c - --age-key-file key"),
         format!("{backup} $(age-keygen -y quantum) - | {restore} d - --age-key-file quantum"),

@@ -154,6 +154,8 @@ fn each_failure_names_the_next_step_and_each_port_answers_health_checks() -> Res
         let request = client.request("GET", &format!("{}/healthz", edge.hub.fleet.endpoint(listener)?))?;
         assert_eq!(client.send(request.header("host", "10.1.2.3:8080"))?.status, 200, "{listener}");
     }
+    let join = process::output(edge.cli("hub.test", "cluster join a --print --image registry.example/spoke:1")?)?;
+    ensure!(String::from_utf8_lossy(&join.stderr).contains("pass --websocket-ca"), "{join:?}");
     let fails = |mut cli: Command, host: &str, parts: [&str; 2]| {
         cli.envs(hosts(&format!("{host}=127.0.0.1"))?);
         let output = process::output(cli)?;

@@ -140,6 +140,16 @@ async fn create_token(client: &mut Client, arguments: &Arguments) -> Result<Stri
     Ok(token)
 }
 
+fn warn_of_missing_ca(spoke: &SpokeOptions, token: &JoinToken) {
+    let websocket = token.addresses.iter().find(|address| address.starts_with(proto_model::token::WEBSOCKET_SCHEME));
+    if let Some(address) = websocket.filter(|_| spoke.websocket_ca.is_none()) {
+        output::write_stderr(&format!(
+            "warning: the spoke's image has no CA certificates, so it cannot use {address}; pass --websocket-ca unless \
+             the cluster reaches another address of the hub"
+        ));
+    }
+}
+
 /// Repeating the command with a newer image looks like the way to upgrade a spoke.
 fn warn_of_other_image(found: &installed::Installed, wanted: &str) {
     if let Some(image) = found.container().and_then(|spoke| spoke["image"].as_str()).filter(|image| *image != wanted) {
@@ -156,6 +166,7 @@ async fn print(client: &mut Client, arguments: &Arguments, hub: Membership) -> R
     let token = create_token(client, arguments).await?;
     let documents: Result<Vec<String>> =
         objects(arguments, config_map.as_ref(), &token)?.iter().map(output::yaml).collect();
+    warn_of_missing_ca(&arguments.spoke, &JoinToken::parse(&token)?);
     output::write_data(&documents?.join("---\n"))?;
     if hub.is_joined {
         output::write_stderr(&format!(
@@ -183,6 +194,7 @@ async fn install(client: &mut Client, api: &Api, arguments: &Arguments, config_m
         api.apply(&object, true).await?;
     }
     let token = create_token(client, arguments).await?;
+    warn_of_missing_ca(spoke, &JoinToken::parse(&token)?);
     output::write_stderr(&format!("installing the spoke in namespace {NAMESPACE} of {}", api.server));
     // Undo the options of an earlier attempt, before the new Pod can start.
     if spoke.restricted {

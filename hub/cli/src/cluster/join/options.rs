@@ -26,7 +26,7 @@ pub(super) struct SpokeOptions {
     no_proxy: Option<String>,
     /// File with the CA certificates that the spoke trusts for a wss:// address, in PEM; its image has none
     #[arg(long, value_name = "FILE", value_parser = read_certificates)]
-    websocket_ca: Option<String>,
+    pub(super) websocket_ca: Option<String>,
     /// Instead of granting cluster-admin, let the spoke apply each bundle only as the bundle's service account
     #[arg(long, requires = "impersonate")]
     pub(super) restricted: bool,

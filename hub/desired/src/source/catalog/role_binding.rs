@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Declared;
 use super::source_spec::ClusterLimit;
-use super::validate::Finding;
+use super::validate::{Finding, Severity};
+use super::workload_claims::Claim;
 use crate::feature::Feature;
 use crate::limits;
 use crate::source::selector::Selector;
@@ -72,22 +73,6 @@ pub struct BindingSubject {
 
 /// Claims that say nothing about which job a token belongs to.
 const SHARED_CLAIMS: [&str; 6] = ["iss", "aud", "exp", "iat", "nbf", "jti"];
-/// Claims of GitHub and GitLab whose values anyone can have in a repository of their own.
-const COMMON_CLAIMS: [&str; 13] = [
-    "base_ref",
-    "environment",
-    "environment_protected",
-    "event_name",
-    "head_ref",
-    "pipeline_source",
-    "ref",
-    "ref_path",
-    "ref_protected",
-    "ref_type",
-    "repository_visibility",
-    "runner_environment",
-    "workflow",
-];
 
 impl BindingSubject {
     /// Identifies the conditions of a Workload. A session holds those that its ID token met, so editing them ends its access.
@@ -117,7 +102,7 @@ impl BindingSubject {
                 "the claim `{claim}` does not identify a job; remove it, and require one such as `sub`"
             ));
         }
-        if claims.keys().all(|claim| COMMON_CLAIMS.contains(&claim.as_str())) {
+        if Claim::strongest(claims) == Claim::Common {
             let next_step = "require `sub`, `repository_id` or `project_id`";
             return Err(format!(
                 "a Workload needs a claim that names its owner, or anyone's job could sign in; {next_step}"
@@ -225,5 +210,19 @@ pub(super) fn validate(item: &Declared<RoleBindingSpec>, out: &mut Vec<Finding>)
     let max = limits::ROLE_BINDING_BYTES_MAX;
     if serde_json::to_vec(spec).map_or(usize::MAX, |bytes| bytes.len()) > max {
         defect("spec.subjects", format!("the binding is larger than {max} bytes; split it, or bind a group"));
+    }
+    for (index, subject) in spec.subjects.iter().enumerate() {
+        if subject.check().is_ok() && Claim::strongest(&subject.claims) == Claim::Unknown {
+            let message = format!(
+                "no claim of the Workload {} is known to name its owner; check that no stranger's job can have these \
+                 values, or also require `sub`",
+                subject.name
+            );
+            out.push(Finding {
+                line: item.line_of(&format!("spec.subjects.{index}")),
+                message,
+                severity: Severity::Note,
+            });
+        }
     }
 }

@@ -63,6 +63,7 @@ impl World {
             ToHub::Report(report) => {
                 format!("send Report {} {} {}", report.bundle, report.sync, report.health)
             }
+            ToHub::ClusterError(message) => format!("send ClusterError {message}"),
             ToHub::Strays(strays) => format!("send Strays {}", strays.bundle),
             ToHub::Fields(report) => format!("send Fields {}", report.bundle),
             ToHub::Resume(received) => {

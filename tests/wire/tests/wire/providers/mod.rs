@@ -1,6 +1,7 @@
 //! Tests against doubles of other vendors' services. Each double has the behaviour that sets its service apart.
 
 mod credential_plugins;
+mod id_tokens;
 mod notifications;
 mod registry_lists;
 mod registry_logins;

@@ -26,7 +26,7 @@ const ADA: &str = "ada@example.com";
 /// The claims of the next ID token, and the userinfo response. A null response is status 401.
 type Claims = Arc<Mutex<(Json, Json)>>;
 
-fn merged(mut base: Json, more: &Json) -> Json {
+pub(super) fn merged(mut base: Json, more: &Json) -> Json {
     base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     base
 }
@@ -35,7 +35,7 @@ fn verified(more: &Json) -> Json {
     merged(json!({"email": ADA, "email_verified": true}), more)
 }
 
-fn sign(key: &RsaKeyPair, claims: &Json) -> String {
+pub(super) fn sign(key: &RsaKeyPair, claims: &Json) -> String {
     let header = json!({"typ": "JWT", "alg": "RS256", "kid": "1"});
     let message = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
     let mut signature = vec![0; key.public_modulus_len()];

@@ -15,6 +15,7 @@ mod observers;
 mod policies;
 pub(in crate::state) mod prepull;
 pub(in crate::state) mod relapses;
+mod revoked_approvals;
 mod rollback;
 pub(in crate::state) mod rollback_target;
 pub mod rollout;

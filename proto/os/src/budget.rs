@@ -1,4 +1,4 @@
-//! Shares the memory of the hub's container between concurrent runs.
+//! Shares the memory of the hub's container between concurrent runs of child processes: renderings and Git fetches.
 //!
 //! Reserving the limit of a run for each would allow only one at a time in 2 GiB, although most need under a tenth of
 //! it. So a run starts with a small reservation, which grows with its resident memory. A run whose reservation cannot
@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::limits;
+/// How often to measure a run, and to check whether a waiting one can start.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Reservations grow in these steps. One step is kept ahead, for what a run allocates between two checks.
 const STEP_BYTES: u64 = 64 << 20;
 /// The first reservation of a run, and the least that one run may use in any container.
-pub(super) const START_BYTES: u64 = 2 * STEP_BYTES;
+pub const START_BYTES: u64 = 2 * STEP_BYTES;
 
 #[derive(Debug, Default)]
-pub(super) struct Budget {
+pub struct Budget {
     /// `None` without a limit.
     container_bytes: Option<u64>,
     reserved_bytes: Mutex<u64>,
@@ -26,33 +27,41 @@ pub(super) struct Budget {
 }
 
 /// Released on drop.
-pub(super) struct Reservation<'a> {
+#[derive(Debug)]
+pub struct Reservation<'a> {
     budget: &'a Budget,
     bytes: u64,
 }
 
 impl Budget {
-    pub(super) fn new(container_bytes: Option<u64>) -> Self {
+    #[must_use]
+    pub fn new(container_bytes: Option<u64>) -> Self {
         Self { container_bytes, ..Self::default() }
     }
 
-    /// The memory for all runs: what this process leaves of the container, less an eighth for fetches and the kernel.
-    pub(super) fn capacity(&self) -> u64 {
-        let left = |container: u64| (container - container / 8).saturating_sub(own_anonymous_bytes());
+    /// The memory for all runs: what this process leaves of the container, less an eighth for small fetches and the kernel.
+    pub fn capacity(&self) -> u64 {
+        let left = |container: u64| (container - container / 8).saturating_sub(anonymous_bytes("self"));
         self.container_bytes.map_or(u64::MAX, left).max(START_BYTES)
     }
 
-    /// Waits until `bytes` are free, or nothing else runs. `None` if `is_wanted` returns `false` first.
-    pub(super) fn reserve(&self, bytes: u64, is_wanted: &dyn Fn() -> bool) -> Option<Reservation<'_>> {
+    /// Succeeds if `bytes` are free, or nothing else runs. An empty reservation, which can grow later, always succeeds.
+    pub fn try_reserve(&self, bytes: u64) -> Option<Reservation<'_>> {
+        let capacity = self.capacity();
+        let mut reserved = self.reserved_bytes.lock();
+        (bytes == 0 || *reserved == 0 || reserved.saturating_add(bytes) <= capacity).then(|| {
+            *reserved += bytes;
+            Reservation { budget: self, bytes }
+        })
+    }
+
+    /// Waits until [`Self::try_reserve`] succeeds. `None` if `is_wanted` returns `false` first.
+    pub fn reserve(&self, bytes: u64, is_wanted: &dyn Fn() -> bool) -> Option<Reservation<'_>> {
         loop {
-            let capacity = self.capacity();
-            let mut reserved = self.reserved_bytes.lock();
-            if *reserved == 0 || reserved.saturating_add(bytes) <= capacity {
-                *reserved += bytes;
-                return Some(Reservation { budget: self, bytes });
+            if let Some(reservation) = self.try_reserve(bytes) {
+                return Some(reservation);
             }
-            self.released.wait_for(&mut reserved, Duration::from_millis(limits::RENDER_POLL_MILLIS));
-            drop(reserved);
+            self.released.wait_for(&mut self.reserved_bytes.lock(), POLL_INTERVAL);
             if !is_wanted() {
                 return None;
             }
@@ -62,7 +71,7 @@ impl Budget {
 
 impl Reservation<'_> {
     /// Grows to cover a run's resident memory, up to the run's limit. Returns `false` if other runs hold that memory.
-    pub(super) fn cover(&mut self, resident_bytes: u64, limit_bytes: u64) -> bool {
+    pub fn cover(&mut self, resident_bytes: u64, limit_bytes: u64) -> bool {
         let needed = (resident_bytes + STEP_BYTES).next_multiple_of(STEP_BYTES).min(limit_bytes);
         if needed <= self.bytes {
             return true;
@@ -85,9 +94,11 @@ impl Drop for Reservation<'_> {
     }
 }
 
+/// The memory of a process, given by its id or as `self`.
+///
 /// Mapped files, such as Git packs, do not count, because the kernel can drop them. 0 on a system without `/proc`.
-fn own_anonymous_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+pub fn anonymous_bytes(process: impl std::fmt::Display) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or_default() * 1024
 }

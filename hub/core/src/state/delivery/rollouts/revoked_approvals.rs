@@ -1,0 +1,94 @@
+//! Discards the approvals of someone who has been revoked, unless clusters have already been updated on them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::state::command::{Subject, SubjectKind};
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::{Attribution, Rollout, State};
+
+impl DeliveryHandler<'_> {
+    /// Returns the bundles that have lost an approval.
+    pub(in crate::state) fn discard_approvals_of(&mut self, subject: &Subject) -> Vec<String> {
+        let mut changed = Vec::new();
+        for (name, mut bundle) in self.delivery.bundles.clone() {
+            if let Some(rollout) = bundle.rollout.as_ref().and_then(|rollout| rollout.without_approvals_of(subject)) {
+                Arc::make_mut(&mut bundle).rollout = Some(Arc::new(rollout));
+                self.delivery.bundles.insert(name.clone(), bundle);
+                changed.push(name);
+            }
+        }
+        changed
+    }
+}
+
+impl Rollout {
+    /// `None` if there is nothing to discard.
+    fn without_approvals_of(&self, subject: &Subject) -> Option<Self> {
+        let actor = subject.actor();
+        // As in `approve`, the spellings of an address are one person.
+        let is_revoked = |by: &Attribution| match subject.kind {
+            SubjectKind::User => by.actor.eq_ignore_ascii_case(&actor),
+            _ => by.actor == actor,
+        };
+        let counted = self.approvers.iter().flat_map(|(wave, given)| given.iter().map(move |by| (wave, by)));
+        let own = counted.chain(&self.approved).filter(|(_, by)| is_revoked(by));
+        let waves: BTreeSet<u32> = own.map(|(wave, _)| *wave).filter(|wave| !self.has_used_approval(*wave)).collect();
+        let mut next = (!waves.is_empty()).then(|| self.clone())?;
+        for wave in waves {
+            next.approved.remove(&wave);
+            next.approvers.entry(wave).or_default().retain(|by| !is_revoked(by));
+        }
+        next.approvers.retain(|_, given| !given.is_empty());
+        Some(next)
+    }
+
+    /// An approval also gates later waves, so that of an empty wave is used only when one of those begins.
+    fn has_used_approval(&self, wave: u32) -> bool {
+        let has_assigned = !self.without_exempt(&(&self.members.0 & &self.moved.0)).is_empty();
+        let ended = self.entered.iter().map(|(group, _)| group).filter(|group| Some(*group) != self.current.as_ref());
+        let mut begun = ended.chain(self.current.iter().filter(|_| has_assigned));
+        self.approved.contains_key(&wave) && (self.state == State::Done || begun.any(|group| group.wave >= wave))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use hub_desired::waves::WaveGroup;
+
+    use super::*;
+
+    fn by(name: &str) -> Attribution {
+        Attribution { actor: format!("user:{name}"), reason: String::new() }
+    }
+
+    fn revoke_ann(rollout: &Rollout) -> Option<Rollout> {
+        rollout.without_approvals_of(&Subject::new(SubjectKind::User, "ann"))
+    }
+
+    #[test]
+    fn only_approvals_that_have_updated_a_cluster_stay() {
+        let group = |wave| WaveGroup { wave, group: String::new() };
+        // Wave 1 is empty, and wave 2 waits for its window.
+        let mut rollout = Rollout {
+            approved: (0..4).map(|wave| (wave, by("ann"))).collect(),
+            entered: vec![(group(0), 0), (group(2), 0)],
+            current: Some(group(2)),
+            ..Rollout::default()
+        };
+        rollout.members.0.insert(7);
+        assert_eq!(Vec::from_iter(revoke_ann(&rollout).unwrap().approved.into_keys()), [0]);
+        rollout.moved.0.insert(7);
+        assert_eq!(Vec::from_iter(revoke_ann(&rollout).unwrap().approved.into_keys()), [0, 1, 2]);
+        assert_eq!(revoke_ann(&Rollout { state: State::Done, ..rollout }), None);
+    }
+
+    #[test]
+    fn a_complete_count_reopens_and_keeps_the_other_people() {
+        let approvers = [(0, vec![by("Ann"), by("bob")]), (1, vec![by("ann")])].into();
+        let next = revoke_ann(&Rollout { approvers, approved: [(0, by("bob"))].into(), ..Rollout::default() }).unwrap();
+        assert!(next.approved.is_empty());
+        assert_eq!(next.approvers, [(0, vec![by("bob")])].into());
+    }
+}
