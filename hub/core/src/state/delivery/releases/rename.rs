@@ -94,6 +94,7 @@ impl DeliveryHandler<'_> {
             has_late_checks,
             track_record,
             past_transfers,
+            changes,
             ..
         } = emptied;
         let old_name = old_name.clone();
@@ -107,6 +108,7 @@ impl DeliveryHandler<'_> {
             has_late_checks,
             track_record,
             past_transfers,
+            changes,
             withdrawal: old.withdrawal.as_ref().map(|withdrawal| withdrawal.moved_from(&old_name, commit)),
             ..self.delivery.bundle_or_new(&head.bundle)
         };
