@@ -482,3 +482,42 @@ tests:
       exp_annotations:
         summary: A Drover spoke is not connected to the hub
         description: a keeps its last release, but gets no changes. Check its log and its route to the hub.
+
+- interval: 1m
+  input_series:
+  - {series: 'drover_hub_stalled{job="drover-hub", instance="a"}', values: 0x4 1x10}
+  alert_rule_test:
+  - {alertname: DroverHubReplicaStalled, eval_time: 4m, exp_alerts: []}
+  - alertname: DroverHubReplicaStalled
+    eval_time: 8m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, instance: a, severity: critical}
+      exp_annotations:
+        summary: A Drover hub replica makes no progress
+        description: Its disk hangs, or it has stopped applying the log. Run `drover hub status` for the cause.
+
+- interval: 1m
+  input_series:
+  - {series: 'drover_hub_clock_skew_seconds{job="drover-hub", instance="a"}', values: 5x4 -90x10}
+  alert_rule_test:
+  - {alertname: DroverHubClockSkew, eval_time: 4m, exp_alerts: []}
+  - alertname: DroverHubClockSkew
+    eval_time: 9m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, instance: a, severity: warning}
+      exp_annotations:
+        summary: A Drover hub replica's clock is wrong
+        description: Maintenance windows are closed, and freezes may not end. Run `drover hub status`, and check NTP.
+
+- interval: 1m
+  input_series:
+  - {series: 'drover_hub_last_backup_timestamp_seconds{job="drover-hub", instance="a"}', values: 60x3100}
+  alert_rule_test:
+  - {alertname: DroverHubBackupOld, eval_time: 47h, exp_alerts: []}
+  - alertname: DroverHubBackupOld
+    eval_time: 50h
+    exp_alerts:
+    - exp_labels: {job: drover-hub, severity: warning}
+      exp_annotations:
+        summary: The Drover hub has no backup from the last two days
+        description: Run `drover hub backup`, or check the job that runs it.

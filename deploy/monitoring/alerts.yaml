@@ -26,6 +26,30 @@ groups:
         No commits are read and no writes are accepted. A majority of the replicas must be running and connected; run
         `drover hub status`.
 
+  - alert: DroverHubReplicaStalled
+    expr: drover_hub_stalled == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A Drover hub replica makes no progress
+      description: Its disk hangs, or it has stopped applying the log. Run `drover hub status` for the cause.
+
+  - alert: DroverHubClockSkew
+    expr: abs(drover_hub_clock_skew_seconds) >= 30
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: A Drover hub replica's clock is wrong
+      description: Maintenance windows are closed, and freezes may not end. Run `drover hub status`, and check NTP.
+
+  - alert: DroverHubBackupOld
+    expr: time() - max by (job) (drover_hub_last_backup_timestamp_seconds) > 2 * 86400
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: The Drover hub has no backup from the last two days
+      description: Run `drover hub backup`, or check the job that runs it.
+
   - alert: DroverHubReplicaDown
     expr: >-
       sum by (job) (drover_hub_ready) < max by (job) (drover_hub_voters)

@@ -62,6 +62,16 @@ pub const IMPAIRED_PERCENT: u64 = 5;
 pub const IMPAIRED_CLUSTERS_MIN: u64 = 5;
 /// After this time the hub drops that assumption and treats the clusters as silent.
 pub const IMPAIRED_SECS_MAX: u64 = 600;
+/// Clocks that differ by more are skewed.
+pub const CLOCK_SKEW_SECS_MAX: u64 = 30;
+/// How long the wall clock must keep a new time before that can end a freeze or set the log's time back.
+pub const CLOCK_SETTLE_SECS: u64 = 60;
+/// Time without contact with the leader after which a replica is not ready. It outlasts an election.
+pub const LEADER_LOST_SECS: u64 = 5;
+/// A replica whose disk takes longer for one write is stalled.
+pub const DISK_STALL_SECS: u64 = 5;
+/// So is one that applies no entry for this long while another replica has more.
+pub const APPLY_STALL_SECS: u64 = 15;
 
 /// Lifetime of an operator's certificate.
 pub const OPERATOR_CERTIFICATE_SECS: u64 = 365 * 24 * 3600;

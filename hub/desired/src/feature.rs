@@ -164,7 +164,9 @@ features! {
         level: 10, rules: proto_model::verdict::APPLY_RULES,
         text: "objects that a cluster's backup brought back, refused renewals, and the repair of a restored hub"
     }
+    RevokedApprovals { level: 11, text: "revocations that discard approvals" }
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
+    HubRecords { level: 11, text: "corrections of the log's time, last-seen times and the time of the last backup" }
     Applications {
         level: 11, rules: proto_model::verdict::APPLICATION_RULES,
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",

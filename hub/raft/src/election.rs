@@ -34,6 +34,8 @@ pub(crate) struct Voter {
     pub(crate) id: u64,
     pub(crate) raft: openraft::Raft<Types>,
     pub(crate) timing: Timing,
+    /// See [`Raft::set_stalled`](crate::Raft::set_stalled).
+    pub(crate) is_stalled: watch::Sender<bool>,
 }
 
 /// The part of openraft's state that elections depend on.
@@ -83,7 +85,7 @@ impl Voter {
             let is_leader = self.state().await?.is_leader;
             let unconfirmed = self.raft.metrics().borrow().millis_since_quorum_ack.unwrap_or(0);
             let periods = u128::from(unconfirmed) / self.timing.stall.as_millis();
-            if is_leader && periods.is_multiple_of(2) {
+            if is_leader && periods.is_multiple_of(2) && !*self.is_stalled.borrow() {
                 self.raft.trigger().heartbeat().await?;
             }
         }
@@ -91,7 +93,7 @@ impl Voter {
 
     /// Answers a pre-vote of a replica whose log ends at `last`.
     pub(crate) async fn pre_vote(&self, last: Option<LogId>) -> Result<Reply, Fatal<u64>> {
-        if is_leading(&self.raft.metrics().borrow(), self.timing) {
+        if is_leading(&self.raft.metrics().borrow(), self.timing) && !*self.is_stalled.borrow() {
             return Ok(Reply::Leading);
         }
         let state = self.state().await?;

@@ -108,8 +108,9 @@ impl<M: Machine> Raft<M> {
         let raft = raft.map_err(|fatal| OpenError::Stopped { reason: reason(&fatal) })?;
 
         let ((lost_leader, lost), (is_leaving, leaving)) = (watch::channel(None), watch::channel(false));
-        let (leader, stopped) = observe(raft.metrics(), stop_requested, lost, timing.stall);
-        let (voter, mut heartbeats) = (Voter { id, raft, timing }, JoinSet::new());
+        let (is_stalled, stalled) = watch::channel(false);
+        let (leader, stopped) = observe(raft.metrics(), stop_requested, lost, stalled, timing.stall);
+        let (voter, mut heartbeats) = (Voter { id, raft, timing, is_stalled }, JoinSet::new());
         heartbeats.spawn(voter.clone().send_heartbeats());
         let inner = Inner {
             voter,
@@ -202,6 +203,12 @@ impl<M: Machine> Raft<M> {
         let _ = timeout(self.inner.voter.timing.stall, transfer).await;
         self.inner.is_leaving.send_replace(true);
         leader().filter(|leader| was_leader && *leader != self.id())
+    }
+
+    /// While its disk hangs, a replica sends no heartbeats and knows no leader. openraft notices a hang only at its next
+    /// write, and then keeps reporting the role that it had.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.inner.voter.is_stalled.send_if_modified(|before| std::mem::replace(before, is_stalled) != is_stalled);
     }
 
     /// Whether a replica is known to be removed. Callers must reject its messages and tell it so, or it would keep
@@ -336,6 +343,7 @@ fn observe(
     mut metrics: watch::Receiver<Metrics>,
     mut stop_reason: watch::Receiver<Option<&'static str>>,
     mut lost_leader: watch::Receiver<Option<Vote>>,
+    mut is_stalled: watch::Receiver<bool>,
     quorum_timeout: Duration,
 ) -> (watch::Receiver<Leader>, watch::Receiver<Option<Arc<str>>>) {
     let (leader, leading) = watch::channel(Leader::Unknown);
@@ -350,7 +358,7 @@ fn observe(
                     metrics.running_state.as_ref().err().map(reason).or(stop_requested),
                 )
             };
-            let now = if failed.is_some() { Leader::Unknown } else { now };
+            let now = if *is_stalled.borrow_and_update() || failed.is_some() { Leader::Unknown } else { now };
             leader.send_if_modified(|previous| std::mem::replace(previous, now) != now);
             if let Some(reason) = failed {
                 stopped.send_replace(Some(reason.into()));
@@ -360,6 +368,7 @@ fn observe(
                 changed = metrics.changed() => changed.is_err(),
                 Ok(()) = stop_reason.changed() => false,
                 Ok(()) = lost_leader.changed() => false,
+                Ok(()) = is_stalled.changed() => false,
             };
             if is_closed {
                 stopped.send_replace(Some(SHUT_DOWN.into()));

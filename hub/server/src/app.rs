@@ -43,8 +43,10 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::notifications::Notifier;
 use crate::rendering::RenderService;
-use crate::replicas::{BodySync, HistorySync, PeerConnections, ReplicaId, Replicas, StatusSync, consistency};
-use crate::runtime::StopSignal;
+use crate::replicas::{
+    BodySync, HistorySync, PeerConnections, ReplicaId, Replicas, StatusSync, consistency, readiness,
+};
+use crate::runtime::{SpokeRuntime, StopSignal};
 use crate::sources::{self, SourceService};
 use crate::spokes::{Prepuller, SpokeCaller, SpokeServer};
 use crate::status::{FleetGauges, Indexer, StatusStore};
@@ -106,6 +108,7 @@ pub struct Running {
     acceptor: JoinHandle<()>,
     leader: JoinHandle<String>,
     tasks: Vec<JoinHandle<()>>,
+    _spokes: SpokeRuntime,
     /// The lock on the data directory.
     _lock: std::fs::File,
 }
@@ -187,7 +190,6 @@ pub async fn start(args: Run) -> anyhow::Result<Running> {
 /// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
 pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
     args.web.check()?;
-    let fetcher = fetcher.private(&args.dir);
     let (dir, advertise) = (DataDir::new(&args.dir), args.advertise.clone());
     let opening = spawn_blocking(move || open(&dir, &advertise).map(|opened| (dir, opened)));
     let (dir, (lock, identity, store)) =
@@ -201,9 +203,9 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
     sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
-    let replicas = Replicas::new(raft.clone(), peers, addresses, args.peers.peer_address.clone());
     let bodies = Arc::new(BodyCache::new(Arc::new(store)).with_grace(Duration::from_secs(args.body_grace_secs)));
-    let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
+    let status = Arc::new(StatusStore::new(Arc::clone(&bodies)).with_log(LogReader::new(&raft)));
+    let replicas = Replicas::new(raft.clone(), peers, addresses, args.peers.peer_address.clone(), Arc::clone(&status));
     let indexer = Arc::new(Indexer::new(replicas.log(), Arc::clone(&status)));
     let metrics = Arc::new(Metrics::default().with_collector(FleetGauges::new(Arc::clone(&indexer))));
     let (leader_loop, leader) =
@@ -225,11 +227,13 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         metrics,
         stop: stopped.clone(),
     };
-    let services = hub.services(renderer(&args, &dir), hub.tracer(&args)?);
+    let renderer = renderer(&args, &dir);
+    let fetcher = fetcher.private(&args.dir).budget(renderer.programs.budget());
+    let services = hub.services(renderer, hub.tracer(&args)?);
     let websocket = hub.listen_websocket(&args).await?;
     let addresses = Addresses {
         grpc: address,
-        metrics: hub.serve_metrics(args.metrics, &services)?,
+        metrics: hub.serve_metrics(args.metrics)?,
         hooks: hub.serve_webhooks(&args, &services).await?,
         websocket: websocket.as_ref().map(|listener| listener.socket.local_addr()).transpose()?,
     };
@@ -242,16 +246,17 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive, raise_file_limit()), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
-    tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
+    tasks.push(tokio::spawn(hub.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&hub.metrics))));
     tasks.push(tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.prepuller(&services).run()));
     tasks.push(tokio::spawn(hub.notifier(&args, web.as_ref().map(|web| web.url.clone())).run()));
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
-    let acceptor = tokio::spawn(acceptor.with_websocket(websocket).serve(listener, stopped));
+    let (spokes, handle) = SpokeRuntime::start().context("start the threads for spokes")?;
+    let acceptor = tokio::spawn(acceptor.with_websocket(websocket).with_spoke_runtime(handle).serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
-    Ok(Running { addresses, web, hub, stop, acceptor, leader, tasks, _lock: lock })
+    Ok(Running { addresses, web, hub, stop, acceptor, leader, tasks, _spokes: spokes, _lock: lock })
 }
 
 /// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
@@ -405,10 +410,10 @@ impl Hub {
         Ok(Some(WebSocketListener { socket, tls }))
     }
 
-    fn serve_metrics(&self, address: Option<SocketAddr>, services: &Services) -> anyhow::Result<Option<SocketAddr>> {
+    fn serve_metrics(&self, address: Option<SocketAddr>) -> anyhow::Result<Option<SocketAddr>> {
         let Some(address) = address else { return Ok(None) };
         let Self { metrics, replicas, stop, .. } = self.clone();
-        let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
+        let serving = api::metrics::serve(address, metrics, replicas, stop);
         Ok(Some(serving.with_context(|| format!("serve metrics on {address}"))?))
     }
 
@@ -428,7 +433,8 @@ impl Hub {
     }
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
-    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 9] {
+    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 11] {
+        let clock = self.replicas.clone();
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let registry = services.spokes.registry();
         [
@@ -440,6 +446,13 @@ impl Hub {
             tokio::spawn(self.membership().run()),
             tokio::spawn(replicas.clone().keep_connected()),
             tokio::spawn(self.ca_rotator(dir).run()),
+            tokio::spawn(self.history.clone().run(replicas.log(), move || clock.confirmed_unix_millis().is_some())),
+            tokio::spawn(readiness::track(
+                replicas.clone(),
+                services.body_sync.clone(),
+                Arc::clone(&metrics),
+                stop.clone(),
+            )),
             tokio::spawn(consistency::run(replicas, status, metrics, stop)),
         ]
     }

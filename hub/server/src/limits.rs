@@ -30,7 +30,9 @@ const _: () = assert!(2 * (CONNECTIONS_MAX - CONNECTIONS_RESERVED) >= CLUSTERS_M
 pub const CONNECTIONS_PER_SPOKE_MAX: u8 = 32;
 /// New sync streams per second and replica; further spokes are asked to retry.
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;
-/// How long a stream waits for its turn under that rate. Refusing it would cost another TLS handshake.
+/// Streams of one replica whose sessions or resyncs are on their way into the log. A slow log thus admits fewer.
+pub const ATTACHES_IN_FLIGHT_MAX: usize = 128;
+/// How long a stream waits for its turn under those limits. Refusing it would cost another TLS handshake.
 pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
 /// Enrolments per second and replica.
 pub const ENROLMENTS_PER_SEC_MAX: u32 = 200;
@@ -81,8 +83,13 @@ pub const GC_BATCH_BODIES: usize = 1_000;
 /// How long an unreferenced body is retained.
 pub const UNREFERENCED_BODY_SECS: u64 = 3600;
 
-/// At this clock skew the leader treats maintenance windows as closed.
-pub const WINDOW_CLOCK_SKEW_SECS_MAX: u64 = 30;
+/// The longest pause in a replica's status stream, which also carries its clock and its readiness.
+pub const STATUS_SYNC_SECS_MAX: u64 = 2;
+/// Interval between the test writes that find a hung disk.
+pub const DISK_PROBE_SECS: u64 = 2;
+/// How long a spoke must be gone before its last-seen time is written to the log, and the interval between such writes.
+pub const DEPARTURE_SECS: u64 = 2;
+pub const DEPARTURES_PER_ENTRY_MAX: usize = 200;
 
 /// Lifetime of a spoke's certificate.
 pub const CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
@@ -93,7 +100,7 @@ pub const AUTHORITY_CERTIFICATE_SECS: u64 = 20 * 365 * 24 * 3600;
 /// Lifetime of the hub's server certificate, which is renewed after two thirds of it.
 pub const SERVER_CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
 /// Interval between checks of whether the server certificate needs renewal.
-pub const CERTIFICATE_CHECK_SECS: u64 = 60;
+pub const CERTIFICATE_CHECK_SECS: u64 = 10;
 
 /// Default lifetime of an API token.
 pub const API_TOKEN_SECS: u64 = 90 * DAY_SECS;
@@ -276,8 +283,6 @@ pub const MEMBERSHIP_POLL_MILLIS: u64 = 500;
 pub const MEMBER_TRIES_MAX: usize = 12;
 /// Log entries that a learner may lag by when it is promoted.
 pub const PROMOTE_BEHIND_MAX: u64 = 100;
-/// Time without contact with the leader after which a replica sends its spokes to other replicas.
-pub const LEADER_LOST_SECS: u64 = 5;
 /// Default lifetime of a replica token.
 pub const REPLICA_TOKEN_SECS: u64 = 3_600;
 /// Lifetime of the replica token that `drover-hub bootstrap` obtains and uses at once.
@@ -377,6 +382,8 @@ pub const METRIC_RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Waves whose gates the leader measures at the same time.
 pub const METRIC_CHECKS_IN_FLIGHT_MAX: usize = 16;
 
+// Spokes leave room for operators among the forwarded commands.
+const _: () = assert!(ATTACHES_IN_FLIGHT_MAX < RELAYED_MAX);
 const _: () = assert!(ATTACH_WAIT_SECS_MAX + HELLO_SECS_MAX <= WELCOME_SECS_MAX);
 const _: () = assert!(SYNC_MESSAGE_BYTES_MAX <= SYNC_SEND_BUFFER_BYTES);
 const _: () = assert!(LIVE_DIFF_MILLIS_MAX < QUERY_TIMEOUT_SECS * 1_000);

@@ -32,7 +32,10 @@ fn main() -> ExitCode {
         tracing::error!("--die-with-parent: {error}");
         return ExitCode::FAILURE;
     }
+    // Applying the log, leading and merging status can each occupy a thread for a while, and heartbeats need another.
+    let threads = std::thread::available_parallelism().map_or(0, usize::from).max(4);
     let result = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
         .enable_all()
         .build()
         .context("start the runtime")

@@ -33,3 +33,22 @@ pub(crate) struct Panicked(pub(crate) &'static str);
 pub(crate) fn panicked(task: &'static str) -> String {
     Panicked(task).to_string()
 }
+
+/// The threads for TLS handshakes and spokes. On shared threads, Raft's heartbeats and operators' requests would queue behind
+/// thousands of their tasks.
+pub(crate) struct SpokeRuntime(Option<tokio::runtime::Runtime>);
+
+impl SpokeRuntime {
+    pub(crate) fn start() -> std::io::Result<(Self, tokio::runtime::Handle)> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().thread_name("spokes").enable_all().build()?;
+        let handle = runtime.handle().clone();
+        Ok((Self(Some(runtime)), handle))
+    }
+}
+
+impl Drop for SpokeRuntime {
+    fn drop(&mut self) {
+        // Dropping a runtime blocks, which tokio forbids in a task.
+        self.0.take().into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
+    }
+}

@@ -289,6 +289,9 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(OperatorAction::RemoveReplica(7)),
         operator(OperatorAction::Backup),
+        Command::BackedUp,
+        Command::SetClock(fleet.at_unix_millis()),
+        departure(fleet.clusters()[&cluster].number, session),
         Command::Restore(RestoreFinding::LostBodies([digest].into())),
         Command::Restore(RestoreFinding::RefusedRenewal { cluster: cluster.clone(), expired_unix_millis: 1 }),
         operator(log_read(&cluster)),
@@ -400,6 +403,13 @@ impl Collected {
 fn log_read(cluster: &str) -> OperatorAction {
     let [cluster, bundle, pod, container] = [cluster, "main/web", "shop/web-0", "app"].map(str::to_owned);
     OperatorAction::ReadLog { cluster, bundle, pod, container }
+}
+
+fn departure(cluster: u32, session: SessionId) -> Command {
+    use hub_core::state::command::{Departure, LastSeen};
+
+    let last_seen = LastSeen { at_unix_millis: 1, version: "0.4.0".into(), acked_generation: 1 };
+    Command::Departed(vec![Departure { cluster, incarnation: session.incarnation, session: session.number, last_seen }])
 }
 
 fn observing(cluster: &str, session: SessionId) -> Command {

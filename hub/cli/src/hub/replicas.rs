@@ -4,7 +4,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use hub_core::limits::CLOCK_SKEW_SECS_MAX;
 use hub_desired::feature::LEVEL;
+use proto_model::time::{format_duration, utc};
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::{AddReplica, RemoveReplica};
 use proto_wire::status::ListReplicasRequest;
@@ -51,7 +53,7 @@ fn parse_id(text: &str) -> Result<u64> {
         .context("expected a replica id of 16 hexadecimal digits, as shown by `drover hub status`")
 }
 
-/// Lists the replicas. Exits 1 if one is unreachable or cannot become a voter, or there is no leader.
+/// Lists the replicas. Exits 1 if one is unreachable, stalled or skewed or cannot become a voter, or there is no leader.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let response = client
         .status_call(async |mut hub| {
@@ -60,17 +62,35 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         .await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
     let has_leader = replicas.iter().any(|replica| replica.role == "leader");
-    let is_healthy =
-        has_leader && replicas.iter().all(|replica| replica.reachable && replica.not_voting_reason.is_none());
-    let describe = |replica: &Replica| {
-        Some(format!("\nReplica {} does not vote: {}\n", replica.replica, replica.not_voting_reason.as_ref()?))
-    };
-    let notes: String = replicas.iter().filter_map(describe).chain(describe_older(&replicas)).collect();
-    let document = Replicas { applied_index: response.applied_index, replicas };
+    let is_healthy = has_leader
+        && replicas.iter().all(|replica| replica.reachable && !replica.faulty && replica.not_voting_reason.is_none());
+    let last_backup = response.backup_time.as_ref().map(|time| utc(proto_wire::unix_millis(time)));
+    let backup =
+        format!("\nLast backup: {}\n", last_backup.as_deref().unwrap_or("none recorded; run `drover hub backup FILE`"));
+    let notes: String = replicas.iter().flat_map(describe).chain(describe_older(&replicas)).chain([backup]).collect();
+    let document = Replicas { applied_index: response.applied_index, replicas, last_backup };
     let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);
     let rotation = if is_text && has_leader { super::rotate_ca::summary(&mut client).await } else { String::new() };
     arguments.output.show(&document, |display| table(&document.replicas).text(display) + &notes + &rotation)?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn describe(replica: &Replica) -> impl Iterator<Item = String> {
+    let not_voting = replica.not_voting_reason.as_ref().map(|reason| format!("does not vote: {reason}"));
+    let not_ready = replica.not_ready_reason.as_ref().map(|reason| format!("is not ready: {reason}"));
+    let skewed = replica.clock_skew_secs.filter(|secs| secs.unsigned_abs() >= CLOCK_SKEW_SECS_MAX).map(|secs| {
+        format!("has a clock that is off by {}, so maintenance windows are closed; check NTP", signed(secs))
+    });
+    not_voting.or(not_ready).into_iter().chain(skewed).map(|text| format!("\nReplica {} {text}\n", replica.replica))
+}
+
+fn signed(secs: i64) -> String {
+    let sign = match secs {
+        ..0 => "-",
+        0 => "",
+        1.. => "+",
+    };
+    format!("{sign}{}", format_duration(secs.unsigned_abs()))
 }
 
 fn describe_older(replicas: &[Replica]) -> Option<String> {
@@ -87,7 +107,8 @@ fn describe_older(replicas: &[Replica]) -> Option<String> {
 #[must_use]
 pub fn table(replicas: &[Replica]) -> Table {
     let newest = replicas.iter().filter_map(|replica| replica.applied_index).max().unwrap_or_default();
-    let mut table = Table::new(&["REPLICA", "ROLE", "REACHABLE", "INDEX", "LAG", "CLUSTERS", "ADDRESS", "LEVEL"]);
+    let mut table =
+        Table::new(&["REPLICA", "ROLE", "REACHABLE", "INDEX", "LAG", "CLUSTERS", "ADDRESS", "LEVEL", "READY", "SKEW"]);
     for replica in replicas {
         let (reachable, tone) = if replica.reachable { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
         let entry = replica.applied_index.map(|entry| entry.to_string());
@@ -101,6 +122,12 @@ pub fn table(replicas: &[Replica]) -> Table {
             Cell::from(replica.clusters.to_string()),
             Cell::or_dash(replica.address.as_deref()),
             Cell::or_dash(replica.level.map(|level| level.to_string()).as_deref()),
+            match replica.ready {
+                Some(true) => Cell::new("yes", Tone::Good),
+                Some(false) => Cell::new("no", if replica.faulty { Tone::Bad } else { Tone::Busy }),
+                None => Cell::or_dash(None),
+            },
+            Cell::or_dash(replica.clock_skew_secs.map(signed).as_deref()),
         ]);
     }
     table

@@ -78,6 +78,8 @@ pub struct Replicas {
     pub applied_index: u64,
     /// Replicas, sorted by id.
     pub replicas: Vec<Replica>,
+    /// When the hub last sent a complete backup, in RFC 3339; null if it has recorded none.
+    pub last_backup: Option<String>,
 }
 
 /// A hub replica, as seen by the replica that served the request.
@@ -103,6 +105,14 @@ pub struct Replica {
     pub not_voting_reason: Option<String>,
     /// The highest fleet level that its program supports; null if it is unreachable, or if a hub before 0.3.0 answered.
     pub level: Option<u32>,
+    /// Whether it answers `/readyz` with 200; null if it is unreachable, or older than 0.4.0.
+    pub ready: Option<bool>,
+    /// Why it is not ready, and the next step; otherwise null.
+    pub not_ready_reason: Option<String>,
+    /// How far its clock is ahead of the majority's, or behind if negative; null if unknown.
+    pub clock_skew_secs: Option<i64>,
+    /// Whether it is stalled or has no leader, or its clock is off by more than 30 seconds.
+    pub faulty: bool,
 }
 
 impl From<wire::Replica> for Replica {
@@ -124,6 +134,10 @@ impl From<wire::Replica> for Replica {
             clusters: replica.clusters.into(),
             not_voting_reason: non_empty(&replica.not_voting_reason),
             level: Some(replica.level).filter(|level| *level > 0),
+            ready: replica.ready,
+            not_ready_reason: non_empty(&replica.not_ready_reason),
+            clock_skew_secs: replica.clock_skew_millis.map(|millis| (millis + 500).div_euclid(1_000)),
+            faulty: replica.faulty,
         }
     }
 }

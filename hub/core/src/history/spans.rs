@@ -87,6 +87,13 @@ impl Spans {
         obsolete
     }
 
+    /// Lets no span that begins by this epoch and revision start after a time.
+    pub fn redate_after(&mut self, unix_millis: u64, position: (u64, u64)) {
+        for span in self.0.iter_mut().filter(|span| (span.epoch, span.first) <= position) {
+            span.start_unix_millis = span.start_unix_millis.min(unix_millis);
+        }
+    }
+
     /// Makes `start`, a span or its later part, the oldest one. Returns the spans before it.
     pub fn truncate(&mut self, start: Span) -> Vec<Span> {
         let dropped = self.0.extract_if(.., |span| (span.epoch, span.last) < (start.epoch, start.first)).collect();

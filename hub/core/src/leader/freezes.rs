@@ -10,8 +10,9 @@ use hub_desired::source::catalog::{Catalog, Declared};
 use hub_desired::source::window::{self, Gate};
 use proto_model::Digest;
 
-use crate::state::Fleet;
+use super::wall_clock::{Reading, SKEW_MILLIS_MAX, Trust, is_log_ahead};
 use crate::state::command::{Command, FreezeCommand, FreezePhase};
+use crate::state::{Fleet, Freeze};
 
 fn id(item: &Declared<FreezeSpec>) -> String {
     // Serializing plain data to memory cannot fail.
@@ -37,23 +38,48 @@ pub fn removals(fleet: &Fleet, root: &Catalog) -> Vec<Command> {
 }
 
 /// The milliseconds until a freeze starts or ends.
-pub(super) fn due_in(fleet: &Fleet, now_unix_millis: u64) -> Option<u64> {
-    fleet
-        .freezes()
-        .values()
-        .filter_map(|freeze| freeze.next_change())
-        .min()
-        .map(|at| at.saturating_sub(now_unix_millis))
+pub(super) fn due_in(fleet: &Fleet, now: Reading) -> Option<u64> {
+    if !transitions(fleet, now).is_empty() {
+        return Some(0);
+    }
+    let changes = fleet.freezes().values().filter_map(|freeze| freeze.next_change());
+    changes.filter(|at| *at > now.unix_millis).min().map(|at| at - now.unix_millis)
 }
 
-/// Starts and ends the freezes that are due.
-pub(super) fn transitions(fleet: &Fleet, now_unix_millis: u64) -> Vec<Command> {
-    let due = fleet.freezes().iter().filter(|(_, freeze)| freeze.next_change().is_some_and(|at| at <= now_unix_millis));
-    let commands = due.map(|(id, freeze)| {
-        let phase = if freeze.actor.is_some() { FreezePhase::Ended } else { phase_at(&freeze.spec, now_unix_millis) };
-        Command::Freeze(FreezeCommand::Enter { id: id.clone(), phase })
+/// Starts and ends the freezes that are due, and undoes the changes that a clock which was ahead has made.
+pub(super) fn transitions(fleet: &Fleet, now: Reading) -> Vec<Command> {
+    let is_log_ahead = is_log_ahead(fleet, now.unix_millis);
+    let may_change = |freeze: &Freeze| now.trust == Trust::Confirmed || !freeze.is_active();
+    let changes = fleet.freezes().iter().filter(|(_, freeze)| may_change(freeze)).filter_map(|(id, freeze)| {
+        let phase = match freeze.next_change().is_some_and(|at| at <= now.unix_millis) {
+            true if freeze.actor.is_some() => FreezePhase::Ended,
+            true => phase_at(&freeze.spec, now.unix_millis),
+            false if is_log_ahead => corrected_phase(freeze, now.unix_millis)?,
+            false => return None,
+        };
+        Some((id, phase))
     });
-    commands.collect()
+    let expired = fleet.holds().expired_freezes().iter().filter(|_| is_log_ahead);
+    let revived =
+        expired.filter(|freeze| contains(freeze.phase, now.unix_millis)).map(|freeze| (&freeze.name, freeze.phase));
+    changes.chain(revived).map(|(id, phase)| Command::Freeze(FreezeCommand::Enter { id: id.clone(), phase })).collect()
+}
+
+fn contains(phase: FreezePhase, unix_millis: u64) -> bool {
+    let FreezePhase::Active { since_unix_millis, until_unix_millis } = phase else { return false };
+    since_unix_millis <= unix_millis + SKEW_MILLIS_MAX && until_unix_millis.is_none_or(|until| unix_millis < until)
+}
+
+/// `None` if the stored phase is right. An operator's freeze that began in the future begins now.
+fn corrected_phase(freeze: &Freeze, now_unix_millis: u64) -> Option<FreezePhase> {
+    match freeze.phase {
+        phase if contains(phase, now_unix_millis) => None,
+        FreezePhase::Active { since_unix_millis, until_unix_millis } if freeze.actor.is_some() => {
+            let end = until_unix_millis.map(|until| now_unix_millis + until.saturating_sub(since_unix_millis));
+            Some(FreezePhase::Active { since_unix_millis: now_unix_millis, until_unix_millis: end })
+        }
+        stored => Some(phase_at(&freeze.spec, now_unix_millis)).filter(|phase| *phase != stored),
+    }
 }
 
 /// Call it when the planner has no moves.

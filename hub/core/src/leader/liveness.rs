@@ -4,7 +4,7 @@
 //! cluster counts as offline. If many clusters disconnect together, or with a lost replica, the fault is more likely at
 //! the hub. The hub is then *impaired*, and rollouts pause for a while instead of failing clusters.
 //!
-//! This state is rebuilt from the replicas' reports and is never written to the log.
+//! A new leader rebuilds this state from the replicas' reports and the last-seen times in the log.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,8 @@ pub enum ConnectionState {
     Connected,
     /// Disconnected this many milliseconds ago; `None` if the time is unknown.
     Disconnected(Option<u64>),
+    /// Absent for this many milliseconds, and known not to have lost its replica.
+    Gone(u64),
     NeverEnrolled,
 }
 
@@ -40,6 +42,8 @@ pub struct LivenessTracker {
     outage: Option<Outage>,
     /// Since when a replica has been unreachable.
     replica_lost: Option<u64>,
+    /// The number of clusters that disconnected with it.
+    most_stranded: u64,
 }
 
 impl LivenessTracker {
@@ -69,8 +73,12 @@ impl LivenessTracker {
     ) -> Connectivity {
         let started_at = *self.started_at.get_or_insert(now_millis);
         let (mut gone, mut unenrolled) = (BTreeMap::new(), RoaringBitmap::new());
+        let mut long_gone = RoaringBitmap::new();
+        let mut just_gone = RoaringBitmap::new();
         for (cluster, connection) in connections {
             match connection {
+                ConnectionState::Gone(ago) if ago >= GRACE_MILLIS => long_gone.extend([cluster]),
+                ConnectionState::Gone(_) => just_gone.extend([cluster]),
                 ConnectionState::Connected => {}
                 ConnectionState::Disconnected(ago) => {
                     let since = ago.map_or(started_at, |ago| now_millis.saturating_sub(ago));
@@ -89,35 +97,44 @@ impl LivenessTracker {
         // A new leader has not heard from every cluster yet.
         let offline = if is_recent(&started_at) { RoaringBitmap::new() } else { &disconnected - &recent };
         self.replica_lost = is_replica_lost.then(|| self.replica_lost.unwrap_or(now_millis));
+        let explained: RoaringBitmap = explained.into_iter().collect();
+        let recent = recent - &explained;
+        let disconnected = disconnected | &just_gone | &long_gone;
+        let together = (just_gone - explained) | &recent;
         // A lost replica explains only disconnections within one grace period. Later ones were served by another
         // replica.
-        let tolerated = if self.replica_lost.as_ref().is_some_and(is_recent) { 0 } else { tolerated(clusters) };
-        let explained: RoaringBitmap = explained.into_iter().collect();
-        self.update_outage(&disconnected, recent - explained, tolerated, now_millis);
+        if self.replica_lost.as_ref().is_some_and(is_recent) {
+            self.most_stranded = self.most_stranded.max(recent.len());
+            // Of very many, a few never return.
+            self.add_to_outage(recent, self.most_stranded * limits::IMPAIRED_PERCENT / 100, now_millis);
+        } else {
+            self.most_stranded = 0;
+        }
+        self.add_to_outage(together, tolerated(clusters), now_millis);
+        self.outage.take_if(|outage| outage.is_over(&disconnected, now_millis));
         Connectivity {
             disconnected: disconnected | &unenrolled,
-            offline: offline | &unenrolled,
+            offline: offline | long_gone | &unenrolled,
             unenrolled,
             is_impaired: self.outage.is_some(),
         }
     }
 
-    fn update_outage(&mut self, disconnected: &RoaringBitmap, recent: RoaringBitmap, tolerated: u64, now_millis: u64) {
-        match &mut self.outage {
-            Some(outage) => {
-                outage.missing |= recent;
-                outage.missing &= disconnected;
-                outage.tolerated = outage.tolerated.min(tolerated);
-                let is_long = now_millis.saturating_sub(outage.since) >= limits::IMPAIRED_SECS_MAX * 1_000;
-                if is_long || outage.missing.len() <= outage.tolerated {
-                    self.outage = None;
-                }
-            }
-            None if recent.len() > tolerated => {
-                self.outage = Some(Outage { since: now_millis, missing: recent, tolerated });
-            }
-            None => {}
+    fn add_to_outage(&mut self, missing: RoaringBitmap, tolerated: u64, now_millis: u64) {
+        if missing.len() > tolerated {
+            let new = Outage { since: now_millis, missing: RoaringBitmap::new(), tolerated };
+            let outage = self.outage.get_or_insert(new);
+            outage.missing |= missing;
+            outage.tolerated = outage.tolerated.min(tolerated);
         }
+    }
+}
+
+impl Outage {
+    fn is_over(&mut self, disconnected: &RoaringBitmap, now_millis: u64) -> bool {
+        self.missing &= disconnected;
+        now_millis.saturating_sub(self.since) >= limits::IMPAIRED_SECS_MAX * 1_000
+            || self.missing.len() <= self.tolerated
     }
 }
 
@@ -249,6 +266,22 @@ mod tests {
         assert!(fleet.sample(300, true).is_impaired, "the clusters are still disconnected");
         assert!(!fleet.sample(300, true).is_impaired, "impairment ends after ten minutes");
         assert_eq!(fleet.sample(1, true).offline.len(), 3);
+    }
+
+    #[test]
+    fn clusters_that_were_gone_before_hold_no_failover() {
+        let connections = [(0, ConnectionState::Gone(3_600 * SECOND)), (1, ConnectionState::Gone(5 * SECOND))];
+        let connectivity = LivenessTracker::default().sample_absent(3, connections, [], true, 0);
+        assert_eq!((connectivity.is_impaired, connectivity.offline), (false, [0].into()));
+    }
+
+    #[test]
+    fn the_last_few_clusters_of_a_lost_replica_hold_nothing() {
+        let mut fleet = Fleet::new();
+        fleet.disconnect(0..40);
+        assert!(fleet.sample(1, true).is_impaired);
+        fleet.gone.retain(|cluster, _| *cluster < 2);
+        assert!(!fleet.sample(1, true).is_impaired && !fleet.sample(1, true).is_impaired);
     }
 
     #[test]

@@ -9,3 +9,4 @@ pub mod metric_gates;
 pub mod proposals;
 pub mod report_pacing;
 mod suspension_expiry;
+pub mod wall_clock;

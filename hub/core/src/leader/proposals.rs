@@ -31,6 +31,7 @@ use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
 use crate::leader::proposals::entry_size::{encoded_bytes, moves_bytes, shrink};
 use crate::leader::suspension_expiry::SuspensionTimers;
+use crate::leader::wall_clock::{Reading, Trust, is_log_ahead};
 
 #[derive(Debug, Default)]
 pub struct ProposalQueue {
@@ -56,6 +57,7 @@ pub struct ProposalQueue {
     suspension_timers: SuspensionTimers,
     deadlocks: DeadlockBreaker,
     clock: Clock,
+    trust: Trust,
     inputs: PlannerInputs,
     index: PlannerIndex,
 }
@@ -105,13 +107,13 @@ fn scope_of(action: &OperatorAction) -> Scope<'_> {
         | OperatorAction::Suspend { .. }
         | OperatorAction::BulkSuspension(_)
         | OperatorAction::Freeze(_)
+        | OperatorAction::Access(_)
         | OperatorAction::ResumeHub
         | OperatorAction::Resume { .. } => Scope::Fleet,
         OperatorAction::CreateToken(_)
         | OperatorAction::RevokeToken(_)
         | OperatorAction::Backup
         | OperatorAction::ReadLog { .. }
-        | OperatorAction::Access(_)
         | OperatorAction::Ca(_)
         | OperatorAction::CreateReplicaToken { .. }
         | OperatorAction::RemoveReplica(_)
@@ -173,13 +175,43 @@ impl ProposalQueue {
         self.stopped = true;
     }
 
+    /// Applies to the wall-clock times of all further calls.
+    pub fn set_trust(&mut self, trust: Trust) {
+        self.trust = trust;
+    }
+
+    /// Whether a command opens a session that is stored or queued already, because its spoke has tried again. Refusing it in
+    /// the log would cost an entry, which delays the other spokes until they try again too.
+    #[must_use]
+    pub fn repeats_session(&self, fleet: &Fleet, command: &Command) -> bool {
+        let Command::Attach { cluster, session, .. } = command else { return false };
+        fleet.clusters().get(cluster).is_some_and(|known| known.session >= *session) || self.commands.contains(command)
+    }
+
+    /// An entry for the next operator request, without planning anything.
+    pub fn next_request(&mut self, fleet: &Fleet, now_unix_millis: u64) -> Option<Entry> {
+        let is_first = self.clock_commands(fleet, now_unix_millis).is_empty();
+        let request = Command::Operator(self.requests.pop_front_if(|_| is_first)?);
+        self.mark_dirty(fleet, &request);
+        let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
+        Some(Entry { parent: fleet.revision(), at_unix_millis, commands: vec![request] })
+    }
+
+    /// The commands that bring the freezes and the log's time in line with the wall clock.
+    fn clock_commands(&self, fleet: &Fleet, unix_millis: u64) -> Vec<Command> {
+        let now = Reading { unix_millis, trust: self.trust };
+        let correction = must_set_clock(fleet, now).then_some(Command::SetClock(unix_millis));
+        correction.into_iter().chain(freezes::transitions(fleet, now)).collect()
+    }
+
     /// Updates the timers of suspensions, freezes and rollouts, and returns the milliseconds until the next is due.
     /// `now_mono_millis` must be monotonic and may have any origin.
     pub fn poll_timers(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
-        let expiry = self.suspension_timers.poll(fleet, now_unix_millis, now_mono_millis);
+        let now = Reading { unix_millis: now_unix_millis, trust: self.trust };
+        let expiry = self.suspension_timers.poll(fleet, now, now_mono_millis);
         let rollout = self.poll_rollout_timers(fleet, now_mono_millis);
-        let freeze = freezes::due_in(fleet, now_unix_millis);
-        self.all_dirty |= freeze == Some(0);
+        let freeze = freezes::due_in(fleet, now);
+        self.all_dirty |= freeze == Some(0) || must_set_clock(fleet, now);
         expiry.into_iter().chain(freeze).chain(rollout).min()
     }
 
@@ -204,7 +236,7 @@ impl ProposalQueue {
         let entry = |commands| Entry { parent: fleet.revision(), at_unix_millis, commands };
         let mut invalid_moves = Vec::new();
         // Before anything else, so that no move and no spoke's session gets ahead of a freeze that is due.
-        let transitions = freezes::transitions(fleet, now_unix_millis);
+        let transitions = self.clock_commands(fleet, now_unix_millis);
         if !transitions.is_empty() {
             self.all_dirty = true;
             return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, transitions)), invalid_moves });
@@ -456,6 +488,10 @@ impl ProposalQueue {
         let (rollbacks, others): (Vec<_>, Vec<_>) = planned.partition(is_rollback);
         self.planned = rollbacks.into_iter().chain(others).collect();
     }
+}
+
+fn must_set_clock(fleet: &Fleet, now: Reading) -> bool {
+    now.trust == Trust::Confirmed && is_log_ahead(fleet, now.unix_millis) && fleet.supports(Feature::HubRecords)
 }
 
 /// Whether trying it first would take long. However few parts amend a goal, applying them digests all of it.

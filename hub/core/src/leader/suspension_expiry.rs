@@ -1,10 +1,11 @@
 //! Expires suspensions by the monotonic clock or the wall clock, whichever comes first.
 //!
-//! Setting the wall clock back never extends a suspension; setting it forward ends one early. A new leader recomputes
-//! the remaining time, capped at the original duration.
+//! Setting the wall clock back never extends a suspension; setting it forward ends one early, once that time is confirmed.
+//! A new leader recomputes the remaining time, capped at the original duration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::wall_clock::{Reading, Trust};
 use crate::limits;
 use crate::state::Fleet;
 use crate::state::command::ExpiredSuspension;
@@ -19,7 +20,7 @@ pub(super) struct SuspensionTimers {
 
 impl SuspensionTimers {
     /// Finds expired suspensions and returns the milliseconds until the next expiry.
-    pub(super) fn poll(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
+    pub(super) fn poll(&mut self, fleet: &Fleet, now: Reading, now_mono_millis: u64) -> Option<u64> {
         let before = std::mem::take(&mut self.ends);
         self.expired.clear();
         let mut next = None::<u64>;
@@ -27,7 +28,10 @@ impl SuspensionTimers {
             for (scope, one) in all {
                 let key = ExpiredSuspension { cluster: cluster.clone(), scope: scope.clone(), id: one.id };
                 let duration = one.until_unix_millis.saturating_sub(one.at_unix_millis);
-                let by_wall = one.until_unix_millis.saturating_sub(now_unix_millis).min(duration);
+                let by_wall = match now.trust {
+                    Trust::Confirmed => one.until_unix_millis.saturating_sub(now.unix_millis).min(duration),
+                    Trust::Jumped | Trust::Skewed => duration,
+                };
                 let end = before.get(&key).copied().unwrap_or(now_mono_millis + by_wall);
                 let left = end.saturating_sub(now_mono_millis).min(by_wall);
                 if left == 0 {

@@ -41,7 +41,7 @@ pub const FORMAT: u8 = 1;
 pub struct Entry {
     /// The `Fleet` revision that the commands were built from. The entry is refused at any other revision.
     pub parent: u64,
-    /// The leader's wall clock. `Fleet` never lets it run backwards.
+    /// The leader's wall clock. Only [`Command::SetClock`] takes `Fleet` back in time.
     pub at_unix_millis: u64,
     pub commands: Vec<Command>,
 }
@@ -252,6 +252,31 @@ pub enum Command {
     },
     /// Adds clusters to the goals of earlier commits. From level 10.
     Backfill(super::backfill::Backfill),
+    /// Sets the log's time back to these Unix milliseconds, after a clock was ahead. From level 11.
+    SetClock(u64),
+    /// Records when spokes were last connected. From level 11.
+    Departed(Vec<Departure>),
+    /// Records that a backup was sent in full. From level 11.
+    BackedUp,
+}
+
+/// The end of a session. It is ignored once the spoke has opened another.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Departure {
+    pub cluster: u32,
+    pub incarnation: u64,
+    pub session: u64,
+    pub last_seen: LastSeen,
+}
+
+/// All fields are empty if no replica has seen the spoke since the hub started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LastSeen {
+    pub at_unix_millis: u64,
+    pub version: String,
+    pub acked_generation: u64,
 }
 
 impl Command {
@@ -261,7 +286,7 @@ impl Command {
         match self {
             Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
             Self::Freeze(FreezeCommand::Enter { .. } | FreezeCommand::Unpark) => true,
-            _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_)),
+            _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_) | Self::SetClock(_)),
         }
     }
 }

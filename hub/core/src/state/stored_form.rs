@@ -68,6 +68,10 @@ pub struct StoredFleet {
     pub live_fields: OrdMap<String, FieldDefinitions>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub permitted_policies: OrdMap<String, Vec<RolloutPolicySpec>>,
+    #[serde(default, skip_serializing_if = "Vector::is_empty")]
+    pub expired_freezes: Vector<Arc<Freeze>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_unix_millis: Option<u64>,
 }
 
 impl StoredFleet {
@@ -103,6 +107,8 @@ impl StoredFleet {
             notifications: Notifications::default(),
             access: Arc::default(),
             ca: None,
+            expired_freezes: Vector::new(),
+            backup_unix_millis: None,
         }
     }
 }

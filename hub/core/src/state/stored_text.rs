@@ -262,12 +262,24 @@ pub(super) fn credentials_revoked(subject: &Subject, id: Option<&String>, record
     }
 }
 
+/// Follows [`credentials_revoked`].
+pub(super) fn approvals_discarded(bundles: &[String]) -> String {
+    const NAMED_MAX: usize = 20;
+    let (named, others) = bundles.split_at(bundles.len().min(NAMED_MAX));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    if named.is_empty() { String::new() } else { format!("; discarded their approvals of {}{more}", named.join(", ")) }
+}
+
 fn target(cluster: &str, bundle: Option<&str>) -> String {
     bundle.map_or_else(|| format!("cluster {cluster}"), |bundle| format!("{bundle} in cluster {cluster}"))
 }
 
 pub(super) fn bulk_target(bulk: &BulkSuspension) -> String {
     scope_name(&counted(bulk.clusters.0.len(), "cluster"), bulk.bundle.as_deref().unwrap_or(CLUSTER))
+}
+
+pub(super) fn clock_set_back(from_unix_millis: u64) -> String {
+    format!("set the log's time back from {}", time::utc(from_unix_millis))
 }
 
 pub(crate) fn cluster_left(name: &str) -> String {

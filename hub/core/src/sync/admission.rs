@@ -214,6 +214,7 @@ mod tests {
             observing: false,
             resynced_in: 0,
             expired_unix_millis: None,
+            last_seen: None,
             apply_rules: None,
             spoke_backend: Backend::Kubernetes,
             profile: None,

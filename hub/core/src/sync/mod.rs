@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod field_requests;
 mod notices;
+pub mod progress;
 pub mod rebalance;
 pub mod resync;
 pub mod session;

@@ -16,10 +16,9 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::readiness::{self, Readiness};
 use crate::limits;
 use crate::metrics::Metrics;
-use crate::replicas::{BodySync, Replicas};
+use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
 use crate::storage::LogReader;
 
@@ -29,7 +28,7 @@ const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 struct Endpoints {
     metrics: Arc<Metrics>,
     log: LogReader,
-    readiness: Readiness,
+    replicas: Replicas,
 }
 
 /// Serves `/metrics`, `/healthz` and `/readyz` until the replica has stopped, and returns the bound address.
@@ -37,14 +36,12 @@ pub(crate) fn serve(
     address: SocketAddr,
     metrics: Arc<Metrics>,
     replicas: Replicas,
-    body_sync: BodySync,
     stop: StopSignal,
 ) -> io::Result<SocketAddr> {
     let listener = hub_listener::bind(address)?;
     let bound = listener.local_addr()?;
     let log = replicas.log();
-    let readiness = readiness::track(replicas, body_sync, Arc::clone(&metrics), stop.clone());
-    tokio::spawn(accept(Arc::new(Endpoints { metrics, log, readiness }), listener, stop));
+    tokio::spawn(accept(Arc::new(Endpoints { metrics, log, replicas }), listener, stop));
     Ok(bound)
 }
 
@@ -80,7 +77,7 @@ impl Endpoints {
             "/metrics" => (StatusCode::OK, OPENMETRICS, self.scrape(request.uri().query().unwrap_or_default())),
             // A replica that cannot continue exits by itself. Restarting one that lacks a quorum would not help.
             "/healthz" => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
-            "/readyz" => match *self.readiness.borrow() {
+            "/readyz" => match self.replicas.readiness() {
                 Ok(()) => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
                 Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, PLAIN_TEXT, format!("not ready: {reason}\n")),
             },

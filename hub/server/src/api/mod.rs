@@ -9,7 +9,6 @@ pub(crate) mod metrics;
 mod peer;
 mod provision;
 mod read;
-mod readiness;
 mod refresh;
 pub(crate) mod status;
 mod sync;

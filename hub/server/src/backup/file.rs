@@ -75,14 +75,24 @@ impl BackupWriter {
         Ok(needed.len())
     }
 
-    /// Streams a backup in chunks, at the pace of the client.
-    pub(crate) fn send(&self, state: FleetState) -> mpsc::Receiver<Result<BackupPart, Status>> {
+    /// Streams a backup in chunks, at the pace of the client. The stream ends after `on_complete`.
+    pub(crate) fn send(
+        &self,
+        state: FleetState,
+        on_complete: impl Future<Output = ()> + Send + 'static,
+    ) -> mpsc::Receiver<Result<BackupPart, Status>> {
         let (out, parts) = mpsc::channel(limits::BACKUP_PARTS_WAITING_MAX);
         let this = self.clone();
         spawn_blocking(move || {
             let parts = ChunkWriter { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
             match this.write(&state, parts) {
-                Ok(bodies) => info!(bodies, entry = state.index, "sent a backup"),
+                Ok(bodies) => {
+                    info!(bodies, entry = state.index, "sent a backup");
+                    tokio::spawn(async move {
+                        on_complete.await;
+                        drop(out);
+                    });
+                }
                 // The client may have disconnected.
                 Err(error) => drop(out.blocking_send(Err(Status::unavailable(error.to_string())))),
             }

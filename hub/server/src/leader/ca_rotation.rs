@@ -14,7 +14,7 @@ use super::LeaderHandle;
 use crate::identity::{Identity, rotated};
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
-use crate::runtime::{panicked, unix_millis};
+use crate::runtime::panicked;
 use crate::storage::DataDir;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -117,7 +117,8 @@ impl CaRotator {
     }
 
     async fn expire(&self, fleet: &Fleet) {
-        let expiry = fleet.access_control().ca_expiry(&self.replicas.voters(), unix_millis());
+        let now = self.replicas.confirmed_unix_millis();
+        let expiry = now.and_then(|now| fleet.access_control().ca_expiry(&self.replicas.voters(), now));
         let Some(expiry) = expiry.filter(|_| self.replicas.is_leader()) else { return };
         match (self.leader.command(expiry).await, fleet.clusters_on_old_ca().len()) {
             (Ok(_), 0) => {}

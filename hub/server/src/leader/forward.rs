@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::state::command::Command;
+use hub_core::sync::progress::Fault;
 use hub_raft::Leader as Role;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::handle::LeaderRequest;
-use super::relay::Relay;
+use super::handle::{LeaderRequest, ReportQueue};
+use super::relay::{self, Relay};
 use super::{CommandError, CommandOutput, End, LeaderLoop, Responder};
 use crate::limits;
 
@@ -25,14 +26,17 @@ struct QueuedCommand {
 impl LeaderLoop {
     /// Forwards until this replica becomes the leader.
     pub(super) async fn follow(&mut self) -> End {
-        let mut relay = Relay::new(self.replicas.clone(), self.raft.applied(), Arc::clone(&self.status));
+        let relay = Relay::new(self.replicas.clone(), self.raft.applied(), Arc::clone(&self.status));
+        // In a task of its own, so that no command waits for a leader that is busy with reports.
+        let mut relaying = JoinSet::new();
+        relaying.spawn(forward_reports(relay, Arc::clone(&self.reports), self.role.clone()));
         let (mut queue, mut in_flight) = (VecDeque::<QueuedCommand>::new(), JoinSet::new());
         let mut interval = tokio::time::interval(Duration::from_secs(1));
         loop {
             let role = *self.role.borrow_and_update();
             let leader = match role {
                 Role::This { .. } => {
-                    relay.end();
+                    relaying.shutdown().await;
                     // The change of role ends the commands in flight. The new term handles those that can be retried.
                     while let Some(done) = in_flight.join_next().await {
                         queue.extend(done.ok().flatten());
@@ -48,14 +52,12 @@ impl LeaderLoop {
             };
             while let Some(leader) = leader.filter(|_| in_flight.len() < limits::RELAYED_MAX) {
                 let Some(queued) = queue.pop_front() else { break };
-                let attempt = relay.command(leader, queued.command.clone());
+                let attempt = relay::command(self.replicas.clone(), leader, queued.command.clone());
                 in_flight.spawn(queued.complete(attempt, leader, self.role.clone()));
             }
             tokio::select! {
-                changed = self.role.changed() => match changed {
-                    // A new leader needs the reports at once.
-                    Ok(()) => interval.reset_immediately(),
-                    Err(_) => return End::Failed("the hub is stopping".into()),
+                changed = self.role.changed() => if changed.is_err() {
+                    return End::Failed("the hub is stopping".into());
                 },
                 request = self.requests.recv(), if queue.len() < limits::RELAYED_MAX => match request {
                     Some(LeaderRequest::Command(command, responder)) => {
@@ -68,18 +70,14 @@ impl LeaderLoop {
                     Some(LeaderRequest::Publish(_) | LeaderRequest::Forget(_) | LeaderRequest::StopPlanning) => {}
                     None => return End::Failed("the hub is stopping".into()),
                 },
-                () = self.reports.queued() => {
-                    let reports = self.reports.take().into_iter();
-                    relay.enqueue(reports.map(|((cluster, _), one)| (cluster, one.session, one.report.into())));
-                    send_reports(&mut relay, leader, self.role.clone()).await;
-                }
                 Some(done) = in_flight.join_next() => if let Ok(Some(retry)) = done {
                     queue.push_front(retry);
                 },
                 _ = interval.tick() => {
-                    send_reports(&mut relay, leader, self.role.clone()).await;
+                    // No election helps a stalled replica, so its callers should try another.
+                    let is_stalled = self.replicas.fault().is_some_and(Fault::is_stall);
                     let limit = Duration::from_secs(limits::LEADERLESS_SECS_MAX);
-                    while let Some(expired) = queue.pop_front_if(|one| one.since.elapsed() >= limit) {
+                    while let Some(expired) = queue.pop_front_if(|one| is_stalled || one.since.elapsed() >= limit) {
                         let _ = expired.responder.send(Err(CommandError::NoLeader));
                     }
                 }
@@ -88,12 +86,27 @@ impl LeaderLoop {
     }
 }
 
-/// Gives up when the leader is replaced: one that has lost power would otherwise keep this replica from leading.
-async fn send_reports(relay: &mut Relay, leader: Option<u64>, mut role: watch::Receiver<Role>) {
-    let Some(leader) = leader else { return };
-    tokio::select! {
-        () = relay.send_reports(leader) => {}
-        () = replaced(&mut role, leader) => {}
+/// Runs until the log stops.
+async fn forward_reports(mut relay: Relay, reports: Arc<ReportQueue>, mut role: watch::Receiver<Role>) {
+    loop {
+        let current = *role.borrow_and_update();
+        if let Role::Other(leader) = current {
+            let mut role = role.clone();
+            tokio::select! {
+                () = relay.send_reports(leader) => {}
+                () = replaced(&mut role, leader) => {}
+            }
+        }
+        tokio::select! {
+            changed = role.changed() => if changed.is_err() {
+                return;
+            },
+            () = reports.queued() => {
+                let queued = reports.take().into_iter();
+                relay.enqueue(queued.map(|((cluster, _), one)| (cluster, one.session, one.report.into())));
+            }
+            () = tokio::time::sleep(Duration::from_secs(1)) => {}
+        }
     }
 }
 

@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use hub_core::leader::liveness::{ConnectionState, LivenessTracker};
 use hub_core::leader::proposals::ProposalQueue;
+use hub_core::leader::wall_clock::{SKEW_MILLIS_MAX, is_log_ahead};
 use hub_core::planner::{self, Maintenance};
+use hub_core::state::command::{Command, Departure, LastSeen};
 use hub_core::state::{Bundle, Cluster, Fleet};
+use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Catalog;
-use hub_views::status::StatusSource as _;
+use hub_views::status::{Connection, StatusSource as _};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::Digest;
@@ -26,15 +29,21 @@ use crate::storage::BodyCache;
 
 /// The sampling interval while a rollout is active.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(limits::DEPARTURE_SECS);
 
 #[derive(Default)]
 pub(super) struct RolloutMonitor {
     tracker: LivenessTracker,
     sampled_at: Option<Instant>,
+    departures_at: Option<Instant>,
+    /// The sessions that seemed to have ended at that time, by cluster.
+    departing: BTreeMap<u32, u64>,
     seen: OrdMap<String, Cluster>,
     unenrolled: RoaringBitmap,
     /// The enrolled clusters that may be disconnected, with their numbers.
     absent: BTreeMap<String, u32>,
+    /// When this leader first missed each cluster of which no replica knows anything.
+    unknown_since: BTreeMap<u32, u64>,
     /// `None` after a change of clusters or catalogs.
     maintenance: Option<Arc<Maintenance>>,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
@@ -42,6 +51,13 @@ pub(super) struct RolloutMonitor {
     idle: BTreeMap<String, Arc<Bundle>>,
     was_impaired: bool,
     was_skewed: bool,
+}
+
+/// An enrolled cluster that is not connected.
+struct Absence {
+    number: u32,
+    state: ConnectionState,
+    connection: Option<Connection>,
 }
 
 impl RolloutMonitor {
@@ -66,22 +82,16 @@ impl RolloutMonitor {
         let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
         let now = unix_millis();
-        let mut contacts = Vec::new();
-        self.absent.retain(|name, number| {
-            let connection = status.connection(name);
-            let is_absent = connection.as_ref().is_none_or(|one| !one.connected);
-            let ago = connection.map(|one| now.saturating_sub(one.seen_unix_millis));
-            contacts.extend(is_absent.then_some((*number, ConnectionState::Disconnected(ago))));
-            is_absent
-        });
+        let contacts =
+            self.absences(status, now_mono_millis).into_iter().map(|absence| (absence.number, absence.state));
         let contacts = self.unenrolled.iter().map(|number| (number, ConnectionState::NeverEnrolled)).chain(contacts);
         let is_replica_lost = replicas.others().iter().any(|member| status.remote().progress(member.id).is_none());
         let liveness =
             self.tracker.sample_absent(self.seen.len() as u64, contacts, explained, is_replica_lost, now_mono_millis);
         self.log_impaired(liveness.is_impaired, liveness.disconnected.len());
         // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
-        let max_skew = limits::WINDOW_CLOCK_SKEW_SECS_MAX * 1_000;
-        let is_skewed = fleet.at_unix_millis() > now + max_skew || status.remote().max_clock_skew_millis() > max_skew;
+        let mut skews = replicas.members().into_iter().filter_map(|member| replicas.clock_skew_millis(member.id));
+        let is_skewed = is_log_ahead(fleet, now) || skews.any(|skew| skew.unsigned_abs() > SKEW_MILLIS_MAX);
         self.log_skew(is_skewed);
         let minute = (!is_skewed).then_some(now / 60_000);
         self.load_catalogs(fleet, bodies);
@@ -89,6 +99,65 @@ impl RolloutMonitor {
         let maintenance = self.maintenance.get_or_insert_with(|| Arc::new(planner::maintenance(fleet, catalogs)));
         queue.update_inputs(fleet, liveness, Arc::clone(maintenance), minute);
         true
+    }
+
+    fn absences(&mut self, status: &StatusStore, mono_millis: u64) -> Vec<Absence> {
+        let mut absences = Vec::new();
+        self.absent.retain(|name, number| {
+            let connection = status.connection(name);
+            let ago = |last: &Connection| unix_millis().saturating_sub(last.seen_unix_millis);
+            let state = match &connection {
+                Some(last) if last.connected => return false,
+                Some(last) if status.remote().is_loss_of_replica(last.seen_unix_millis) => {
+                    ConnectionState::Disconnected(Some(ago(last)))
+                }
+                Some(last) => ConnectionState::Gone(ago(last)),
+                None if self.seen.get(name).is_some_and(|known| known.last_seen.is_some()) => {
+                    ConnectionState::Gone(u64::MAX)
+                }
+                None => ConnectionState::Gone(mono_millis - *self.unknown_since.entry(*number).or_insert(mono_millis)),
+            };
+            absences.push(Absence { number: *number, state, connection });
+            true
+        });
+        let absent: RoaringBitmap = absences.iter().map(|absence| absence.number).collect();
+        self.unknown_since.retain(|number, _| absent.contains(*number));
+        absences
+    }
+
+    /// The last-seen times that are due for the log. The spokes of a lost or restarted replica first get time to return.
+    pub(super) fn departures(&mut self, fleet: &Fleet, status: &StatusStore, mono_millis: u64) -> Option<Command> {
+        if !fleet.supports(Feature::HubRecords) || self.departures_at.is_some_and(|at| at.elapsed() < IDLE_INTERVAL) {
+            return None;
+        }
+        self.departures_at = Some(Instant::now());
+        self.follow_clusters(fleet, status);
+        // The log can have a new session just before the status does, so one sample is no proof.
+        let suspected = std::mem::take(&mut self.departing);
+        let mut departures = Vec::new();
+        for Absence { number, state, connection } in self.absences(status, mono_millis) {
+            let is_due = match state {
+                ConnectionState::Gone(_) if connection.is_some() => true,
+                ConnectionState::Gone(ago) | ConnectionState::Disconnected(Some(ago)) => {
+                    ago >= limits::SILENCE_GRACE_SECS * 1_000
+                }
+                _ => false,
+            };
+            let known = fleet.by_number(number).map(|(_, known)| known);
+            let Some(known) = known.filter(|known| is_due && known.last_seen.is_none()) else { continue };
+            self.departing.insert(number, known.session);
+            if suspected.get(&number) == Some(&known.session) && departures.len() < limits::DEPARTURES_PER_ENTRY_MAX {
+                let Connection { seen_unix_millis, version, acked_generation, .. } = connection.unwrap_or_default();
+                let last_seen = LastSeen { at_unix_millis: seen_unix_millis, version, acked_generation };
+                departures.push(Departure {
+                    cluster: number,
+                    incarnation: known.incarnation,
+                    session: known.session,
+                    last_seen,
+                });
+            }
+        }
+        (!departures.is_empty()).then_some(Command::Departed(departures))
     }
 
     /// Visits only the clusters whose record or connection has changed. Returns whether one is newly unenrolled.

@@ -55,25 +55,6 @@ impl Relay {
         Self { replicas, applied, status, pending: BTreeMap::new(), checked: None }
     }
 
-    /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
-    /// caller may retry.
-    pub(crate) fn command(
-        &self,
-        to: u64,
-        command: Command,
-    ) -> impl Future<Output = Result<CommandOutput, CommandError>> + use<> {
-        let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
-        async move {
-            let forward = async {
-                let done = forward_command(&replicas, to, command).await?;
-                let applied_here = applied.wait_for(|now| now.index >= done.index).await;
-                applied_here.map(|_| done).map_err(|_| CommandError::Stopped)
-            };
-            let limit = Duration::from_secs(limits::RELAY_SECS_MAX);
-            timeout(limit, forward).await.unwrap_or(Err(CommandError::NoLeader))
-        }
-    }
-
     /// Queues reports for forwarding.
     pub(crate) fn enqueue(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         for (cluster, session, report) in reports {
@@ -98,11 +79,6 @@ impl Relay {
         }
     }
 
-    /// Called when this replica becomes the leader and no longer forwards.
-    pub(crate) fn end(&self) {
-        self.replicas.set_forwarding_ok(true);
-    }
-
     /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
     pub(crate) async fn send_reports(&mut self, to: u64) {
         let state = FleetState::of(&self.applied.borrow());
@@ -123,19 +99,27 @@ impl Relay {
             let request = ReportRequest { reports: reports.collect() };
             if let Err(status) = forward_reports(&self.replicas, to, request).await {
                 debug!(reason = status.message(), "cannot forward reports to the leader; will retry");
-                return self.replicas.set_forwarding_ok(false);
+                return;
             }
-            self.replicas.set_forwarding_ok(true);
             for key in part {
                 if let Some(one) = self.pending.get_mut(key) {
                     one.sent = Some((Instant::now(), to));
                 }
             }
         }
-        if due.is_empty() {
-            self.replicas.set_forwarding_ok(true);
-        }
     }
+}
+
+/// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
+/// caller may retry.
+pub(super) async fn command(replicas: Replicas, to: u64, command: Command) -> Result<CommandOutput, CommandError> {
+    let mut applied = replicas.log().subscribe();
+    let forward = async {
+        let done = forward_command(&replicas, to, command).await?;
+        let applied_here = applied.wait_for(|now| now.index >= done.index).await;
+        applied_here.map(|_| done).map_err(|_| CommandError::Stopped)
+    };
+    timeout(Duration::from_secs(limits::RELAY_SECS_MAX), forward).await.unwrap_or(Err(CommandError::NoLeader))
 }
 
 async fn forward_command(replicas: &Replicas, to: u64, command: Command) -> Result<CommandOutput, CommandError> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::leader::callers::Callers;
-use hub_core::leader::proposals::{Proposal, ProposalQueue};
+use hub_core::leader::proposals::{Proposal, ProposalQueue, changes_fleet};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry};
 use hub_raft::{Leader as Role, ProposeError};
@@ -23,8 +23,13 @@ use super::monitor::{self, RolloutMonitor};
 use super::publisher::{MissingRenderings, Publisher};
 use super::{CommandError, CommandOutput, End, LeaderLoop, Responder};
 use crate::limits;
-use crate::runtime::{panicked, unix_millis};
+use crate::runtime::panicked;
 use crate::storage::{FleetState, Outcome};
+
+/// Followers forward the requests that have waited for a leader within this time.
+const FIRST_REQUESTS: Duration = Duration::from_millis(50);
+/// Clusters whose stored reports are compared with Fleet between two entries.
+const CLUSTERS_PER_STEP: usize = 500;
 
 /// The index of an applied entry, and the results for operators by request id.
 type Settled = (u64, Vec<(String, String)>);
@@ -41,6 +46,8 @@ pub(super) struct LeaderTerm<'a> {
     oldest_report: Option<Instant>,
     /// How long the loop may sleep before a timer is due.
     next_tick: Duration,
+    /// Clusters whose stored reports may be missing from Fleet. Spokes report only on change.
+    unchecked: Vec<String>,
 }
 
 impl<'a> LeaderTerm<'a> {
@@ -54,7 +61,8 @@ impl<'a> LeaderTerm<'a> {
             guard.clone(),
             missing.clone(),
         );
-        let mut term = Self {
+        let term = Self {
+            unchecked: shared.status.own_clusters(),
             shared,
             queue: ProposalQueue::new(),
             responders: Callers::default(),
@@ -63,7 +71,6 @@ impl<'a> LeaderTerm<'a> {
             oldest_report: None,
             next_tick: Duration::ZERO,
         };
-        term.requeue_reports();
         term.shared.terms_started += 1;
         term.shared.metrics.leads.set(1);
         info!("became leader");
@@ -84,11 +91,15 @@ impl<'a> LeaderTerm<'a> {
     }
 
     async fn serve(&mut self) -> End {
+        if let Err(end) = self.serve_first_requests().await {
+            return end;
+        }
         let mut replan = tokio::time::interval(Duration::from_secs(limits::REPLAN_INTERVAL_SECS));
         loop {
             // Finish queued work first; new events are taken in between entries.
             match self.step().await {
                 Ok(true) => {}
+                Ok(false) if !self.unchecked.is_empty() => tokio::task::yield_now().await,
                 Ok(false) => {
                     let next_tick = self.next_tick;
                     tokio::select! {
@@ -115,14 +126,43 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
+    /// Serves operators before the first plan, which has to index the whole fleet.
+    async fn serve_first_requests(&mut self) -> Result<(), End> {
+        let deadline = tokio::time::Instant::now() + FIRST_REQUESTS;
+        loop {
+            let state = FleetState::of(&self.shared.applied.borrow());
+            let now = self.read_clock();
+            if let Some(entry) = self.queue.next_request(state.fleet(), now) {
+                self.propose(entry).await?;
+            } else if tokio::time::Instant::now() < deadline
+                && let Ok(Some(request)) = tokio::time::timeout_at(deadline, self.shared.requests.recv()).await
+            {
+                self.enqueue(request);
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the hub's time in Unix milliseconds, and tells the queue how far to trust it.
+    fn read_clock(&mut self) -> u64 {
+        let now = self.shared.replicas.now();
+        self.queue.set_trust(now.trust);
+        now.unix_millis
+    }
+
     /// Samples the planner inputs, handles timers, and sets `next_tick`.
     fn tick(&mut self, fleet: &Fleet) {
         let mono_millis = u64::try_from(self.shared.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
         let handles = (&*self.shared.status, &self.shared.replicas, &*self.shared.bodies);
         let has_rollouts = self.monitor.sample(fleet, &mut self.queue, handles, mono_millis);
-        let due_millis = self.queue.poll_timers(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
+        if let Some(departures) = self.monitor.departures(fleet, &self.shared.status, mono_millis) {
+            self.push(departures, None);
+        }
+        let now = self.read_clock();
+        let due_millis = self.queue.poll_timers(fleet, now, mono_millis).unwrap_or(u64::MAX);
         // Cap the wait, because the wall clock may be changed in the meantime.
-        let max_wait = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::REPLAN_INTERVAL_SECS) };
+        let max_wait = if has_rollouts { monitor::INTERVAL } else { monitor::IDLE_INTERVAL };
         self.next_tick =
             max_wait.min(Duration::from_millis(due_millis)).min(self.publisher.due_in().unwrap_or(max_wait));
         self.shared.status.set_planner_inputs(self.queue.inputs());
@@ -132,7 +172,15 @@ impl<'a> LeaderTerm<'a> {
 
     fn enqueue(&mut self, request: LeaderRequest) {
         match request {
-            LeaderRequest::Command(command, responder) => self.push(command, Some(responder)),
+            LeaderRequest::Command(command, responder) => {
+                let state = FleetState::of(&self.shared.applied.borrow());
+                if self.queue.repeats_session(state.fleet(), &command) {
+                    let _ =
+                        responder.send(Err(CommandError::Rejected("the spoke has opened this session already".into())));
+                } else {
+                    self.push(command, Some(responder));
+                }
+            }
             LeaderRequest::Operate(act, responder) => {
                 if self.queue.push_request(act) {
                     self.responders.push_request(Some(responder));
@@ -170,6 +218,7 @@ impl<'a> LeaderTerm<'a> {
                 self.push(command, None);
             }
         }
+        self.requeue_reports(state.fleet());
         self.tick(state.fleet());
         if self.queue.is_empty() {
             return Ok(false);
@@ -190,10 +239,11 @@ impl<'a> LeaderTerm<'a> {
 
     /// Runs on the blocking pool, because planning may read many bodies from disk.
     async fn plan_entry(&mut self, state: FleetState) -> Result<Option<Proposal>, String> {
+        let now = self.read_clock();
         let mut queue = std::mem::take(&mut self.queue);
         let (status, guard) = (Arc::clone(&self.shared.status), self.shared.guard.clone());
         let work = spawn_blocking(move || {
-            let next = queue.next(state.fleet(), &*status, &guard, unix_millis());
+            let next = queue.next(state.fleet(), &*status, &guard, now);
             (queue, next)
         });
         let (queue, next) = work.await.map_err(|_| panicked("planning"))?;
@@ -201,10 +251,12 @@ impl<'a> LeaderTerm<'a> {
         Ok(next)
     }
 
-    /// Requeues the stored reports, because spokes report only on change.
-    fn requeue_reports(&mut self) {
-        for (cluster, session, report) in self.shared.status.reports() {
-            self.queue.report(cluster, session, Report::clone(&report));
+    fn requeue_reports(&mut self, fleet: &Fleet) {
+        for cluster in self.unchecked.split_off(self.unchecked.len().saturating_sub(CLUSTERS_PER_STEP)) {
+            let Some((session, reports)) = self.shared.status.session_reports(&cluster) else { continue };
+            for report in reports.iter().filter(|report| changes_fleet(fleet, &cluster, session, report)) {
+                self.queue.report(cluster.clone(), session, Report::clone(report));
+            }
         }
     }
 
@@ -244,7 +296,7 @@ impl<'a> LeaderTerm<'a> {
             }
         };
         if result.is_err() && observes {
-            self.requeue_reports();
+            self.unchecked = self.shared.status.own_clusters();
         }
         self.publisher.settled(&entry, result.as_ref().err());
         respond_all(responders, &result);
@@ -256,7 +308,7 @@ impl<'a> LeaderTerm<'a> {
             Some(Outcome::Done(messages)) => Ok((index, messages)),
             Some(Outcome::Refused(reason)) => {
                 self.shared.metrics.entries_refused.inc();
-                if !entry.commands.iter().all(has_caller) {
+                if !entry.commands.iter().all(|command| has_caller(command) || matches!(command, Command::Pass(_))) {
                     warn!(reason, "the state machine rejected a log entry");
                 }
                 Err(CommandError::Rejected(reason))
@@ -278,11 +330,11 @@ async fn lost_leadership(role: &mut watch::Receiver<Role>) {
 
 /// The commands of an incident, and those that are always under way, must not wait for the bodies of a large commit.
 fn may_name_new_bodies(command: &Command) -> bool {
-    use Command::{Attach, Enrol, Freeze, Operator, Profile, SpokeRules};
+    use Command::{Attach, Departed, Enrol, Freeze, Operator, Profile, SpokeRules};
     !command.is_leader_generated()
         && !matches!(
             command,
-            Operator(_) | Freeze(_) | Enrol { .. } | Attach { .. } | SpokeRules { .. } | Profile { .. }
+            Operator(_) | Freeze(_) | Departed(_) | Enrol { .. } | Attach { .. } | SpokeRules { .. } | Profile { .. }
         )
 }
 

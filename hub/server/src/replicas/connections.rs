@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use hub_core::state::command::CaStage;
 use hub_raft::{Lane, Network, SendError};
@@ -38,6 +38,8 @@ pub(super) enum Traffic {
     Bodies,
     /// Small requests.
     Control,
+    /// The status stream, which carries every report.
+    Status,
     /// One stream whose reader may stall. Its connection is not shared, so it takes no window or stream from other calls.
     Exclusive,
 }
@@ -45,7 +47,8 @@ pub(super) enum Traffic {
 struct Pooled {
     address: String,
     channel: Channel,
-    since: Instant,
+    /// By the wall clock, so that a certificate from a wrong date is replaced.
+    since: SystemTime,
     /// A channel keeps the certificate and roots that it was created with.
     ca: CaStage,
 }
@@ -69,14 +72,15 @@ impl PeerConnections {
         let mut pool = self.0.pool.lock();
         let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
         let ca = self.0.authority.borrow().stage();
-        let is_reusable =
-            |pooled: &&Pooled| pooled.address == address && pooled.ca == ca && pooled.since.elapsed() < max_age;
+        let is_reusable = |pooled: &&Pooled| {
+            pooled.address == address && pooled.ca == ca && pooled.since.elapsed().is_ok_and(|age| age < max_age)
+        };
         let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
             Some(pooled) => pooled.channel.clone(),
             None if traffic == Traffic::Exclusive => self.connect(address, traffic)?,
             None => {
                 let channel = self.connect(address, traffic)?;
-                let (address, since) = (address.to_owned(), Instant::now());
+                let (address, since) = (address.to_owned(), SystemTime::now());
                 pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since, ca });
                 channel
             }
@@ -99,7 +103,7 @@ impl PeerConnections {
             let window = match traffic {
                 Traffic::Bodies => Some(limits::REPLICA_WINDOW_BYTES),
                 Traffic::Exclusive => Some(limits::SYNC_WINDOW_BYTES),
-                Traffic::Log(_) | Traffic::Control => None,
+                Traffic::Log(_) | Traffic::Control | Traffic::Status => None,
             };
             let endpoint = endpoint.initial_stream_window_size(window);
             endpoint.http2_keep_alive_interval(ping).keep_alive_timeout(ping).keep_alive_while_idle(true)

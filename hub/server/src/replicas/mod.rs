@@ -6,19 +6,24 @@ pub(crate) mod address;
 pub(crate) mod bodies;
 mod connections;
 pub(crate) mod consistency;
+mod health;
 mod history_sync;
 mod join;
 mod learners;
 mod legacy_query;
+pub(crate) mod readiness;
 pub(crate) mod report_codec;
 mod status_sync;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use hub_core::leader::wall_clock::WallClock;
+use hub_core::sync::progress::Fault;
 use hub_raft::{ChangeError, Lane, Leader, Member};
+use parking_lot::Mutex;
 use proto_wire::peer::peer_client::PeerClient;
 use proto_wire::peer::{ChangeRequest, HookRequest, HookResponse, IndexRequest};
 use tokio::sync::watch;
@@ -27,10 +32,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::limits;
+use crate::status::StatusStore;
 use crate::storage::{LogReader, Raft};
 
 use connections::Traffic;
 use consistency::DigestHistory;
+use readiness::NotReady;
 
 pub(crate) use bodies::{BodySync, ReplicaId};
 pub(crate) use connections::{PeerConnections, REMOVED};
@@ -48,8 +55,11 @@ pub(crate) struct Replicas {
     addresses: Vec<String>,
     peer_address: Option<String>,
     digests: Arc<DigestHistory>,
-    /// False while the leader does not accept the reports that this replica forwards.
-    forwarding_ok: Arc<watch::Sender<bool>>,
+    status: Arc<StatusStore>,
+    fault: watch::Sender<Option<Fault>>,
+    readiness: Arc<Mutex<Result<(), NotReady>>>,
+    wall_clock: Arc<Mutex<WallClock>>,
+    started: Instant,
     /// Held while new bodies are sent to a majority.
     replicating: Arc<tokio::sync::Mutex<()>>,
 }
@@ -60,16 +70,20 @@ impl Replicas {
         peers: PeerConnections,
         addresses: Vec<String>,
         peer_address: Option<String>,
+        status: Arc<StatusStore>,
     ) -> Self {
         peers.identify(raft.id());
-        let forwarding_ok = Arc::new(watch::channel(true).0);
         Self {
             raft,
             peers,
             addresses,
             peer_address,
             digests: Arc::default(),
-            forwarding_ok,
+            status,
+            fault: watch::Sender::default(),
+            readiness: Arc::new(Mutex::new(Err(NotReady::NoLeader))),
+            wall_clock: Arc::default(),
+            started: Instant::now(),
             replicating: Arc::default(),
         }
     }
@@ -96,11 +110,6 @@ impl Replicas {
         self.raft.handle(from, message).await
     }
 
-    /// Records whether the leader accepted the reports last forwarded to it.
-    pub(crate) fn set_forwarding_ok(&self, is_ok: bool) {
-        self.forwarding_ok.send_if_modified(|before| std::mem::replace(before, is_ok) != is_ok);
-    }
-
     pub(crate) fn members(&self) -> Vec<Member> {
         self.raft.members()
     }
@@ -116,15 +125,6 @@ impl Replicas {
 
     pub(crate) fn leader(&self) -> watch::Receiver<Leader> {
         self.raft.leader()
-    }
-
-    /// Resolves once this replica has, for a while, had no leader or been unable to forward reports. Spokes and
-    /// watchers should then move to another replica.
-    pub(crate) async fn isolated(self) {
-        tokio::select! {
-            () = persists(self.leader(), |leader| *leader == Leader::Unknown) => {}
-            () = persists(self.forwarding_ok.subscribe(), |is_ok| !is_ok) => {}
-        }
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -242,7 +242,7 @@ impl Replicas {
     pub(crate) async fn keep_connected(self) {
         let period = Duration::from_millis(limits::REPLICA_RECONNECT_MILLIS);
         loop {
-            let classes = [Traffic::Log(Lane::Votes), Traffic::Log(Lane::Log), Traffic::Bodies];
+            let classes = [Traffic::Log(Lane::Votes), Traffic::Log(Lane::Log), Traffic::Bodies, Traffic::Control];
             let links = self.others().into_iter().flat_map(|member| classes.map(|traffic| (member.id, traffic)));
             let clients = links.filter_map(|(id, traffic)| self.client_for(id, traffic).ok());
             // Any request will do, and the response does not matter.
@@ -286,15 +286,4 @@ pub(crate) async fn with_timeout<T>(response: impl Future<Output = Result<T, Sta
     let timed_out =
         |_| Err(Status::unavailable(format!("another replica did not answer within {} s", limit.as_secs())));
     timeout(limit, response).await.unwrap_or_else(timed_out)
-}
-
-/// Resolves once `condition` has held for `limits::LEADER_LOST_SECS` without interruption.
-async fn persists<T>(mut state: watch::Receiver<T>, condition: impl Fn(&T) -> bool) {
-    let grace = Duration::from_secs(limits::LEADER_LOST_SECS);
-    // A closed channel means that the log, and with it the hub, has stopped.
-    while state.wait_for(&condition).await.is_ok() {
-        if timeout(grace, state.wait_for(|now| !condition(now))).await.is_err() {
-            return;
-        }
-    }
 }

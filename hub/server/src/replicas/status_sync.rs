@@ -61,8 +61,17 @@ impl StatusSync {
                     if leads { self.status.own_sources().into_iter().map(encode_source).collect() } else { Vec::new() };
                 let inputs = if leads { self.status.planner_inputs().encode() } else { Vec::new() };
                 let (unix_millis, inputs) = (unix_millis(), inputs.into());
-                let memory =
-                    Memory { clusters, sources, leads, applied_index, mark, level: LEVEL, unix_millis, around: inputs };
+                let memory = Memory {
+                    clusters,
+                    sources,
+                    leads,
+                    applied_index,
+                    mark,
+                    level: LEVEL,
+                    unix_millis,
+                    around: inputs,
+                    readiness: Some(self.replicas.readiness_message()),
+                };
                 if out.send(Ok(memory)).await.is_err() {
                     return;
                 }
@@ -78,7 +87,7 @@ impl StatusSync {
                     _ = leader.changed() => {}
                     _ = applied.changed() => {}
                     // Send periodically even without changes, so that clocks can be compared.
-                    () = tokio::time::sleep(Duration::from_secs(limits::WINDOW_CLOCK_SKEW_SECS_MAX / 3)) => {}
+                    () = tokio::time::sleep(Duration::from_secs(limits::STATUS_SYNC_SECS_MAX)) => {}
                 }
             };
             tokio::select! {
@@ -141,7 +150,7 @@ impl StatusSync {
     }
 
     async fn receive_stream(&self, id: u64) -> Result<StreamEnd, Status> {
-        let mut client = self.replicas.client(id)?;
+        let mut client = self.replicas.client_for(id, connections::Traffic::Status)?;
         let mut stream =
             with_timeout(client.remember(RememberRequest { accepts_amendments: true })).await?.into_inner();
         while let Some(memory) = stream.message().await? {
@@ -152,6 +161,7 @@ impl StatusSync {
             }
             let sources = memory.leads.then(|| memory.sources.into_iter().map(decode_source).collect());
             self.status.remote().set_level(id, memory.level);
+            self.status.remote().set_readiness(id, memory.readiness);
             if memory.unix_millis > 0 {
                 self.status.remote().set_clock(id, memory.unix_millis);
             }
@@ -199,6 +209,7 @@ fn encode_cluster(name: &str, update: &ClusterUpdate) -> ClusterMemory {
         sent_delta_bytes: connection.sent_delta_bytes,
         nack: connection.nack.as_ref().map(|nack| nack.message.clone()),
         ignores_suspensions: connection.ignores_suspensions,
+        cluster_error: connection.cluster_error.clone(),
         fields: fields.values().map(|fields| report_codec::encode_fields(fields)).collect(),
         reports: reports
             .values()
@@ -222,6 +233,7 @@ fn decode_cluster(one: &ClusterMemory) -> Result<ClusterUpdate, Status> {
             sent_delta_bytes: one.sent_delta_bytes,
             nack: one.nack.clone().map(Into::into),
             ignores_suspensions: one.ignores_suspensions,
+            cluster_error: one.cluster_error.clone(),
         },
         fields: one.fields.iter().map(report_codec::decode_fields).collect::<Result<_, Status>>()?,
         reports: reports.collect::<Result<_, Status>>()?,

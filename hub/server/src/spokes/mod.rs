@@ -63,6 +63,7 @@ pub(crate) struct SpokeServer {
     log: LogReader,
     registry: Arc<SpokeRegistry>,
     attaches: RateLimiter,
+    attaching: tokio::sync::Semaphore,
     /// `None` until the root source's catalog has been read.
     admissions: RwLock<Option<Admissions>>,
 }
@@ -92,6 +93,7 @@ impl SpokeServer {
             registry,
             admissions: RwLock::default(),
             attaches,
+            attaching: tokio::sync::Semaphore::new(limits::ATTACHES_IN_FLIGHT_MAX),
         }
     }
 
@@ -124,6 +126,7 @@ impl SpokeServer {
     pub(crate) async fn dispatch(self: Arc<Self>) {
         tokio::select! {
             () = self.wake_changed() => {}
+            () = self.evacuate() => {}
             () = admissions::follow(&self) => {}
             () = addresses::announce_changes(&self) => {}
         }

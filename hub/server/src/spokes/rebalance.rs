@@ -1,4 +1,4 @@
-//! Redirects spokes to a replica that has too few, as `hub_core::sync::rebalance` decides.
+//! Redirects spokes to a replica that has too few, as `hub_core::sync::rebalance` decides, or away from a faulty one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,14 +10,41 @@ use tracing::info;
 
 use super::SpokeServer;
 use crate::limits;
+use crate::rate_limit::random_below;
 use crate::replicas::{ReplicaId, address};
 
 /// Longer than replicas take to exchange their status.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Spokes that are considered for one batch.
 const CANDIDATES_MAX: usize = 1_000;
+/// A faulty replica redirects this many more spokes each second, so that a short fault moves few.
+const EVACUATION_STEP: usize = 10;
 
 impl SpokeServer {
+    /// Never returns.
+    pub(super) async fn evacuate(&self) {
+        // The first batch is empty, which gives the other replicas time to report the same fault.
+        let mut batch = 0;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if !self.replicas.should_redirect_spokes() {
+                batch = 0;
+                continue;
+            }
+            self.registry.sample(batch).iter().for_each(|(_, stream)| stream.redirect(self.other_addresses()));
+            batch = (batch + EVACUATION_STEP).min(limits::ATTACHES_PER_SEC_MAX as usize);
+        }
+    }
+
+    /// Spokes try the list in order, and must not all move to the same replica.
+    pub(super) fn other_addresses(&self) -> Vec<String> {
+        let mut others = self.replicas.other_addresses();
+        let first = random_below(others.len() as u64) as usize;
+        others.rotate_left(first);
+        others.truncate(limits::HUB_ADDRESSES_MAX);
+        others
+    }
+
     /// Starts once all replicas have been up for `delay`. Never returns.
     pub(crate) async fn rebalance(self: Arc<Self>, delay: Duration) {
         let (mut balancer, start) = (Balancer::new(delay.as_secs()), Instant::now());
@@ -53,6 +80,7 @@ impl SpokeServer {
     fn has_caught_up(&self, replica: u64) -> bool {
         let progress = self.status.remote().progress(replica);
         progress.is_some_and(|(index, _)| index + limits::PROMOTE_BEHIND_MAX >= self.log.state().index)
+            && self.status.remote().readiness(replica).is_none_or(|readiness| !readiness.is_fault)
     }
 
     /// Returns the clusters whose streams end.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use hub_core::leader::proposals::changes_fleet;
 use hub_core::planner::guard::Facts as _;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, ResyncedCluster};
@@ -54,7 +55,9 @@ impl Resync {
         }
         // Resubmit the reports: they referred to assignments that the hub did not know.
         for report in server.status.reports_of(cluster) {
-            server.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+            if changes_fleet(server.log.state().fleet(), cluster, session, &report) {
+                server.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+            }
         }
         Ok(())
     }

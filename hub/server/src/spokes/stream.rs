@@ -16,7 +16,7 @@ use proto_model::{Digest, Fence, Report};
 use proto_wire::partial::skip_received;
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::{Encoded, Messages, WireError, to_hub, to_spoke};
-use tokio::sync::mpsc;
+use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
@@ -31,7 +31,6 @@ use super::{SpokeServer, addresses};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::limits;
-use crate::rate_limit::random_below;
 use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
 use crate::when_woken::WhenWoken;
@@ -47,7 +46,7 @@ pub(super) enum End {
     ProtocolError(String),
     /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
     Redirect,
-    /// The spoke should use the replica with these addresses, which has fewer spokes.
+    /// The spoke should use these addresses, of a replica that has fewer spokes or no fault.
     Rebalance(Vec<String>),
 }
 
@@ -67,8 +66,9 @@ pub(super) async fn serve(
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
     // Short steps are boxed here and below, so that their state does not enlarge every stream's task.
     let attached = Box::pin(async {
-        wait_turn(&server, wait, &out).await?;
-        SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await.map(Box::new)
+        let hello = inbound.hello().await?;
+        let _turn = wait_turn(&server, wait, &out).await?;
+        SpokeStream::attach(&server, &cluster, &peer, hello).await.map(Box::new)
     });
     let end = match attached.await {
         Ok(mut connection) => {
@@ -104,25 +104,26 @@ pub(super) async fn serve(
         End::Rebalance(addresses) => Ok(to_spoke::encode_move(addresses).unwrap_or_default()),
         End::Redirect => {
             debug!(cluster, "redirected a spoke to another replica");
-            let mut others = server.replicas.other_addresses();
-            // Spokes try the list in order, and must not all move to the same replica.
-            let first = random_below(others.len() as u64) as usize;
-            others.rotate_left(first);
-            others.truncate(limits::HUB_ADDRESSES_MAX);
-            Ok(to_spoke::encode_move(others).unwrap_or_default())
+            Ok(to_spoke::encode_move(server.other_addresses()).unwrap_or_default())
         }
     };
     // A spoke that does not read must not keep this task alive.
     let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last.map(Batch::of))).await;
 }
 
-async fn wait_turn(server: &SpokeServer, wait: Duration, out: &Out) -> Result<(), End> {
-    if wait.is_zero() {
-        return Ok(());
+async fn wait_turn<'a>(server: &'a SpokeServer, wait: Duration, out: &Out) -> Result<SemaphorePermit<'a>, End> {
+    if server.replicas.should_redirect_spokes() {
+        return Err(End::Refused(Refusal::Retry));
     }
+    let turn = async {
+        tokio::time::sleep(wait).await;
+        server.attaching.acquire().await.ok()
+    };
     let mut stop = server.stop.clone();
     tokio::select! {
-        () = tokio::time::sleep(wait) => Ok(()),
+        turn = timeout(Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX), turn) => {
+            turn.ok().flatten().ok_or(End::Refused(Refusal::Retry))
+        }
         () = stopping(&mut stop) => Err(End::Redirect),
         () = out.closed() => Err(End::Disconnected),
     }
@@ -206,14 +207,8 @@ struct SpokeStream<'a> {
 }
 
 impl<'a> SpokeStream<'a> {
-    /// Reads the Hello and records the new session in the log.
-    async fn attach(
-        server: &'a Arc<SpokeServer>,
-        cluster: &'a str,
-        peer: &'a Peer,
-        inbound: &mut Inbound,
-    ) -> Result<Self, End> {
-        let hello = inbound.hello().await?;
+    /// Checks the Hello and records the new session in the log.
+    async fn attach(server: &'a Arc<SpokeServer>, cluster: &'a str, peer: &'a Peer, hello: Hello) -> Result<Self, End> {
         let admitted = admitted(server, cluster, peer, &hello).await?;
         let session = admitted.session;
         server.leader.command(admitted.attach(server.log.state().fleet(), cluster, &hello)).await.map_err(
@@ -456,8 +451,9 @@ impl<'a> SpokeStream<'a> {
     }
 
     async fn receive(&mut self, incoming: ToHub) -> Result<(), End> {
-        // A spoke may send its profile before it has stored the session token.
-        if !matches!(incoming, ToHub::Profile(_)) && !std::mem::replace(&mut self.is_confirmed, true) {
+        // A spoke may send these before it has stored the session token.
+        let confirms = !matches!(incoming, ToHub::Profile(_) | ToHub::ClusterError(_));
+        if confirms && !std::mem::replace(&mut self.is_confirmed, true) {
             self.server.registry.confirm(self.cluster, self.id);
         }
         self.server.status.mark_seen(self.cluster);
@@ -487,6 +483,7 @@ impl<'a> SpokeStream<'a> {
             }
             Some(SessionEvent::ResyncComplete) => {
                 let resync = std::mem::take(&mut self.resync);
+                let _turn = self.server.attaching.acquire().await;
                 let result = Box::pin(resync.finish(self.server, self.cluster, self.id, self.hello_generation));
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
@@ -503,24 +500,36 @@ impl<'a> SpokeStream<'a> {
                     self.server.status.record_fields(self.cluster, self.id, report);
                 }
             }
-            Some(SessionEvent::Report(report)) => {
-                self.server.metrics.reports.inc();
-                // Reports for unknown bundles must not take up the leader's queue.
-                let is_known = self.server.log.state().fleet().bundles().contains_key(&report.bundle);
-                if self.server.status.record_report(self.cluster, &report) && is_known {
-                    self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
-                }
-            }
+            Some(SessionEvent::Report(report)) => self.receive_report(report).await,
             Some(SessionEvent::Strays(strays)) => {
                 self.strays.receive(strays);
                 self.must_update_fleet = true;
             }
+            Some(SessionEvent::ClusterError(message)) => self.record_cluster_error(message),
             Some(SessionEvent::Profile(profile)) => self.profile.receive(profile),
             Some(SessionEvent::Renew(csr)) => self.renew(&csr)?,
             Some(SessionEvent::Answer(id, result)) => self.stream.queries.respond(id, result),
             Some(SessionEvent::ProtocolError(what)) => return Err(End::ProtocolError(what.into())),
         }
         Ok(())
+    }
+
+    async fn receive_report(&mut self, report: Report) {
+        let SpokeServer { metrics, status, log, leader, .. } = &**self.server;
+        metrics.reports.inc();
+        // Reports for unknown bundles must not take up the leader's queue, nor those that a spoke repeats to a new replica.
+        // Any other one may have to replace a queued report.
+        let is_news = match status.own_report(self.cluster, &report.bundle) {
+            Some(_) => log.state().fleet().bundles().contains_key(&report.bundle),
+            None => changes_fleet(log.state().fleet(), self.cluster, self.id, &report),
+        };
+        if status.record_report(self.cluster, &report) && is_news {
+            leader.report(self.cluster, self.id, report, Instant::now()).await;
+        }
+    }
+
+    fn record_cluster_error(&self, message: String) {
+        self.server.status.update_connection(self.cluster, |connection| connection.cluster_error = message);
     }
 
     /// Checks that the spoke may still be served, and updates its target from Fleet.
@@ -593,7 +602,6 @@ async fn interrupted(server: &SpokeServer, peer: &Peer, stream: &StreamHandle) -
             stream.destination.get().cloned().map_or(End::Refused(Refusal::Displaced), End::Rebalance)
         }
         () = stopping(&mut stop) => End::Redirect,
-        () = server.replicas.clone().isolated() => End::Redirect,
         () = tokio::time::sleep(validity) => End::Refused(Refusal::Retry),
     }
 }

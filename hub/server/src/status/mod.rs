@@ -25,7 +25,7 @@ use proto_model::{Digest, Report, suspend};
 use tokio::sync::watch;
 
 use crate::runtime::unix_millis;
-use crate::storage::BodyCache;
+use crate::storage::{BodyCache, LogReader};
 
 use change_log::ChangeLog;
 use planner_inputs::LatestInputs;
@@ -45,6 +45,7 @@ pub(crate) struct StatusStore {
     inputs: LatestInputs,
     /// Shared with `remote`.
     change_log: Arc<ChangeLog>,
+    log: Option<LogReader>,
 }
 
 /// Status of a cluster whose spoke is or was connected to this replica.
@@ -83,7 +84,33 @@ impl StatusStore {
             change_log: remote.change_log(),
             remote,
             inputs: LatestInputs::default(),
+            log: None,
         }
+    }
+
+    /// The log has the last-seen times from before this replica started.
+    pub(crate) fn with_log(self, log: LogReader) -> Self {
+        Self { log: Some(log), ..self }
+    }
+
+    fn stored_connection(&self, cluster: &str) -> Option<Connection> {
+        let last = self.log.as_ref()?.state().fleet().clusters().get(cluster)?.last_seen.clone()?;
+        Some(Connection {
+            seen_unix_millis: last.at_unix_millis,
+            version: last.version.clone(),
+            acked_generation: last.acked_generation,
+            ..Connection::default()
+        })
+    }
+
+    /// The reports that a cluster has sent to this replica, with their session.
+    pub(crate) fn session_reports(&self, cluster: &str) -> Option<(SessionId, Vec<Arc<Report>>)> {
+        self.clusters.lock().get(cluster).map(|entry| (entry.session, entry.reports.iter().cloned().collect()))
+    }
+
+    /// The clusters whose spokes are or were connected to this replica.
+    pub(crate) fn own_clusters(&self) -> Vec<String> {
+        self.clusters.lock().keys().cloned().collect()
     }
 
     /// A counter that increases whenever status changes. It is meaningful only on this replica.

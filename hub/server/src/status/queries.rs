@@ -64,10 +64,11 @@ impl Facts for StatusStore {
 
 impl StatusSource for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
-        let mut connection = match self.is_remote(cluster) {
-            true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,
-            false => self.clusters.lock().get(cluster)?.connection.clone(),
+        let known = match self.is_remote(cluster) {
+            true => self.remote.with_cluster(cluster, |_, one| one.connection.clone()),
+            false => self.clusters.lock().get(cluster).map(|entry| entry.connection.clone()),
         };
+        let mut connection = known.or_else(|| self.stored_connection(cluster))?;
         if connection.connected {
             // HTTP/2 pings keep the connection alive, so a connected spoke counts as seen now.
             connection.seen_unix_millis = unix_millis();

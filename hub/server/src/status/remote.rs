@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use hub_core::state::SessionId;
 use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
+use proto_wire::peer::Readiness;
 
 use super::{ChangeLog, SourceState};
 use crate::runtime::unix_millis;
@@ -59,8 +61,11 @@ struct ReplicaStatus {
     digest: Option<StateDigest>,
     /// The highest fleet level that it supports.
     level: u32,
-    /// The clock difference at its last message.
-    skew_millis: u64,
+    /// Its clock in its last message, and when that arrived. A jump of this replica's clock thus shows at once.
+    clock: Option<(u64, Instant)>,
+    readiness: Option<Readiness>,
+    /// When it last became unreachable with connected spokes.
+    lost_unix_millis: u64,
 }
 
 fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
@@ -120,16 +125,28 @@ impl RemoteStatus {
         self.replicas.lock().entry(replica).or_default().level = level;
     }
 
-    pub(crate) fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
-        let skew_millis = theirs_unix_millis.abs_diff(unix_millis());
-        self.replicas.lock().entry(replica).or_default().skew_millis = skew_millis;
+    pub(crate) fn set_clock(&self, replica: u64, unix_millis: u64) {
+        self.replicas.lock().entry(replica).or_default().clock = Some((unix_millis, Instant::now()));
     }
 
-    /// The largest clock difference to a reachable replica.
-    pub(crate) fn max_clock_skew_millis(&self) -> u64 {
-        let all = self.replicas.lock();
-        let reachable = all.values().filter(|status| status.applied_index.is_some());
-        reachable.map(|status| status.skew_millis).max().unwrap_or_default()
+    /// The Unix milliseconds that a reachable replica's clock shows now.
+    pub(crate) fn clock(&self, replica: u64) -> Option<u64> {
+        let (unix_millis, at) = self.replicas.lock().get(&replica)?.clock?;
+        Some(unix_millis + at.elapsed().as_millis() as u64)
+    }
+
+    pub(crate) fn set_readiness(&self, replica: u64, readiness: Option<Readiness>) {
+        self.replicas.lock().entry(replica).or_default().readiness = readiness;
+    }
+
+    /// `None` if the replica is unreachable, or too old to report it.
+    pub(crate) fn readiness(&self, replica: u64) -> Option<Readiness> {
+        self.replicas.lock().get(&replica)?.readiness.clone()
+    }
+
+    /// Whether a connection that was last seen at this time ended because its replica became unreachable.
+    pub(crate) fn is_loss_of_replica(&self, seen_unix_millis: u64) -> bool {
+        seen_unix_millis > 0 && self.replicas.lock().values().any(|status| status.lost_unix_millis == seen_unix_millis)
     }
 
     /// The highest fleet level that a replica supports; `None` if it is unreachable.
@@ -155,14 +172,17 @@ impl RemoteStatus {
         if let Some(status) = self.replicas.lock().get_mut(&replica) {
             status.sources = None;
             status.applied_index = None;
+            status.clock = None;
+            status.readiness = None;
             // This is called after each attempt to reconnect.
             if std::mem::take(&mut status.streams) == 0 {
                 return;
             }
+            status.lost_unix_millis = unix_millis();
             for (name, one) in status.clusters.iter_mut().filter(|(_, one)| one.connection.connected) {
                 self.change_log.cluster(name);
                 one.connection.connected = false;
-                one.connection.seen_unix_millis = unix_millis();
+                one.connection.seen_unix_millis = status.lost_unix_millis;
             }
         }
     }

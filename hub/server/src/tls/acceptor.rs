@@ -19,6 +19,7 @@ use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proto_dial::tunnel::Transport;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -113,6 +114,9 @@ pub struct Acceptor {
     spokes: SpokeQuota,
     metrics: Arc<Metrics>,
     websocket: Option<WebSocketListener>,
+    /// Serves replicas and operators.
+    runtime: Handle,
+    spoke_runtime: Handle,
 }
 
 impl Acceptor {
@@ -127,12 +131,19 @@ impl Acceptor {
             spokes: SpokeQuota::of(limits.connections),
             metrics,
             websocket: None,
+            runtime: Handle::current(),
+            spoke_runtime: Handle::current(),
         }
     }
 
     #[must_use]
     pub fn with_websocket(self, websocket: Option<WebSocketListener>) -> Self {
         Self { websocket, ..self }
+    }
+
+    #[must_use]
+    pub fn with_spoke_runtime(self, spoke_runtime: Handle) -> Self {
+        Self { spoke_runtime, ..self }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
@@ -160,11 +171,12 @@ impl Acceptor {
                 this.metrics.connections_refused.inc();
                 continue;
             }
-            let this = Arc::clone(&this);
+            let acceptor = Arc::clone(&this);
             let stop = stop.clone();
-            tasks.spawn(async move {
-                this.connection(socket, address, handshake, stop).await;
-            });
+            tasks.spawn_on(
+                async move { acceptor.connection(socket, address, handshake, stop).await },
+                &this.spoke_runtime,
+            );
         }
         drop((listener, websocket));
         let drained = async { while tasks.join_next().await.is_some() {} };
@@ -234,8 +246,12 @@ impl Acceptor {
             close.send_replace(true);
             tokio::time::sleep(drain).await;
         });
+        // Dropping the set closes the connection.
+        let mut serving = JoinSet::new();
+        let runtime = if is_spoke { &self.spoke_runtime } else { &self.runtime };
+        serving.spawn_on(serve_http(stream, service, self.limits, [stop, closing]), runtime);
         tokio::select! {
-            ended = serve_http(stream, service, self.limits, [stop, closing]) => if let Err(error) = ended {
+            ended = serving.join_next() => if let Some(Ok(Err(error))) = ended {
                 debug!(%address, %error, "connection ended");
             },
             () = WhenWoken::new(cut_off) => debug!(%address, "closed a connection after a change of the CA"),

@@ -45,7 +45,9 @@ impl Certificate {
             // Check often: a timer of several days would not count time during which the machine was suspended.
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
             let now = SystemTime::now();
-            if now < renew_at {
+            // A longer wait means that the certificate is from a clock that was ahead, and is not valid yet.
+            if renew_at.duration_since(now).is_ok_and(|wait| wait.as_secs() <= limits::SERVER_CERTIFICATE_SECS * 3 / 4)
+            {
                 continue;
             }
             match self.renew(&authority, &hosts, now) {

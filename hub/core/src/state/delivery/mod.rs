@@ -107,6 +107,19 @@ impl Delivery {
 }
 
 impl DeliveryHandler<'_> {
+    /// The guard would otherwise count these deletions until the wrong time has come.
+    pub(in crate::state) fn redate_future_deletions(&mut self) {
+        let now = self.header.at_unix_millis() / 3_600_000;
+        let redated =
+            |counts: &[(u64, u64)]| Vec::from_iter(counts.iter().map(|(hour, count)| (now.min(*hour), *count)));
+        for (name, mut bundle) in self.delivery.bundles.clone() {
+            let Bundle { deleted, emptied, .. } = Arc::make_mut(&mut bundle);
+            *deleted = deleted.iter().map(|(cluster, counts)| (*cluster, redated(counts))).collect();
+            *emptied = emptied.iter().map(|(cluster, hour)| (*cluster, now.min(*hour))).collect();
+            self.delivery.bundles.insert(name, bundle);
+        }
+    }
+
     fn view(&self) -> DeliveryView<'_> {
         let Self { delivery, header, membership, sources, holds, recovery } = self;
         DeliveryView { delivery, header, membership, sources, holds, recovery }

@@ -166,6 +166,11 @@ impl Fleet {
         self.holds.freezes()
     }
 
+    #[must_use]
+    pub fn backup_unix_millis(&self) -> Option<u64> {
+        self.recovery.backup_unix_millis()
+    }
+
     /// The root's policies in the `may.rollouts` of each source that has the field.
     pub fn permitted_policies(&self) -> &OrdMap<String, Vec<RolloutPolicySpec>> {
         self.holds.permitted_policies()

@@ -108,6 +108,9 @@ impl Fleet {
             Command::Notify(command) => self.outbox.apply(&self.header, command)?,
             Command::Level(level) => self.raise_level(*level)?,
             Command::Pass(millis) => self.header.advance_fleet_time(*millis),
+            Command::SetClock(unix_millis) => self.set_clock(*unix_millis),
+            Command::Departed(departures) => self.membership_handler().record_departures(departures),
+            Command::BackedUp => self.recovery.record_backup(&self.header),
             Command::Operator(request) => return self.apply_operator_request(request, moved),
         }
         Ok(CommandOutput::Done)
@@ -116,6 +119,16 @@ impl Fleet {
     fn publish(&mut self, publish: &Publish) -> Result<(), Refused> {
         let accepted = self.source_handler().accept_publish(publish)?;
         self.delivery_handler().publish(publish, &accepted)
+    }
+
+    /// Periods that began in the future begin now.
+    fn set_clock(&mut self, unix_millis: u64) {
+        let line = stored_text::clock_set_back(self.at_unix_millis());
+        self.header.set_wall_clock(unix_millis);
+        self.hold_handler().restart_future_suspensions();
+        self.delivery_handler().redate_future_deletions();
+        self.recovery.redate_future_backup(&self.header);
+        self.audit.append(&self.header, stored_text::HUB, line, "");
     }
 
     fn permit_policies(&mut self, source: &str, policies: Option<&[RolloutPolicySpec]>) -> Result<(), Refused> {

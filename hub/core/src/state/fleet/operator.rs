@@ -7,7 +7,7 @@ use proto_model::plural::counted;
 use proto_model::time;
 
 use super::Fleet;
-use crate::state::command::{FreezeAction, OperatorAction, OperatorRequest};
+use crate::state::command::{AccessAction, FreezeAction, OperatorAction, OperatorRequest};
 use crate::state::rollout::Attribution;
 use crate::state::{CommandOutput, Refused, results, stored_text};
 
@@ -62,7 +62,7 @@ impl Fleet {
             }
             OperatorAction::Resume { cluster, bundle } => self.hold_handler().resume(cluster, bundle.as_deref()),
             OperatorAction::BulkSuspension(bulk) => self.hold_handler().change_suspensions(bulk, &by),
-            OperatorAction::Access(action) => self.access_handler().change_access(action, &by.actor),
+            OperatorAction::Access(action) => self.apply_access_action(action, &by.actor),
             OperatorAction::Ca(action) => self.access_handler().change_ca(action),
             OperatorAction::Freeze(action) => self.apply_freeze_action(action, by),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
@@ -77,6 +77,17 @@ impl Fleet {
             OperatorAction::ApproveDeletions { bundle, shown } => {
                 self.delivery_handler().approve_deletions(bundle, *shown, moved)
             }
+        }
+    }
+
+    fn apply_access_action(&mut self, action: &AccessAction, actor: &str) -> Result<String, Refused> {
+        let result = self.access_handler().change_access(action, actor)?;
+        match action {
+            // Revoking a single credential is part of renewing it.
+            AccessAction::Revoke { subject, id: None } if self.supports(Feature::RevokedApprovals) => {
+                Ok(result + &stored_text::approvals_discarded(&self.delivery_handler().discard_approvals_of(subject)))
+            }
+            _ => Ok(result),
         }
     }
 

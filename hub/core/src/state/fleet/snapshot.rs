@@ -86,6 +86,8 @@ impl Fleet {
             access: self.access.records().clone(),
             ca: self.access.ca().cloned(),
             freezes: self.holds.freezes().clone(),
+            expired_freezes: self.holds.expired_freezes().clone(),
+            backup_unix_millis: self.backup_unix_millis(),
             permitted_policies: self.holds.permitted_policies().clone(),
             live_fields: self.sources.live_fields().clone(),
         }

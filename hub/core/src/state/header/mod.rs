@@ -76,6 +76,10 @@ impl Header {
         self.at_unix_millis = self.at_unix_millis.max(at_unix_millis);
     }
 
+    pub(super) fn set_wall_clock(&mut self, at_unix_millis: u64) {
+        self.at_unix_millis = at_unix_millis;
+    }
+
     pub(super) fn advance_fleet_time(&mut self, millis: u64) {
         self.clock_millis += millis;
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::FreezeSpec;
 use imbl::ordmap::DiffItem;
@@ -17,6 +18,9 @@ use super::{HoldHandler, HubHolds};
 use crate::limits;
 use crate::state::command::FreezePhase;
 use crate::state::{Cluster, Membership, Refused, results, stored_text};
+
+/// It decides what is stored, so it cannot change within a level.
+const EXPIRED_KEPT: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,6 +57,10 @@ pub(in crate::state) fn next_freeze_name(revision: u64) -> String {
 }
 
 impl HubHolds {
+    pub(crate) fn expired_freezes(&self) -> &imbl::Vector<Arc<Freeze>> {
+        &self.expired_freezes
+    }
+
     pub(in crate::state) fn has_active_freeze(&self) -> bool {
         self.freezes.values().any(|freeze| freeze.is_active())
     }
@@ -93,7 +101,7 @@ impl HoldHandler<'_> {
     }
 
     pub(in crate::state) fn enter_phase(&mut self, id: &str, phase: FreezePhase) {
-        let Some(before) = self.holds.freezes.remove(id) else { return };
+        let Some(before) = self.holds.freezes.remove(id).or_else(|| self.take_expired(id)) else { return };
         let mut freeze = Freeze { phase, clusters: Bits::default(), ..(*before).clone() };
         let is_version = |other: &&Arc<Freeze>| other.name == before.name && other.actor == before.actor;
         let versions: Vec<_> =
@@ -111,7 +119,16 @@ impl HoldHandler<'_> {
         }
         if freeze.is_active() || freeze.actor.is_none() {
             self.holds.freezes.insert(id.to_owned(), Arc::new(freeze));
+        } else if self.header.supports(Feature::HubRecords) {
+            self.holds.expired_freezes.push_front(Arc::new(Freeze { phase: before.phase, ..freeze }));
+            self.holds.expired_freezes.truncate(EXPIRED_KEPT);
         }
+    }
+
+    fn take_expired(&mut self, name: &str) -> Option<Arc<Freeze>> {
+        let index = self.holds.expired_freezes.iter().position(|freeze| freeze.name == name)?;
+        let expired = Arc::unwrap_or_clone(self.holds.expired_freezes.remove(index));
+        Some(Arc::new(Freeze { phase: FreezePhase::Ended, ..expired }))
     }
 
     pub(in crate::state) fn start_freeze(

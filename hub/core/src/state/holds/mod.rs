@@ -28,6 +28,8 @@ pub struct HubHolds {
     suspensions: OrdMap<String, Suspensions>,
     /// An operator's freezes by name, and those from Git by name and version. From level 9.
     freezes: OrdMap<String, Arc<Freeze>>,
+    /// Operators' freezes whose time has run out, newest first, in case the clock was wrong. From level 11.
+    expired_freezes: imbl::Vector<Arc<Freeze>>,
     /// The root's policies in the `may.rollouts` of each source that has the field. From level 10.
     permitted_policies: OrdMap<String, Vec<RolloutPolicySpec>>,
 }
@@ -45,6 +47,7 @@ impl HubHolds {
         Self {
             suspensions: stored.suspensions.clone(),
             freezes: stored.freezes.clone(),
+            expired_freezes: stored.expired_freezes.clone(),
             permitted_policies: stored.permitted_policies.clone(),
         }
     }

@@ -79,6 +79,17 @@ impl HoldHandler<'_> {
         }
     }
 
+    pub(in crate::state) fn restart_future_suspensions(&mut self) {
+        for (cluster, mut all) in self.holds.suspensions.clone() {
+            for suspension in all.values_mut() {
+                let ahead = suspension.at_unix_millis.saturating_sub(self.header.at_unix_millis());
+                suspension.at_unix_millis -= ahead;
+                suspension.until_unix_millis -= ahead;
+            }
+            self.store_suspensions(&cluster, all);
+        }
+    }
+
     fn store_suspensions(&mut self, cluster: &str, kept: Suspensions) {
         if kept.is_empty() {
             self.holds.suspensions.remove(cluster);

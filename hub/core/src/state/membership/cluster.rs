@@ -12,7 +12,7 @@ use proto_model::stored::is_default;
 use proto_model::variant::BASELINE_APPLY_RULES;
 use serde::{Deserialize, Serialize};
 
-use crate::state::command::Quarantine;
+use crate::state::command::{LastSeen, Quarantine};
 use crate::state::{Leaving, StoredProfile};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -73,6 +73,9 @@ pub struct Cluster {
     /// When its certificate expired, if the hub has refused to renew it since the last connection. From level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_unix_millis: Option<u64>,
+    /// Set once its latest session is known to have ended. From level 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_seen: Option<Arc<LastSeen>>,
 }
 
 /// Identifies a spoke's session. Later sessions compare greater.

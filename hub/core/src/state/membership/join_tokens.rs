@@ -167,6 +167,7 @@ impl MembershipHandler<'_> {
         // The cluster may still have assignments from before this enrollment.
         known.resynced_in = 0;
         known.expired_unix_millis = None;
+        known.last_seen = None;
         known.token = Some(token_id.into());
         known.revoked = false;
         self.membership.clusters.insert(cluster.into(), known);

@@ -9,7 +9,7 @@ use proto_model::ansible::Backend;
 use proto_model::encrypted::AgeRecipients;
 
 use super::{Membership, MembershipHandler};
-use crate::state::command::{Quarantine, ResyncedCluster};
+use crate::state::command::{Departure, Quarantine, ResyncedCluster};
 use crate::state::{Cluster, Refused, SessionId};
 
 impl Membership {
@@ -120,12 +120,23 @@ impl MembershipHandler<'_> {
         }
         known.session = session;
         known.expired_unix_millis = None;
+        known.last_seen = None;
         known.spoke_backend = backend;
         known.presented = known.presented.max(presented);
         if known.uid.is_none() {
             known.uid = Some(uid.into());
         }
         Ok(())
+    }
+
+    pub(in crate::state) fn record_departures(&mut self, departures: &[Departure]) {
+        for Departure { cluster, incarnation, session, last_seen } in departures {
+            let Some(name) = self.membership.names().get(cluster).cloned() else { continue };
+            if let Ok(known) = self.cluster_in_session(&name, SessionId { incarnation: *incarnation, number: *session })
+            {
+                known.last_seen = Some(Arc::new(last_seen.clone()));
+            }
+        }
     }
 
     pub(in crate::state) fn quarantine(&mut self, cluster: &str, reason: Quarantine) -> Result<(), Refused> {

@@ -32,11 +32,25 @@ pub struct Recovery {
 pub(super) struct RecoveryState {
     /// Set from a hub recovery until an operator resumes the hub. No assignment changes in between.
     pending: Option<Recovery>,
+    /// When the last backup was sent in full. From level 11.
+    backup_unix_millis: Option<u64>,
 }
 
 impl RecoveryState {
     pub(super) fn from_stored(stored: &StoredFleet) -> Self {
-        Self { pending: stored.recovery.clone() }
+        Self { pending: stored.recovery.clone(), backup_unix_millis: stored.backup_unix_millis }
+    }
+
+    pub(super) fn backup_unix_millis(&self) -> Option<u64> {
+        self.backup_unix_millis
+    }
+
+    pub(super) fn record_backup(&mut self, header: &Header) {
+        self.backup_unix_millis = Some(header.at_unix_millis());
+    }
+
+    pub(super) fn redate_future_backup(&mut self, header: &Header) {
+        self.backup_unix_millis = self.backup_unix_millis.map(|at| at.min(header.at_unix_millis()));
     }
 
     pub(super) fn pending(&self) -> Option<&Recovery> {

@@ -191,6 +191,17 @@ impl Commands {
             .index)
     }
 
+    /// Stores the time of a complete backup. The backup is good even if this fails.
+    pub(super) fn record_backup(&self) -> impl Future<Output = ()> + use<> {
+        let is_supported = self.log.state().fleet().supports(Feature::HubRecords);
+        let leader = self.leader.clone();
+        async move {
+            if is_supported && let Err(error) = leader.command(hub_core::state::command::Command::BackedUp).await {
+                tracing::warn!(%error, "cannot record the time of a backup");
+            }
+        }
+    }
+
     /// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.
     fn status_hint(&self, action: &OperatorAction) -> String {
         let connected = |cluster: &str| self.status.connection(cluster).filter(|connection| connection.connected);

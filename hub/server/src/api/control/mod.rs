@@ -147,7 +147,8 @@ impl Control for ControlService {
         let BackupRequest { request_id, reason } = request.into_inner();
         // A backup contains the hub's keys, so audit who takes it first.
         let index = self.commands.audit_backup(caller.actor(), request_id, reason).await?;
-        let parts = ReceiverStream::new(self.backups.send(self.log.state_at(index).await?));
+        let parts =
+            ReceiverStream::new(self.backups.send(self.log.state_at(index).await?, self.commands.record_backup()));
         Ok(Response::new(caller.guard(self.log.clone(), Action::ManageHub, parts)))
     }
 }

@@ -240,11 +240,12 @@ impl wire::status_service_server::StatusService for StatusService {
     async fn list_replicas(&self, request: Request<wire::ListReplicasRequest>) -> Reply<wire::ListReplicasResponse> {
         let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
         let applied_index = caller.state.index;
+        let backup_time = caller.state.fleet().backup_unix_millis().and_then(proto_wire::timestamp);
         let mut replicas = self.details.read(caller, |views, caller| Ok(views.replicas(caller))).await?;
         if request.get_ref().check_learners {
             self.details.check_learners(replicas.get_mut()).await;
         }
-        Ok(replicas.map(|replicas| wire::ListReplicasResponse { replicas, applied_index }))
+        Ok(replicas.map(|replicas| wire::ListReplicasResponse { replicas, applied_index, backup_time }))
     }
 
     async fn list_join_tokens(

@@ -77,13 +77,13 @@ impl History {
     }
 
     /// Writes the journal and prunes old records until the task is aborted.
-    pub(crate) async fn run(self, log: LogReader) {
+    pub(crate) async fn run(self, log: LogReader, is_clock_confirmed: impl Fn() -> bool) {
         let prune_interval = self.0.retention.min(Duration::from_secs(limits::HISTORY_PRUNE_SECS));
         let mut next_prune = Instant::now();
         loop {
             // Installing a snapshot replaces the journal.
             let journal = log.state().journal();
-            let prunes = Instant::now() >= next_prune;
+            let prunes = Instant::now() >= next_prune && is_clock_confirmed();
             let (history, pending) = (self.clone(), journal.clone());
             let result = match spawn_blocking(move || history.write(&pending, prunes)).await {
                 Ok(result) => result.map_err(|error| error.to_string()),

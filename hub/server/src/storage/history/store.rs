@@ -120,7 +120,7 @@ pub(super) fn read_records(
 
 /// The revision of a span's last record at or before a time, or of its baseline.
 pub(super) fn revision_at(headers: &impl ReadableTable<Position, Bytes>, span: Span, unix_millis: u64) -> Result<u64> {
-    // A binary search, which works because the time in the log never runs backwards.
+    // A binary search, which works because `redate_before` keeps the stored times in order.
     let (mut found, mut last) = (span.first, span.last);
     while found < last {
         let middle = found + (last - found).div_ceil(2);
@@ -277,10 +277,33 @@ impl<'a> Tables<'a> {
         }
         for record in records.filter(|record| record.revision > span.first) {
             if known.containing(epoch, record.revision).is_none_or(|stored| stored.first == record.revision) {
+                self.redate_before((epoch, record.revision), record.at_unix_millis)?;
                 self.put(epoch, record)?;
             }
         }
         Ok(())
+    }
+
+    /// Gives the records of a clock that was ahead the time of its correction.
+    fn redate_before(&mut self, mut position: Position, at_unix_millis: u64) -> Result<()> {
+        loop {
+            let previous = self.headers.range(..position)?.next_back().transpose()?.map(|(key, _)| key.value());
+            let Some(previous) = previous.filter(|(epoch, _)| *epoch == position.0) else { return Ok(()) };
+            position = previous;
+            let header: Header = get(&self.headers, position)?;
+            if header.at_unix_millis <= at_unix_millis {
+                return Ok(());
+            }
+            self.spans.redate_after(at_unix_millis, position);
+            self.headers.insert(position, encode(&Header { at_unix_millis, ..header }).as_slice())?;
+            let mut events: Vec<Event> = get(&self.events, position)?;
+            if !events.is_empty() {
+                events.iter_mut().for_each(|event| event.at_unix_millis = event.at_unix_millis.min(at_unix_millis));
+                self.events.insert(position, encode(&events).as_slice())?;
+            }
+            let changes: ClusterChanges = get(&self.changes.rows, position)?;
+            self.changes.put(position, &ClusterChanges { at_unix_millis, ..changes })?;
+        }
     }
 
     fn put(&mut self, epoch: u64, record: &Record) -> Result<()> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::access::Visible;
+use hub_core::leader::wall_clock::SKEW_MILLIS_MAX;
 use hub_core::state::{Cluster, Fleet};
 use hub_desired::feature::LEVEL;
 use hub_desired::waves::missing_windows;
@@ -120,7 +121,18 @@ impl Views {
             let here = || (caller.state.index, self.status.connected_count() as u64);
             let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
             let (peer_address, advertised) = crate::replicas::address::split(&member.address);
+            let readiness = if is_own {
+                Some(self.replicas.readiness_message())
+            } else {
+                self.status.remote().readiness(member.id)
+            };
+            let clock_skew_millis = self.replicas.clock_skew_millis(member.id);
+            let is_skewed = clock_skew_millis.is_some_and(|skew| skew.unsigned_abs() > SKEW_MILLIS_MAX);
             wire::Replica {
+                ready: readiness.as_ref().map(|readiness| readiness.reason.is_empty()),
+                faulty: is_skewed || readiness.as_ref().is_some_and(|readiness| readiness.is_fault),
+                not_ready_reason: readiness.unwrap_or_default().reason,
+                clock_skew_millis,
                 id: member.id,
                 address: advertised.to_owned(),
                 peer_address: peer_address.unwrap_or_default().to_owned(),

@@ -1,12 +1,13 @@
 //! Decides whether this replica should receive traffic, and whether a rolling restart may go on to the next one.
 //!
 //! A task keeps the answer current, so that a probe never waits for the network or the disk. Catching up is checked
-//! only at the start and after an isolation: lag under load must not take every follower out of service at once.
+//! only at the start and after a fault: lag under load must not take every follower out of service at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use hub_core::sync::progress::Fault;
+use proto_wire::peer;
 use tracing::{info, warn};
 
 use crate::limits;
@@ -21,8 +22,10 @@ const BODIES_RETRY_DELAY: Duration = Duration::from_secs(limits::MISSING_BODIES_
 
 /// Why a replica is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum NotReady {
-    #[error("no leader is reachable; a majority of the replicas must be running and connected")]
+pub(crate) enum NotReady {
+    #[error("{0}")]
+    Faulty(Fault),
+    #[error("{}", Fault::NoLeader)]
     NoLeader,
     #[error("catching up with the leader, which has applied log entry {0}")]
     Behind(u64),
@@ -34,26 +37,31 @@ pub(super) enum NotReady {
     Stopping,
 }
 
-pub(super) type Readiness = watch::Receiver<Result<(), NotReady>>;
+impl Replicas {
+    pub(crate) fn readiness(&self) -> Result<(), NotReady> {
+        self.fault().map_or(*self.readiness.lock(), |fault| Err(NotReady::Faulty(fault)))
+    }
+
+    pub(crate) fn readiness_message(&self) -> peer::Readiness {
+        let reason = self.readiness().err();
+        let is_fault = matches!(reason, Some(NotReady::Faulty(_)));
+        peer::Readiness { reason: reason.map(|reason| reason.to_string()).unwrap_or_default(), is_fault }
+    }
+}
 
 struct ReadinessTask {
     replicas: Replicas,
     body_sync: BodySync,
     metrics: Arc<Metrics>,
-    state: watch::Sender<Result<(), NotReady>>,
 }
 
 /// Tracks readiness until the hub stops.
-pub(super) fn track(replicas: Replicas, body_sync: BodySync, metrics: Arc<Metrics>, mut stop: StopSignal) -> Readiness {
-    let (state, readiness) = watch::channel(Err(NotReady::NoLeader));
-    let task = ReadinessTask { replicas, body_sync, metrics, state };
-    tokio::spawn(async move {
-        tokio::select! {
-            () = task.run() => {}
-            () = stopping(&mut stop) => task.set(Err(NotReady::Stopping)),
-        }
-    });
-    readiness
+pub(crate) async fn track(replicas: Replicas, body_sync: BodySync, metrics: Arc<Metrics>, mut stop: StopSignal) {
+    let task = ReadinessTask { replicas, body_sync, metrics };
+    tokio::select! {
+        () = task.run() => {}
+        () = stopping(&mut stop) => task.set(Err(NotReady::Stopping)),
+    }
 }
 
 impl ReadinessTask {
@@ -66,16 +74,18 @@ impl ReadinessTask {
             self.wait_for_bodies().await;
             self.set(Ok(()));
             info!("ready");
-            // This outlasts an election, so a leader change leaves the other replicas ready.
-            self.replicas.clone().isolated().await;
-            self.set(Err(NotReady::NoLeader));
-            warn!("not ready: {}", NotReady::NoLeader);
+            let fault = self.replicas.faulty().await;
+            self.set(Err(NotReady::Faulty(fault)));
+            warn!("not ready: {fault}");
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Checks that this replica votes and has applied everything that the leader had when asked.
     async fn check_log(&self) -> Result<(), NotReady> {
+        if let Some(fault) = self.replicas.fault() {
+            return Err(NotReady::Faulty(fault));
+        }
         let index = self.replicas.leader_index().await.ok_or(NotReady::NoLeader)?;
         let log = self.replicas.log();
         if log.state().index < index {
@@ -102,6 +112,8 @@ impl ReadinessTask {
 
     fn set(&self, state: Result<(), NotReady>) {
         self.metrics.ready.set(i64::from(state.is_ok()));
-        self.state.send_modify(|current| *current = state);
+        if std::mem::replace(&mut *self.replicas.readiness.lock(), state) != state {
+            self.replicas.status.notify();
+        }
     }
 }
