@@ -178,6 +178,8 @@ enum Measure {
     Soak,
     /// CPU and memory per cluster of three replicas with 50,000 stores, against 10,000; then a rollback, the console, a leader kill and a restore
     Scale,
+    /// Leader kills during a commit at each size of --scale-clusters, and a restore to which all stores reconnect
+    Recovery,
 }
 
 /// Subcommands that this program uses to start its child processes.
@@ -283,6 +285,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Logs => runtime(1)?.block_on(followed_logs::run(args.rounds))?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Scale => soak::largest::run(&args.scale)?,
+            Measure::Recovery => soak::recovery::run(&args.scale, args.rounds)?,
             Measure::Soak => soak::run(args.soak, shape)?,
             Measure::Spoke => {
                 for objects in &args.objects {

@@ -40,11 +40,8 @@ static const struct faults *faults(void) {
 #define NEXT(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
 static int sync_with(int (*sync)(int), int file) {
-    int64_t millis = faults()->sync_millis;
-    if (millis > 0) {
-        struct timespec wait = {millis / 1000, millis % 1000 * 1000000};
-        nanosleep(&wait, NULL);
-    }
+    /* In steps, so that a test can end a hang. */
+    for (int64_t waited = 0; waited < faults()->sync_millis; waited += 50) usleep(50 * 1000);
     if (faults()->sync_errno != 0) {
         errno = (int)faults()->sync_errno;
         return -1;

@@ -18,7 +18,7 @@ pub struct FaultConfig {
     pub sync_errno: i32,
     /// The errno with which every file write fails; 0 disables the fault.
     pub write_errno: i32,
-    /// Latency added to every fsync.
+    /// Latency added to every fsync, in steps of 50 ms. Lowering it also ends a running wait.
     pub sync_millis: i64,
     /// Offset added to the wall clock.
     pub clock_millis: i64,

@@ -70,6 +70,11 @@ impl Network {
         self.addresses.iter().find(|(_, known)| *known == address).map(|(replica, _)| *replica)
     }
 
+    #[must_use]
+    pub fn address(&self, replica: usize) -> Option<String> {
+        self.addresses.get(&replica).cloned()
+    }
+
     /// Stalls all connections that `from` opens to `to`.
     pub fn cut(&self, from: usize, to: usize) {
         self.links.lock().cut.insert((from, to));

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, WAIT, run, wait_for};
+use tests_tools::fleet::{Fleet, WAIT, run, wait_for, wait_for_value};
 use tests_tools::process::{self, Process};
 use tests_tools::sys;
 
@@ -64,10 +64,14 @@ impl Replicas {
 
     /// Like [`Self::start`], with fault injection enabled. Needs a C compiler.
     pub fn start_with_faults(count: usize, files: &[(&str, &str)]) -> Result<Self> {
+        Self::start_with_faults_and_args(count, files, &[])
+    }
+
+    pub fn start_with_faults_and_args(count: usize, files: &[(&str, &str)], args: &[&str]) -> Result<Self> {
         let mut injector = FaultInjector::default();
         let mut fleet = Fleet::with_address(|dir| injector.network.open(1, dir))?;
         fleet.hub_env(injector.environment(1, fleet.dir())?);
-        Self::launch(fleet, Some(injector), count, files, &[])
+        Self::launch(fleet, Some(injector), count, files, args)
     }
 
     fn launch(
@@ -160,6 +164,42 @@ impl Replicas {
         }
         self.others.insert(number, Process::start(&format!("replica-{number}"), command, &log)?);
         Ok(())
+    }
+
+    /// Destroys three replicas, restores the first from a backup, and adds the others again on their ports.
+    pub fn restore_all(&mut self, backup: &Path) -> Result<()> {
+        let mut ports = Vec::new();
+        for number in 1..=3 {
+            self.kill(number);
+            ports.push(std::fs::read_to_string(self.dir(number).join("port"))?);
+            std::fs::remove_dir_all(self.dir(number))?;
+        }
+        let proxy = self.injector.as_ref().and_then(|injector| injector.network.address(1));
+        let address = proxy.unwrap_or_else(|| format!("127.0.0.1:{}", ports[0]));
+        let mut restore = self.fleet.command("drover");
+        restore.args(["hub", "restore", "--advertise", &address, "--dir"]).arg(self.dir(1)).arg(backup);
+        restore.env("DROVER_CONTEXT", self.fleet.context());
+        run(restore)?;
+        for (number, port) in (1..).zip(ports) {
+            if number > 1 {
+                let token =
+                    wait_for_value("a replica token", || Ok(self.fleet.drover(&["hub", "add"])), Result::is_ok)??;
+                self.join_with(number, token.trim())?;
+            }
+            std::fs::write(self.dir(number).join("port"), port)?;
+            self.start_replica(number)?;
+        }
+        self.wait_for("all replicas vote", |all| all.len() == 3 && all.iter().all(|one| one["role"] != "learner"))?;
+        self.update_context_addresses()
+    }
+
+    /// The exit code of `drover`, and its stdout or else its stderr.
+    pub fn try_drover(&self, line: &str) -> Result<(i32, String)> {
+        let mut command = self.fleet.command("drover");
+        command.args(line.split(' ')).env("DROVER_CONTEXT", self.fleet.context());
+        let output = process::output(command)?;
+        let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
+        Ok((output.status.code().context("drover was killed")?, String::from_utf8(text)?))
     }
 
     /// Kills a replica with SIGKILL.

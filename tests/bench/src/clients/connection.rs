@@ -190,6 +190,9 @@ impl Client {
             counts.sessions += 1;
             *counts.by_address.entry(address.to_owned()).or_default() += 1;
         }
+        if matches!(message, ToSpoke::Welcome { want_recount: true, .. }) {
+            self.ledger.lock().recounts().try_for_each(|recount| send(out, &recount))?;
+        }
         let reply = self.ledger.lock().receive(message, &mut self.shared.content.lock())?;
         let Some(reply) = reply else { return Ok(()) };
         if matches!(reply, ToHub::Ack { .. }) {

@@ -1,10 +1,10 @@
-//! One client's side of the sync protocol, without I/O. It keeps digests only.
+//! One client's side of the sync protocol, without I/O. It keeps no content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use proto_model::ansible::Backend;
-use proto_model::delta::{self, Delta, HeldEntry, Hello, ToHub, ToSpoke};
+use proto_model::delta::{self, Delta, HeldEntry, Hello, Recount, ToHub, ToSpoke};
 use proto_model::encrypted::AgeRecipients;
 use proto_model::live_fields::{FieldReport, FieldRequest, Reading};
 use proto_model::profile::{self, Profile};
@@ -33,6 +33,7 @@ pub(super) struct Ledger {
 
 struct Bundle {
     held: HeldEntry,
+    entry: assign::Entry,
     report: Report,
     is_reported: bool,
     /// Whether a report of its progress comes first.
@@ -72,7 +73,10 @@ impl Ledger {
     pub(super) fn receive(&mut self, message: ToSpoke, content: &mut Content) -> Result<Option<ToHub>> {
         let part = match message {
             ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses } => {
-                ensure!(!want_recount || self.bundles.is_empty(), "the hub has lost this cluster's assignments");
+                ensure!(
+                    !want_recount || self.is_like_spoke || self.bundles.is_empty(),
+                    "the hub has lost this cluster's assignments"
+                );
                 (self.session_token, self.addresses) = (session_token, addresses);
                 self.bundles.values_mut().for_each(|bundle| bundle.is_reported &= !want_reports);
                 let holding = self.bundles.iter().map(|(name, bundle)| (name.clone(), bundle.held));
@@ -99,6 +103,18 @@ impl Ledger {
         }
         self.incoming = Some((delta, parts));
         Ok(None)
+    }
+
+    /// For a restored hub. It needs no list of objects while it has the content.
+    pub(super) fn recounts(&self) -> impl Iterator<Item = ToHub> {
+        self.bundles.iter().map(|(name, bundle)| {
+            ToHub::Recount(Recount {
+                bundle: name.clone(),
+                entry: bundle.entry.clone(),
+                objects: BTreeMap::new(),
+                orphans: false,
+            })
+        })
     }
 
     /// Only parts that arrived on this client's own stream count.
@@ -135,7 +151,8 @@ impl Ledger {
                 since_unix_millis: 0,
             };
             let held = HeldEntry { digest: entry.digest(), variant };
-            self.bundles.insert(name, Bundle { held, report, is_reported: false, is_progressing: self.is_like_spoke });
+            self.bundles
+                .insert(name, Bundle { held, entry, report, is_reported: false, is_progressing: self.is_like_spoke });
         }
         ensure!(self.root() == delta.root, "a delta does not lead to its root");
         (self.fence, self.fence_mac) = (delta.fence, delta.fence_mac);

@@ -23,7 +23,7 @@ use crate::{progress, show};
 pub(crate) struct Size {
     /// Fleet sizes that `scale` grows through
     #[arg(long, value_delimiter = ',', default_value = "10000,50000")]
-    scale_clusters: Vec<usize>,
+    pub(super) scale_clusters: Vec<usize>,
     /// Number of commits at each size in `scale`
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     scale_commits: u32,
@@ -45,9 +45,13 @@ pub(crate) struct Size {
 }
 
 pub(crate) fn run(size: &Size) -> Result<()> {
+    with_hub(size, |fleet| grow(fleet, size).and_then(|()| soak(fleet, size)))
+}
+
+pub(super) fn with_hub(size: &Size, measure: impl FnOnce(&mut LoadedHub) -> Result<()>) -> Result<()> {
     let args = ["--rebalance-after", "5s", "--timeouts", &size.scale_raft_timeouts, "--web", "127.0.0.1:0"];
     let mut fleet = LoadedHub::start(&args, Duration::from_secs(size.scale_timeout_secs))?;
-    let result = grow(&mut fleet, size).and_then(|()| soak(&mut fleet, size));
+    let result = measure(&mut fleet);
     for (message, count) in fleet.hub.warnings() {
         show(&[(&format!("warning, {count} times"), message)]);
     }
@@ -179,7 +183,7 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, down: Duration) -> Re
     Ok(fs::rename(&hidden, &branch)?)
 }
 
-fn wait_spread(fleet: &mut LoadedHub) -> Result<()> {
+pub(super) fn wait_spread(fleet: &mut LoadedHub) -> Result<()> {
     let (start, least) = (Instant::now(), (fleet.connected() / NUMBERS.len() * 9 / 10).saturating_sub(5));
     let streams = fleet.hub.retry("the clients have spread out", || {
         let streams = fleet.hub.metric("streams")?;

@@ -10,6 +10,7 @@ pub(crate) mod largest;
 mod loaded_hub;
 mod memory;
 mod operator;
+pub(crate) mod recovery;
 mod replicas;
 mod sizing;
 mod slow_spokes;

@@ -62,6 +62,12 @@ impl ReplicaSet {
         self.wait_ready(number)
     }
 
+    pub(super) fn restore(&mut self, backup: &std::path::Path) -> Result<()> {
+        self.processes.restore_all(backup)?;
+        self.context = serde_json::from_slice(&std::fs::read(self.processes.fleet.context())?)?;
+        NUMBERS.into_iter().try_for_each(|number| self.wait_ready(number))
+    }
+
     /// Repeats `attempt` until it succeeds. A timeout quotes its last error.
     pub(super) fn retry<T>(&self, condition: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let start = Instant::now();

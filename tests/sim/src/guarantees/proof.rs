@@ -10,7 +10,7 @@ use super::event::Views;
 use super::gates::{earlier_clusters, for_some_commit, required_stage};
 use super::git::{App, Cluster, Env, Quality, Revision, Tag, Tree};
 use super::past::{Condition, Delivery, Past, Push, Run};
-use super::setup::{Bundle, SOAK_MILLIS};
+use super::setup::Bundle;
 use super::{Rule, Verdict};
 
 pub(super) const RULES: &[Rule] = &[
@@ -132,7 +132,7 @@ fn proves(past: &Past, run: &Run, tag: Tag) -> bool {
 fn is_measured(past: &Past, run: &Run) -> bool {
     let is_blind = past.periods.iter().any(|period| {
         period.condition == Condition::MetricsDown
-            && period.from < run.from + SOAK_MILLIS
+            && period.from < run.from + past.setup.soak_millis()
             && period.until >= run.until.min(past.now)
     });
     !past.setup.has_metric_gates || !is_blind && !run.revision.has(Quality::Slow)
@@ -141,9 +141,9 @@ fn is_measured(past: &Past, run: &Run) -> bool {
 fn has_soaked(past: &Past, run: &Run) -> bool {
     let mut start = past.tried_from(run);
     for pause in past.periods.iter().filter(|period| period.condition == Condition::HubPaused) {
-        if pause.from < start.saturating_add(SOAK_MILLIS) {
+        if pause.from < start.saturating_add(past.setup.soak_millis()) {
             start = start.max(pause.until);
         }
     }
-    start.saturating_add(SOAK_MILLIS) <= run.until.min(past.now)
+    start.saturating_add(past.setup.soak_millis()) <= run.until.min(past.now)
 }

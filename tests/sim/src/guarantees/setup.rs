@@ -44,6 +44,8 @@ pub struct Setup {
     pub web_needs_db: bool,
     /// `watch: all`.
     pub watches_all: bool,
+    /// Whether real processes play the history, with short soaks.
+    pub runs_in_real_time: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +110,11 @@ impl Bundle {
 }
 
 impl Setup {
+    #[must_use]
+    pub fn soak_millis(&self) -> u64 {
+        if self.runs_in_real_time { 1_000 } else { SOAK_MILLIS }
+    }
+
     /// Whether `web` depends on the `db` of its own cluster.
     #[must_use]
     pub fn is_linked(&self) -> bool {

@@ -97,7 +97,8 @@ pub enum Place {
 
 impl Edit {
     /// The tree of commit number `commit`.
-    pub(crate) fn apply(self, mut tree: Tree, setup: &Setup, commit: usize, now_millis: u64) -> Option<Tree> {
+    #[must_use]
+    pub fn apply(self, mut tree: Tree, setup: &Setup, commit: usize, now_millis: u64) -> Option<Tree> {
         match self {
             // Nothing would watch the harm.
             Self::Release(_, _, Quality::BreaksWeb) if !setup.is_linked() && !setup.watches_all => return None,

@@ -8,7 +8,8 @@ use crate::guarantees::event::Views;
 use crate::guarantees::git::{Cluster, commit_number};
 
 /// The most ordinary command comes first.
-pub(super) fn suggestions(views: &Views) -> Vec<Command> {
+#[must_use]
+pub fn suggestions(views: &Views) -> Vec<Command> {
     let quoted = views.messages().flat_map(|message| message.split('`').skip(1).step_by(2));
     quoted.filter_map(parse).collect::<BTreeSet<_>>().into_iter().collect()
 }

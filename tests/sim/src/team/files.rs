@@ -7,13 +7,12 @@ use serde_json::{Value as Json, json};
 
 use crate::guarantees::event::Workload;
 use crate::guarantees::git::{App, EXTRAS, Env, Labels, Revision, Scope, Tag, Tree};
-use crate::guarantees::setup::{
-    Bundle, DAY_MILLIS, DEADLINE_MILLIS, Dependency, SOAK_MILLIS, START_UNIX_MILLIS, Setup, Wave,
-};
+use crate::guarantees::setup::{Bundle, DAY_MILLIS, DEADLINE_MILLIS, Dependency, START_UNIX_MILLIS, Setup, Wave};
 use crate::invariants::owners;
 
 /// The text of each file, by path. Every document is JSON, which is also YAML.
-pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
+#[must_use]
+pub fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     let mut add = |path: String, document: Json| drop(files.insert(path, document.to_string()));
     for (cluster, labels) in &tree.clusters {
@@ -146,7 +145,8 @@ fn policy(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     if tree.is_all_at_once && bundle.stage.is_none() {
         return declaration("RolloutPolicy", policy_name(bundle), json!({"waves": [{}]}));
     }
-    let soak = format!("{}s", SOAK_MILLIS / 1_000);
+    // A real cluster's change is noticed a moment late.
+    let soak = format!("{}s", setup.soak_millis() / 1_000 + u64::from(setup.runs_in_real_time));
     let waves = bundle.waves().iter().map(|wave| {
         let mut spec = match wave {
             Wave::Lab => {
@@ -204,7 +204,8 @@ fn deployment(setup: &Setup, tree: &Tree, app: App) -> Json {
     })
 }
 
-pub(crate) fn read_workload(deployment: &Json) -> Option<Workload> {
+#[must_use]
+pub fn read_workload(deployment: &Json) -> Option<Workload> {
     let image = deployment.pointer("/spec/template/spec/containers/0/image")?.as_str()?;
     let mut parts = image.rsplit(':').next()?.split('_');
     let revision = Revision {

@@ -92,6 +92,7 @@ fn setup(rng: &mut Rng) -> Setup {
         has_assets: web == Layout::Plain && db.is_none() && rng.chance(600),
         web_needs_db: false,
         watches_all: false,
+        runs_in_real_time: false,
     };
     if db == Some(web) && setup.dependency.is_none() && rng.chance(750) {
         setup.watches_all = rng.chance(300);

@@ -4,16 +4,15 @@
 //! [`shrink`] work. A new action needs a variant, an arm in `Player::act`, and a row in the generator's table.
 
 mod action;
-mod advice;
-pub(crate) mod files;
+pub mod advice;
+pub mod files;
 mod generator;
 mod player;
 mod report;
 mod shrink;
 
 pub use action::{Action, Edit, Place};
-#[cfg(test)]
-pub(crate) use player::first_tree;
+pub use player::first_tree;
 pub use report::report;
 pub use shrink::shrink;
 

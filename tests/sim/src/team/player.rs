@@ -29,7 +29,8 @@ pub(super) struct Player {
     views: Rc<Views>,
 }
 
-pub(crate) fn first_tree(setup: &Setup) -> Tree {
+#[must_use]
+pub fn first_tree(setup: &Setup) -> Tree {
     let labels = [
         Labels { env: Env::Dev, ..Labels::STORE },
         Labels { env: Env::Staging, ..Labels::STORE },
