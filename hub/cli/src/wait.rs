@@ -16,8 +16,8 @@ use crate::rollout::poll::{self, Poller};
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Commit to wait for: its full id, or at least 7 digits
-    #[arg(long, value_name = "COMMIT", value_parser = poll::parse_commit)]
+    /// Commit to wait for: its full id, at least 7 digits, or HEAD for that of the current directory
+    #[arg(long, value_name = "COMMIT", value_parser = parse_commit)]
     commit: String,
     /// Wait only for this bundle, as SOURCE/NAME or NAME; can be repeated [default: all bundles of the commit's source]
     #[arg(long = "bundle", value_name = "BUNDLE")]
@@ -35,12 +35,17 @@ pub struct Arguments {
     output: Output,
 }
 
+fn parse_commit(text: &str) -> Result<String, String> {
+    if text == "HEAD" { Ok(text.to_owned()) } else { poll::parse_commit(text) }
+}
+
 fn parse_selector(text: &str) -> Result<String, String> {
     text.parse::<Selector>().map(|_| text.to_owned())
 }
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let Arguments { commit, bundles, selector, max_offline, timeout, output } = arguments;
+    let commit = if commit == "HEAD" { crate::checkout::commit::head().await? } else { commit };
     let request = GetCommitStatusRequest { commit, bundles, selector: selector.unwrap_or_default(), max_offline };
     let (mut poller, mut last) = (Poller::new(Some(timeout)), None);
     loop {

@@ -64,6 +64,22 @@ fn config_map(name: &str, data: Json) -> Json {
 }
 
 #[test]
+fn plan_compares_with_the_upstream_branch() {
+    let repo = Repo::new(1, &[config_map("settings", json!({"a": "old"}))]);
+    let plan = || repo.output(env!("CARGO_BIN_EXE_drover"), "plan --exit-code");
+    assert!(String::from_utf8_lossy(&plan().stderr).contains("no upstream branch"));
+    repo.run("git", "remote add origin .");
+    repo.run("git", "fetch -q origin");
+    for (branch, upstream) in [("from-remote", "origin/main"), ("from-local", "main")] {
+        repo.run("git", &format!("checkout -q -b {branch} --track {upstream}"));
+        assert_eq!(plan().status.code(), Some(0), "{:?}", plan());
+        repo.set(&[config_map("settings", json!({"a": "new"}))]);
+        repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qam new");
+        assert_eq!(plan().status.code(), Some(6));
+    }
+}
+
+#[test]
 fn lint_points_at_misspelt_variables_but_not_at_those_of_scripts() {
     let data = json!({"typo": "${levle|int} ${clustr.name}", "script": "${LEVEL} ${label} $${levl} ${level} ${levl"});
     let notes = Repo::new(1, &[config_map("settings", data)]).run(env!("CARGO_BIN_EXE_drover"), "lint .");

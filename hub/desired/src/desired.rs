@@ -19,6 +19,7 @@ pub mod backfill;
 mod builder;
 mod bundle_limit;
 mod chart;
+mod chosen_paths;
 mod cluster_changes;
 mod collector;
 mod combination;
@@ -40,7 +41,9 @@ mod live_fields;
 pub mod lock;
 mod manifests;
 pub mod meta;
+mod no_effect;
 mod patch;
+mod path_matches;
 mod paths;
 mod previous_plan;
 mod providers;
@@ -63,6 +66,7 @@ pub mod vendored;
 mod walk;
 
 pub use bundle_limit::DeployedBundles;
+pub use chart::read_chart_file;
 pub use combination::{Clusters, Combination};
 pub use forbidden::forbidden_objects;
 pub use goal_cache::{GoalCache, PreviousGoals};
@@ -73,9 +77,10 @@ pub use input::{
     PinnedCopy, Provider, Purpose, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools, Values,
 };
 pub use inputs::Inputs;
-pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
+pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops, read_kustomization};
 pub use late_values::{listed_name, sampled_note};
 pub use meta::{Contents, ObjectMeta, VariantMeta, playbook_identity};
+pub use no_effect::{unknown_labels, unused_policies};
 pub use paths::join as resolve;
 pub use previous_plan::PreviousPlan;
 pub use recipe::{Recipe, RecipeOptions};

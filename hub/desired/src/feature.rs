@@ -165,6 +165,15 @@ features! {
         text: "objects that a cluster's backup brought back, refused renewals, and the repair of a restored hub"
     }
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
+    ValuesOnly { level: 11, text: "`valuesOnly` variables", fields: ["Bundle.variables.*.valuesOnly"] }
+    PathVariables {
+        level: 11, text: "paths with variables, and `optional` paths",
+        fields: [
+            "Bundle.render.helm.valuesFiles.path", "Bundle.render.helm.valuesFiles.optional",
+            "Bundle.overrides.valuesFiles.path", "Bundle.overrides.valuesFiles.optional",
+            "Bundle.overrides.components.path", "Bundle.overrides.components.optional"
+        ]
+    }
     Applications {
         level: 11, rules: proto_model::verdict::APPLICATION_RULES,
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",

@@ -1,6 +1,7 @@
 //! Limits of declarations, their input files and the desired state.
 
 pub use proto_model::limits::*;
+pub use proto_yaml::limits::*;
 
 /// Longest image, image pattern or chart name. With the limits above, a cell fits in a page.
 pub const VERSION_TEXT_BYTES_MAX: usize = 400;
@@ -33,12 +34,10 @@ pub const LATE_VARIABLES_MAX: usize = 16;
 pub const LATE_REFUSALS_MAX: usize = 8;
 /// Different sets of late values of one bundle that the hub all checks unasked. Early binding affords as many renderings.
 pub const LATE_CHECKED_SETS_MAX: usize = RENDERINGS_PER_BUNDLE_MAX;
+/// Further renderings of a dependency that a chart tries for its CRDs, if the first fails.
+pub const PROVIDER_FALLBACKS_MAX: usize = 8;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.
 pub const CONCURRENT_RENDERINGS_MAX: usize = 8;
-/// Nesting of a YAML or JSON document.
-pub const DOCUMENT_DEPTH_MAX: usize = 64;
-/// Nodes that the aliases of one YAML file may expand to.
-pub const YAML_NODES_MAX: usize = 2_000_000;
 /// Input files of all renderings of one source, counting a file once per rendering.
 pub const INPUT_FILES_PER_SOURCE_MAX: usize = 2_000_000;
 /// Paths scanned to find the input files of one source's bundles, counting a path once per bundle.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::desired::lock::{LOCK_FILE, Origin};
-use hub_desired::desired::{RenderInput, Tools};
+use hub_desired::desired::{Provider, RenderInput, Tools};
 use proto_model::Digest;
 
 use crate::chart_cache::ChartCache;
@@ -156,7 +156,7 @@ impl Renderer {
 
     /// Fetched on demand, because many charts never ask for custom APIs. The provider's own bundle reports a failure.
     fn provider_archive(&self, input: &RenderInput, path: &str) -> Option<Arc<[u8]>> {
-        let providers = input.providers.iter().filter_map(|provider| provider.input.as_deref());
+        let providers = input.providers.iter().flat_map(Provider::inputs);
         let (origin, credentials, digest) =
             providers.flat_map(RenderInput::archives).find(|(_, _, digest)| archive_path(digest) == path)?;
         self.charts.get(&self.programs, origin, credentials, &digest).ok()
@@ -177,7 +177,7 @@ fn add_vendored_charts(input: &RenderInput, read: Read<'_>, archives: &mut Files
         return Err(defect(LOCK_FILE, too_many_bytes()));
     }
     // A provider's own bundle reports its damaged copy.
-    let providers = input.providers.iter().filter_map(|provider| provider.input.as_deref());
+    let providers = input.providers.iter().flat_map(Provider::inputs);
     for (digest, file) in providers.flat_map(|provider| &provider.additions.vendored_charts) {
         archives.extend(intact(digest, &file.path).map(|bytes| (archive_path(digest), bytes)));
     }

@@ -31,7 +31,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hub_desired::desired::{
     BundleGoals, ClusterFacts, DeployedBundles, GoalCache, Goals, Inputs, Layers, PairContent, PreviousGoals, Recipe,
     RecipeOptions, RenderFailure, RenderInput, RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations,
-    SourceRecipes, Tools, VariantMeta, forbidden_objects, goals_after, layers, source_recipes, unused,
+    SourceRecipes, Tools, VariantMeta, forbidden_objects, goals_after, layers, source_recipes, unknown_labels, unused,
+    unused_policies,
 };
 use hub_desired::source::catalog::{Catalog, Defect, Guard, Parsed, full_name};
 use hub_desired::source::selector::Index;
@@ -44,6 +45,7 @@ use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
 use crate::decryption::Decryption;
+use crate::error::RenderError;
 use crate::parallel::parallel_map;
 use crate::rendered::{EncryptedValues, Rendered};
 use crate::renderer::{Progress, Renderer};
@@ -85,6 +87,8 @@ pub struct Worktree {
     defects: BTreeSet<Defect>,
     /// Whether all declarations were valid.
     is_complete: bool,
+    /// Whether all invalid declarations are known to be bundles.
+    has_all_clusters: bool,
 }
 
 /// Why a bundle cannot be rendered for a cluster.
@@ -141,6 +145,7 @@ impl Worktree {
     ) -> Self {
         let wanted = source_recipes(&parsed.catalog, snapshot, recipe_options(renderer));
         let is_whole = parsed.defects.iter().all(|defect| defect.note);
+        let has_all_clusters = parsed.defects.iter().all(|defect| defect.note || defect.bundle.is_some());
         let mut defects: BTreeSet<Defect> = parsed.defects.into_iter().collect();
         defects.extend(wanted.defects.iter().cloned());
         let facts = facts::assumed(role, renderer);
@@ -172,6 +177,7 @@ impl Worktree {
             goals: Goals::default(),
             defects,
             is_complete: is_whole,
+            has_all_clusters,
         };
         let renderings = worktree.render_all(snapshot, before, only, renderer);
         worktree.compute_goals(&renderings, before, renderer);
@@ -217,24 +223,52 @@ impl Worktree {
         let checks = late_checks::LateChecks::new(&renderer.late_scope, &inputs);
         self.defects.extend(checks.notes(&self.catalog));
         for (input, (index, result)) in inputs.iter().zip(results) {
-            let result = result.and_then(|shared| checks.run(input, &shared, render).map(|()| shared));
-            renderer.report(Progress::CheckingValues, index + 1, inputs.len());
-            match result {
-                Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
-                Err(error) => {
-                    renderings.failed.insert(input.digest);
-                    // Refused late values would need another round of renderings.
-                    if self.role.isolates_failures && error.refused.is_none() {
-                        let cause = RenderFailure { defects: error.defects, refused: None };
-                        renderings.causes.insert(input.digest, cause.into());
-                    } else {
-                        self.defects.extend(error.defects);
+            if self.role.isolates_failures {
+                self.settle_as_hub(input.clone(), result, &checks, render, &mut renderings);
+            } else {
+                match result.and_then(|shared| checks.run(input, &shared, render).map(|()| shared)) {
+                    Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
+                    Err(error) => {
+                        renderings.failed.insert(input.digest);
+                        self.defects.extend(error.defects.into_iter().chain(self.example_note(input)));
                     }
-                    self.defects.extend(self.example_note(input));
                 }
             }
+            renderer.report(Progress::CheckingValues, index + 1, inputs.len());
         }
         renderings
+    }
+
+    /// Stores a result, and those that the hub asks for next: the input without refused late values, and their checks.
+    /// The goals then decide which clusters a failure holds.
+    fn settle_as_hub(
+        &mut self,
+        mut input: RenderInput,
+        mut result: Result<Arc<Rendered>, RenderError>,
+        checks: &late_checks::LateChecks<'_>,
+        render: impl Fn(&RenderInput) -> Result<Rendered, RenderError> + Sync,
+        renderings: &mut Renderings,
+    ) {
+        let mut fail = |digest: Digest, RenderError { defects, refused, .. }| {
+            renderings.failed.insert(digest);
+            renderings.causes.insert(digest, RenderFailure { defects, refused }.into());
+        };
+        for _ in 0..=crate::limits::LATE_REFUSALS_MAX {
+            let error = match result {
+                Ok(shared) => {
+                    checks.failures(&input, &shared, render).into_iter().for_each(|(check, error)| fail(check, error));
+                    renderings.done.insert(input.digest, self.record(&input, shared));
+                    return;
+                }
+                Err(error) => error,
+            };
+            let refused = error.refused.clone();
+            fail(input.digest, error);
+            self.defects.extend(self.example_note(&input));
+            let Some(refused) = refused else { return };
+            input.drop_late_values(&refused);
+            result = render(&input).map(Arc::new);
+        }
     }
 
     fn compute_goals(&mut self, renderings: &Renderings, before: Option<&Self>, renderer: &Renderer) {
@@ -309,7 +343,14 @@ impl Worktree {
         defects.extend(unused(&self.catalog, &self.metas()));
         self.duplicate_owner_notes(&mut defects);
         self.shared_crd_notes(&mut defects);
-        self.rollout_notes(&mut defects);
+        // An invalid declaration may be the missing cluster, or the bundle that uses a policy.
+        if self.has_all_clusters {
+            self.rollout_notes(&mut defects);
+            defects.extend(unknown_labels(&self.catalog, self.root_catalog(), &self.clusters));
+        }
+        if self.is_complete {
+            defects.extend(unused_policies(&self.catalog));
+        }
         defects.extend(self.goals.bundles.keys().flat_map(|bundle| self.window_notes(bundle)));
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
@@ -322,6 +363,7 @@ impl Worktree {
             if let Some(goal) = self.goals.bundles.get(full_path)
                 && goal.pairs.is_empty()
                 && !self.clusters.is_empty()
+                && self.has_all_clusters
             {
                 defects.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }

@@ -11,7 +11,7 @@ use crate::tree;
 /// From the bottom: shared types; I/O-free logic and transports; the hub's state and local files; its views and I/O
 /// adapters; the web listener; binaries.
 const LAYERS: &[&[&str]] = &[
-    &["proto-model"],
+    &["proto-model", "proto-yaml"],
     &["proto-install", "proto-sops"],
     &["hub-desired", "hub-http", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
     &["hub-core", "hub-credentials", "hub-store"],
@@ -41,8 +41,17 @@ const BEFORE_THE_STATE: [&str; 5] = ["hub-credentials", "hub-git", "hub-import",
 const STATE_CRATES: [&str; 2] = ["hub-core", "hub-views"];
 
 /// The crates that perform no I/O.
-pub const PURE: &[&str] =
-    &["proto-model", "proto-install", "proto-sops", "hub-desired", "hub-core", "hub-views", "hub-import", "spoke-core"];
+pub const PURE: &[&str] = &[
+    "proto-model",
+    "proto-install",
+    "proto-sops",
+    "proto-yaml",
+    "hub-desired",
+    "hub-core",
+    "hub-views",
+    "hub-import",
+    "spoke-core",
+];
 
 /// The dependencies allowed in a pure crate, besides the pure crates below it. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[

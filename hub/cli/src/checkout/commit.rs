@@ -1,6 +1,7 @@
 //! Loads a commit of a local Git repository the way the hub would read it.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use hub_desired::source::tree::is_declaration;
@@ -26,6 +27,21 @@ pub fn locate(folder: &Path) -> Result<RepoPath> {
         }
     }
     bail!("{} is not in a Git repository; pass a directory of a Git checkout with --source", folder.display())
+}
+
+/// The commit of the branch that the current one tracks. It asks Git, because the hub's reader ignores user configuration.
+pub fn upstream(repo: &RepoPath) -> Result<String> {
+    let output = Command::new("git").current_dir(&repo.repository).args(["rev-parse", "@{upstream}"]).output();
+    let output = output.context("cannot start git to find the upstream branch; install it, or pass --against")?;
+    let commit = output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+    commit.context("the checkout has no upstream branch; name the merge target, as in `--against main`")
+}
+
+/// The commit that is checked out in the current directory.
+pub async fn head() -> Result<String> {
+    let advice = "HEAD needs a Git checkout with a commit; run the command in one, or pass the commit's id";
+    let repo = locate(Path::new(".")).ok().context(advice)?;
+    hub_git::resolve(&repo.repository, "HEAD").await.ok().context(advice)
 }
 
 /// Resolves `reference` and loads that commit as a hub would after reading `before`. Also returns the commit id.

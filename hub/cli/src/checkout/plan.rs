@@ -27,9 +27,9 @@ const UNCHECKED: u8 = 8;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Branch or commit to compare with, usually the merge target
+    /// Branch or commit to compare with, usually the merge target [default: the upstream of the current branch]
     #[arg(long, value_name = "REF")]
-    against: String,
+    against: Option<String>,
     /// Plan this commit instead of the working tree
     #[arg(long, value_name = "REF")]
     commit: Option<String>,
@@ -68,10 +68,14 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
     let mut role = arguments.source_options.role()?;
     let renderer = progress::shown(arguments.render_options.renderer());
     let repo = commit::locate(&arguments.source)?;
+    let against = match arguments.against {
+        Some(reference) => reference,
+        None => commit::upstream(&repo)?,
+    };
     let checker =
         if arguments.live { Some(Box::pin(Checker::connect(settings.client()?, &mut role)).await?) } else { None };
     let as_on_hub = role.clone().isolating_failures();
-    let (against, before) = commit::load(&repo, &arguments.against, &as_on_hub, None, &renderer).await?;
+    let (against, before) = commit::load(&repo, &against, &as_on_hub, None, &renderer).await?;
     let (commit, after) = match &arguments.commit {
         Some(reference) => {
             let (commit, tree) = commit::load(&repo, reference, &as_on_hub, Some(&before), &renderer).await?;

@@ -7,16 +7,16 @@ use serde_json::{Map, Value as Json};
 
 use super::collector::{InputCollector, PathKind};
 use super::early_binding::{self, ListedVariables, NeededVariable};
-use super::input::{Additions, Chart, Engine, Helm, InputFile, Values};
+use super::input::{Additions, Chart, Engine, Helm, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::PatchBudget;
-use super::paths::{globset, join};
-use super::recipe::{EngineInput, OverrideInput, Recipe, RecipeBuild, RecipeBuilder};
+use super::paths::{IN_SUBMODULE, globset, join};
+use super::recipe::{EngineInput, OverrideInput, PathRole, Recipe, RecipeBuild, RecipeBuilder};
 use super::remote::Remotes;
+use super::settings::listed_variables;
 use super::{chart, kustomization};
-use crate::source::catalog::spec::{HelmSpec, Override};
+use crate::source::catalog::spec::{HelmSpec, Override, PathEntry};
 use crate::source::catalog::{Defect, DefectReason, directory};
-use crate::source::yaml;
 
 impl RecipeBuilder<'_> {
     pub(super) fn build(&self, settings: Settings) -> RecipeBuild {
@@ -26,8 +26,10 @@ impl RecipeBuilder<'_> {
             build.defects.push(item.defect("spec.path", "path is outside the source"));
             return build;
         };
-        let listed = settings.binds.clone();
-        build.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
+        let listed = listed_variables(&item.spec);
+        let mut values_only = listed.clone();
+        values_only.retain(|name, _| !settings.binds.contains_key(name));
+        build.recipe = Recipe { bundle: item.full_name(), path, settings, values_only, ..Recipe::default() };
         build.recipe.decryption_key = self.rules.decryption_key.map(str::to_owned);
         let follows_cluster = item.spec.kube_version() == Some(crate::source::catalog::CLUSTER_VERSION);
         build.recipe.default_version = follows_cluster.then(|| self.rules.kube_version.to_owned());
@@ -78,23 +80,15 @@ impl RecipeBuilder<'_> {
         extra: &mut OverrideInput,
         build: &mut RecipeBuild,
     ) {
-        let mut reader = InputCollector::new(self.snapshot);
-        reader.values_bytes = build.values_bytes;
-        for (index, file) in override_spec.values_files.iter().enumerate() {
-            let (folder, path) = build.place(file);
-            match reader.values(&folder, path) {
-                Some(layers) => extra.values.extend(layers),
-                None => {
-                    let message = format!("values file {file} does not exist; give its path from the bundle's folder");
-                    build.defects.push(self.item.defect(&format!("{field}.valuesFiles.{index}"), message));
-                }
+        for (index, entry) in override_spec.values_files.iter().enumerate() {
+            let field = format!("{field}.valuesFiles.{index}");
+            let values_only = build.recipe.values_only.clone();
+            let scan = |reader: &mut InputCollector<'_>, file: &str| reader.add_values(file, listed, &values_only);
+            if let Some((path, input)) = self.values_file(&field, entry, build, scan) {
+                extra.values.push(Values::File(path));
+                extra.add(input);
             }
         }
-        build.values_bytes = reader.values_bytes;
-        build.absorb(&mut reader);
-        let is_encrypted =
-            |file: &InputFile| extra.values.iter().any(|layer| layer.encrypted_file() == Some(&file.path));
-        extra.files.extend(reader.files().into_iter().filter(is_encrypted));
         extra.values.push(Values::Plain(override_spec.values.clone()));
         extra.values.retain(|values| *values != Values::Plain(Map::new()));
         let field = format!("{field}.{}", if override_spec.values.is_empty() { "valuesFiles" } else { "values" });
@@ -104,9 +98,7 @@ impl RecipeBuilder<'_> {
                 Err(message) => build.defects.push(self.item.defect(&field, message)),
             }
         }
-        if !extra.values.is_empty()
-            && !build.recipe.engine_inputs.iter().any(|input| matches!(input.engine, Engine::Helm(_)))
-        {
+        if !extra.values.is_empty() && !build.recipe.may_use(|engine| matches!(engine, Engine::Helm(_))) {
             build.defects.push(self.item.defect(&field, "the override sets Helm values, but the bundle has no chart"));
         }
     }
@@ -121,20 +113,44 @@ impl RecipeBuilder<'_> {
     ) {
         for (index, folder) in override_spec.components.iter().enumerate() {
             let field = format!("{field}.components.{index}");
-            if !build.recipe.engine_inputs.iter().any(|input| matches!(input.engine, Engine::Kustomize { .. })) {
+            if !build.recipe.may_use(|engine| matches!(engine, Engine::Kustomize { .. })) {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
                 return build.defects.push(self.item.defect(&field, message));
             }
-            let (base, folder) = build.place(folder);
-            if let EngineInput { engine: Engine::Kustomize { root }, additions, files, needs, .. } =
-                self.kustomize_from(&field, &base, folder, listed, build)
-            {
-                extra.additions.extend(&additions);
-                extra.additions.components.push(root);
-                extra.files.extend(files);
-                extra.needs.extend(needs);
+            let collect = |root: &str, build: &mut RecipeBuild| self.kustomization(&field, root, listed, build);
+            if let Some((path, input)) = self.entry(&field, folder, PathRole::Component, build, collect) {
+                let stored = if let Engine::Kustomize { root } = &input.engine { root.clone() } else { path };
+                extra.add(input);
+                extra.additions.components.push(stored);
             }
         }
+    }
+
+    /// `scan` finds the variables that a file needs.
+    fn values_file(
+        &self,
+        field: &str,
+        entry: &PathEntry,
+        build: &mut RecipeBuild,
+        scan: impl Fn(&mut InputCollector<'_>, &str) -> BTreeSet<NeededVariable>,
+    ) -> Option<(String, EngineInput)> {
+        self.entry(field, entry, PathRole::ValuesFile, build, |file, build| {
+            let mut reader = InputCollector::new(self.snapshot);
+            if !reader.expects_file(file) {
+                let problem = match reader.kind_at(file) {
+                    PathKind::Submodule => IN_SUBMODULE,
+                    _ => "does not exist in the source; give its path from the bundle's folder",
+                };
+                build.defects.push(self.item.defect(field, format!("values file {} {problem}", entry.path())));
+                return EngineInput::default();
+            }
+            reader.values_bytes = build.values_bytes;
+            reader.add_file(file);
+            let needs = scan(&mut reader, file);
+            build.values_bytes = reader.values_bytes;
+            build.absorb(&mut reader);
+            EngineInput { needs, files: reader.files(), ..EngineInput::default() }
+        })
     }
 
     /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
@@ -211,7 +227,6 @@ impl RecipeBuilder<'_> {
     }
 
     fn own_engine_input(&self, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
-        let path = build.content_folder().to_owned();
         let render = self.item.spec.render.clone().unwrap_or_default();
         if let Some(ansible) = &render.ansible {
             return self.ansible(ansible, build);
@@ -222,40 +237,33 @@ impl RecipeBuilder<'_> {
         if let Some(helm) = &render.helm {
             return self.helm("spec.render.helm", helm, listed, build);
         }
-        if render.manifests.is_none() {
-            let exclude = globset(&self.item.spec.exclude).unwrap_or_default();
-            let exists =
-                |name: &str| !exclude.is_match(name) && join(&path, name).is_some_and(|path| self.snapshot.has(&path));
-            if kustomization::NAMES.into_iter().any(exists) {
-                return self.kustomize("spec.path", ".", listed, build);
-            }
-            if exists("Chart.yaml") {
-                let plain = HelmSpec { chart: ".".into(), ..HelmSpec::default() };
-                return self.helm("spec.render.helm", &plain, listed, build);
-            }
+        self.content("spec.path", ".", build, |folder, build| match render.manifests {
+            Some(_) => self.manifests(folder, build),
+            None => self.detect_engine(folder, listed, build),
+        })
+    }
+
+    fn detect_engine(&self, folder: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
+        let exclude = globset(&self.item.spec.exclude).unwrap_or_default();
+        let exists =
+            |name: &str| !exclude.is_match(name) && join(folder, name).is_some_and(|path| self.snapshot.has(&path));
+        if kustomization::NAMES.into_iter().any(exists) {
+            return self.kustomization("spec.path", folder, listed, build);
         }
-        self.manifests(&path, build)
+        if exists("Chart.yaml") {
+            let plain = HelmSpec { chart: ".".into(), ..HelmSpec::default() };
+            return self.helm_input("spec.render.helm", &plain, Some(folder), listed, build);
+        }
+        self.manifests(folder, build)
     }
 
     fn kustomize(&self, field: &str, folder: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
-        let base = build.content_folder().to_owned();
-        self.kustomize_from(field, &base, folder, listed, build)
+        self.content(field, folder, build, |root, build| self.kustomization(field, root, listed, build))
     }
 
-    fn kustomize_from(
-        &self,
-        field: &str,
-        base: &str,
-        folder: &str,
-        listed: &ListedVariables,
-        build: &mut RecipeBuild,
-    ) -> EngineInput {
-        let Some(root) = join(base, folder) else {
-            build.defects.push(self.item.defect(field, format!("path {folder:?} is outside the source")));
-            return EngineInput::default();
-        };
-        let Some(root) = self.resolve(&root, build) else { return EngineInput::default() };
-        let closure = kustomization::closure(&root, self.snapshot, listed);
+    fn kustomization(&self, field: &str, root: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
+        let Some(root) = self.resolve(root, build) else { return EngineInput::default() };
+        let closure = kustomization::closure_with(&root, self.snapshot, listed, &build.recipe.values_only);
         build.needed_files.extend(closure.needed_files);
         // A missing kustomization is reported at the field that refers to it.
         let own = |defect: Defect| {
@@ -266,36 +274,50 @@ impl RecipeBuilder<'_> {
         build.scanned_paths += closure.scanned_paths;
         let additions = self.configure(closure.additions, closure.remotes, build);
         let engine = Engine::Kustomize { root };
-        EngineInput { engine, additions, files: closure.files, needs: closure.needs, chart: None }
+        EngineInput { engine, additions, files: closure.files, needs: closure.needs, ..EngineInput::default() }
     }
 
     /// `chosen_at` is the path of the field that chooses the chart.
     fn helm(&self, chosen_at: &str, spec: &HelmSpec, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
+        if self.has_variable_origin() {
+            let collect =
+                |root: &str, build: &mut RecipeBuild| self.helm_input(chosen_at, spec, Some(root), listed, build);
+            return self.content(&format!("{chosen_at}.chart"), &spec.chart, build, collect);
+        }
+        self.helm_input(chosen_at, spec, join(build.content_folder(), &spec.chart).as_deref(), listed, build)
+    }
+
+    /// `root` is the folder that `spec.chart` leads to, if that is in the source.
+    fn helm_input(
+        &self,
+        chosen_at: &str,
+        spec: &HelmSpec,
+        root: Option<&str>,
+        listed: &ListedVariables,
+        build: &mut RecipeBuild,
+    ) -> EngineInput {
         let field = |name: &str| format!("spec.render.helm.{name}");
         let mut reader = InputCollector::new(self.snapshot);
         let mut needs = BTreeSet::new();
-        let chart = self.chart(chosen_at, spec, &mut reader, build);
+        let chart = self.chart(chosen_at, spec, root, &mut reader, build);
         let display = chart::name_and_version(&chart, self.snapshot);
         let mut values_files = Vec::new();
-        for (index, file) in spec.values_files.iter().enumerate() {
-            let (folder, path) = build.place(file);
-            let target = join(&folder, path);
-            let Some(target) = target.filter(|target| reader.expects_file(target)) else {
-                let message = format!("values file {file} does not exist in the source");
-                build.defects.push(self.item.defect(&field(&format!("valuesFiles.{index}")), message));
-                continue;
-            };
-            reader.add_file(&target);
-            if !listed.is_empty()
-                && let Some(bytes) = reader.content(&target)
-            {
-                match file_needs(&bytes, listed) {
-                    Ok(found) => needs.extend(found),
-                    Err((line, message)) => reader.defect(&target, line, &message),
-                }
+        let mut choices = Vec::new();
+        let scan = |reader: &mut InputCollector<'_>, file: &str| match listed.is_empty() {
+            true => BTreeSet::new(),
+            false => reader.values_needs(file, listed),
+        };
+        // Each chart of the bundle names the same files, which must not add up.
+        let counted = build.values_bytes;
+        for (index, entry) in spec.values_files.iter().enumerate() {
+            if let Some((path, input)) = self.values_file(&field(&format!("valuesFiles.{index}")), entry, build, scan) {
+                input.files.iter().for_each(|file| reader.add_file(&file.path));
+                values_files.push(path);
+                needs.extend(input.needs);
+                choices.extend(input.choices);
             }
-            values_files.push(target);
         }
+        build.values_bytes = counted;
         match early_binding::needs(&Json::Object(spec.values.clone()), listed) {
             Ok(found) => needs.extend(found),
             Err(message) => build.defects.push(self.item.defect(&field("values"), message)),
@@ -316,10 +338,25 @@ impl RecipeBuilder<'_> {
         };
         let additions =
             self.configure(std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes), build);
-        EngineInput { engine: Engine::Helm(Box::new(helm)), additions, files: reader.files(), needs, chart: display }
+        EngineInput {
+            engine: Engine::Helm(Box::new(helm)),
+            additions,
+            files: reader.files(),
+            needs,
+            chart: display,
+            stands_for: None,
+            choices,
+        }
     }
 
-    fn chart(&self, at: &str, spec: &HelmSpec, reader: &mut InputCollector<'_>, build: &mut RecipeBuild) -> Chart {
+    fn chart(
+        &self,
+        at: &str,
+        spec: &HelmSpec,
+        root: Option<&str>,
+        reader: &mut InputCollector<'_>,
+        build: &mut RecipeBuild,
+    ) -> Chart {
         let field = |name: &str| format!("{at}.{name}");
         match Origin::of(spec) {
             Err((name, message)) => {
@@ -337,7 +374,15 @@ impl RecipeBuilder<'_> {
                 let field = field(if origin.archive_url().is_some() { "url" } else { "chart" });
                 self.pinned(&field, &origin, spec.credentials.as_ref(), reader, build)
             }
-            Ok(None) => self.folder_chart(&field("chart"), &spec.chart, reader, build),
+            Ok(None) => {
+                let Some(root) = root else {
+                    build.defects.push(
+                        self.item.defect(&field("chart"), format!("chart {:?} is outside the source", spec.chart)),
+                    );
+                    return Chart::default();
+                };
+                self.folder_chart(&field("chart"), root, reader, build)
+            }
         }
     }
 
@@ -348,14 +393,12 @@ impl RecipeBuilder<'_> {
         reader: &mut InputCollector<'_>,
         build: &mut RecipeBuild,
     ) -> Chart {
-        let Some(root) = join(build.content_folder(), folder) else {
-            build.defects.push(self.item.defect(field, format!("chart {folder:?} is outside the source")));
-            return Chart::default();
-        };
-        let Some(root) = reader.resolve(&root) else { return Chart::default() };
+        let Some(root) = reader.resolve(folder) else { return Chart::default() };
         let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.expects_file(&file));
         if has_chart {
             chart::collect_files(&root, reader);
+        } else if reader.kind_at(&root) == PathKind::Submodule {
+            build.defects.push(self.item.defect(field, format!("{root} {IN_SUBMODULE}")));
         } else {
             let display_root = if root.is_empty() { "." } else { &root };
             let message =
@@ -397,15 +440,4 @@ impl RecipeBuilder<'_> {
         }
         Chart::default()
     }
-}
-
-/// The variables that a values file references.
-fn file_needs(bytes: &[u8], listed: &ListedVariables) -> Result<BTreeSet<NeededVariable>, (u32, String)> {
-    let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
-    let mut needs = BTreeSet::new();
-    for document in documents {
-        let found = early_binding::needs(&document.root.to_json(), listed);
-        needs.extend(found.map_err(|message| (document.line, message))?);
-    }
-    Ok(needs)
 }

@@ -11,6 +11,7 @@ use super::lock::Origin;
 use super::paths::join;
 use super::tracked::TrackedTree;
 use crate::limits;
+use crate::source::image::chart_satisfies;
 use crate::source::yaml::{self, Data, Node};
 
 /// Adds a chart and its transitive dependencies to `reader`. Uses a queue, because a chain of dependencies can be too
@@ -18,9 +19,11 @@ use crate::source::yaml::{self, Data, Node};
 pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
     let mut done = BTreeSet::from([root.to_owned()]);
     let mut pending = VecDeque::from([(root.to_owned(), 0)]);
+    // These have been added with their parent.
+    let mut subfolders = BTreeSet::new();
     while let Some((folder, depth)) = pending.pop_front() {
         let Some(chart) = join(&folder, "Chart.yaml") else { continue };
-        if !reader.add_folder(&folder) {
+        if !subfolders.contains(&folder) && !reader.add_folder(&folder) {
             let max = limits::CHART_FILES_MAX;
             let message = format!("the chart has more than {max} files; move it to its own folder, or split it");
             return reader.defect(&chart, 0, &message);
@@ -38,7 +41,32 @@ pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
             }
             pending.push_back((dependency, depth + 1));
         }
+        for subchart in unpacked_subcharts(&folder, reader) {
+            if done.insert(subchart.clone()) {
+                subfolders.insert(subchart.clone());
+                pending.push_back((subchart, depth + 1));
+            }
+        }
     }
+}
+
+/// The folders in a chart's `charts/` that Helm loads.
+fn unpacked_subcharts(folder: &str, reader: &mut InputCollector<'_>) -> Vec<String> {
+    let Some(prefix) = join(folder, "charts").map(|charts| charts + "/") else { return Vec::new() };
+    let names = reader.suffixes_after(&prefix).filter_map(|rest| rest.strip_suffix("/Chart.yaml"));
+    let mut names: Vec<String> =
+        names.filter(|name| !name.contains('/') && !name.starts_with(['_', '.'])).map(str::to_owned).collect();
+    if !names.is_empty() {
+        let rules = reader.helm_ignore(folder);
+        names.retain(|name| !rules.is_ignored(&format!("charts/{name}/Chart.yaml")));
+    }
+    names.iter().map(|name| format!("{prefix}{name}")).collect()
+}
+
+/// The first document of a Chart.yaml, a requirements.yaml or their lock, as Helm reads it.
+#[must_use]
+pub fn read_chart_file(bytes: &[u8]) -> Option<Node> {
+    Some(yaml::read_lenient(bytes).ok()?.0.into_iter().next()?.root)
 }
 
 /// Such as `podinfo-6.5.0`, the form of `helm list`.
@@ -50,11 +78,7 @@ pub(super) fn name_and_version(chart: &Chart, snapshot: TrackedTree<'_>) -> Opti
             _ => format!("{}-{}", origin.chart, origin.version),
         },
         Chart::Folder(folder) => {
-            let root = yaml::read(snapshot.read(&snapshot.resolve(&join(folder, "Chart.yaml")?).ok()?)?)
-                .ok()?
-                .into_iter()
-                .next()?
-                .root;
+            let root = read_chart_file(snapshot.read(&snapshot.resolve(&join(folder, "Chart.yaml")?).ok()?)?)?;
             format!("{}-{}", scalar(&root, "name"), scalar(&root, "version"))
         }
     };
@@ -68,13 +92,13 @@ fn dependencies(folder: &str, chart: String, reader: &mut InputCollector<'_>) ->
         let repository = dependency.get("repository")?;
         Some((repository.line, join(folder, repository.text()?.strip_prefix("file://")?)?))
     };
-    for file in [Some(chart.clone()), join(folder, "requirements.yaml")].into_iter().flatten() {
+    for file in [join(folder, "requirements.yaml"), Some(chart.clone())].into_iter().flatten() {
         if reader.kind_at(&file) != PathKind::File {
             continue;
         }
-        let root = reader.content(&file).and_then(|bytes| yaml::read(&bytes).ok()?.into_iter().next());
+        let root = reader.content(&file).and_then(|bytes| read_chart_file(&bytes));
         reader.remotes.is_partial |= root.is_none();
-        let Some(root) = root.map(|first| first.root) else { continue };
+        let Some(root) = root else { continue };
         if let Some(Data::List(all)) = root.get("dependencies").map(|node| &node.data) {
             pin_dependencies(folder, &file, all, reader);
             return (file, all.iter().filter_map(local).collect());
@@ -90,7 +114,7 @@ fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mu
     for (index, dependency) in dependencies.iter().enumerate() {
         let (name, url) = (scalar(dependency, "name"), scalar(dependency, "repository"));
         let Ok(mut origin) = Origin::in_repository(url, name, scalar(dependency, "version")) else { continue };
-        if is_in_charts(folder, name, reader) {
+        if is_in_charts(folder, name, scalar(dependency, "version"), reader) {
             continue;
         }
         if is_range(&origin.version)
@@ -111,7 +135,7 @@ fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mu
 fn read_helm_lock(declaring_file: &str, reader: &mut InputCollector<'_>) -> Option<Node> {
     let file = format!("{}.lock", declaring_file.strip_suffix(".yaml")?);
     let bytes = (reader.kind_at(&file) == PathKind::File).then(|| reader.content(&file))??;
-    Some(yaml::read(&bytes).ok()?.into_iter().next()?.root)
+    read_chart_file(&bytes)
 }
 
 fn is_range(version: &str) -> bool {
@@ -119,12 +143,14 @@ fn is_range(version: &str) -> bool {
     numbers.split('.').count() != 3 || numbers.split('.').any(|part| part.parse::<u64>().is_err())
 }
 
-fn is_in_charts(folder: &str, name: &str, reader: &InputCollector<'_>) -> bool {
+/// An archive of another version does not count, because `helm dependency build` replaces it.
+fn is_in_charts(folder: &str, name: &str, range: &str, reader: &InputCollector<'_>) -> bool {
     let Some(prefix) = join(folder, &format!("charts/{name}")) else { return false };
     reader.suffixes_after(&prefix).any(|rest| {
         let suffix = rest.strip_suffix(".tgz").or(rest.strip_suffix("/Chart.yaml"));
+        let fits = |version: &str| range.is_empty() || !rest.ends_with(".tgz") || chart_satisfies(version, range);
         suffix.is_some_and(|suffix| {
-            suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|dependency| !is_range(dependency))
+            suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|version| !is_range(version) && fits(version))
         })
     })
 }

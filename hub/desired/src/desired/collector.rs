@@ -7,10 +7,11 @@ use std::sync::Arc;
 use proto_model::Digest;
 use serde_json::Value as Json;
 
+use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::helm_ignore::{FILE as HELM_IGNORE, HelmIgnore};
-use super::input::{Additions, BrokenLink, Chart, InputFile, Values};
+use super::input::{Additions, BrokenLink, Chart, InputFile};
 use super::lock::{LOCK_FILE, Lock, Origin, vendored_chart_path};
-use super::paths::{join, relative};
+use super::paths::{IN_SUBMODULE, join, relative};
 use super::remote::Remotes;
 use super::sops;
 use super::tracked::TrackedTree;
@@ -18,6 +19,7 @@ use super::walk::{Entry, Step, walk};
 use crate::limits;
 use crate::source::catalog::{Defect, DefectReason};
 use crate::source::links::{LinkCause, LinkError};
+use crate::source::path_template::{has_variables, may_match};
 use crate::source::tree::{File, Mode};
 use crate::source::yaml;
 
@@ -164,7 +166,7 @@ impl<'a> InputCollector<'a> {
         })
     }
 
-    fn helm_ignore(&mut self, folder: &str) -> HelmIgnore {
+    pub(super) fn helm_ignore(&mut self, folder: &str) -> HelmIgnore {
         let file = join(folder, HELM_IGNORE).filter(|file| self.kind_at(file) == PathKind::File);
         let bytes = file.and_then(|file| self.content(&file));
         HelmIgnore::of(|_| bytes.as_deref())
@@ -234,37 +236,75 @@ impl<'a> InputCollector<'a> {
         }
     }
 
-    /// The documents of a values file; `None` if there is no such file.
-    pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Values>> {
-        let file = join(folder, path).filter(|file| self.expects_file(file))?;
-        self.add_file(&file);
-        let (bytes, mut layers) = (self.content(&file).unwrap_or_default(), Vec::new());
+    /// Adds a values file of an override or of `helmCharts`, and returns the variables that it needs. The references of
+    /// an encrypted one are left to the spoke, except those in `values_only`.
+    pub(super) fn add_values(
+        &mut self,
+        file: &str,
+        listed: &ListedVariables,
+        values_only: &ListedVariables,
+    ) -> BTreeSet<NeededVariable> {
+        self.add_file(file);
+        let is_encrypted = self.content(file).is_some_and(|bytes| sops::in_yaml(&bytes));
+        self.values_needs(file, if is_encrypted { values_only } else { listed })
+    }
+
+    /// The variables that any document of a values file references.
+    pub(super) fn values_needs(&mut self, file: &str, listed: &ListedVariables) -> BTreeSet<NeededVariable> {
         let max = limits::FILE_BYTES_MAX;
-        if self.values_bytes <= max {
-            match yaml::read_lenient(&bytes) {
-                Err(error) => self.defect(&file, error.line, &error.message),
-                Ok((documents, _)) => {
-                    for document in documents {
-                        self.values_bytes += document.root.expanded_size();
-                        match document.root.to_json() {
-                            // One MAC covers all documents, so the renderer gets the whole file.
-                            values if sops::find(&values).is_some() => return Some(vec![Values::Encrypted(file)]),
-                            Json::Object(values) => layers.push(Values::Plain(values)),
-                            Json::Null => {}
-                            _ => self.defect(
-                                &file,
-                                document.line,
-                                "the values file is not a map; write values as `key: value`",
-                            ),
-                        }
-                    }
-                }
+        let bytes = self.content(file).filter(|_| self.values_bytes <= max).unwrap_or_default();
+        let parsed = yaml::read_lenient(&bytes).inspect_err(|error| self.defect(file, error.line, &error.message));
+        let mut needs = BTreeSet::new();
+        for document in parsed.unwrap_or_default().0 {
+            self.values_bytes += document.root.expanded_size();
+            let found = match document.root.to_json() {
+                values @ (Json::Object(_) | Json::Null) => early_binding::needs(&values, listed),
+                _ => Err("the values file is not a map; write values as `key: value`".into()),
+            };
+            match found {
+                Ok(found) => needs.extend(found),
+                Err(message) => self.defect(file, document.line, &message),
             }
         }
         if self.values_bytes > max {
-            self.defect(&file, 0, &format!("the bundle's values files exceed {max} bytes together; split the bundle"));
+            self.defect(file, 0, &format!("the bundle's values files exceed {max} bytes together; split the bundle"));
         }
-        Some(layers)
+        needs
+    }
+
+    /// The existing paths that some values would make of a template. A broken link counts, so that its user reports it.
+    pub(super) fn matching(&mut self, template: &str) -> Vec<String> {
+        let mut paths = vec![String::new()];
+        for segment in template.split('/') {
+            let mut next = Vec::new();
+            for folder in paths {
+                let names = if has_variables(segment) { self.names_in(&folder) } else { BTreeSet::from([segment]) };
+                let names = names.into_iter().filter(|name| may_match(segment, name));
+                next.extend(names.filter_map(|name| join(&folder, name)));
+            }
+            paths = next;
+        }
+        paths.retain(|path| self.try_resolve(path).is_err() || self.kind_at(path) != PathKind::Missing);
+        paths
+    }
+
+    /// A folder that cannot be listed is a defect, because an optional file in it would silently be left out.
+    fn names_in(&mut self, folder: &str) -> BTreeSet<&'a str> {
+        let max = limits::SCANNED_PATHS_PER_SOURCE_MAX;
+        let mut names = BTreeSet::new();
+        if self.kind_at(folder) == PathKind::Submodule {
+            self.defect(folder, 0, &format!("{folder} {IN_SUBMODULE}"));
+        }
+        let Some(stored) = self.resolve(folder) else { return names };
+        for (path, _) in self.snapshot.below(&stored) {
+            if self.scanned_paths >= max {
+                self.defect(folder, 0, &format!("a path with variables covers more than {max} files; narrow it"));
+                break;
+            }
+            self.scanned_paths += 1;
+            names.extend(relative(path, &stored).and_then(|rest| rest.split('/').next()));
+        }
+        names
     }
 
     /// The rest of each collected path that starts with a prefix.

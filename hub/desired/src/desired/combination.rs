@@ -9,10 +9,11 @@ use proto_model::{Digest, Variables};
 use roaring::RoaringBitmap;
 use serde_json::json;
 
+use super::chosen_paths::ChosenPaths;
 use super::early_binding::NeededVariable;
 use super::failures::Failures;
 use super::input::{Engine, LateValues, Provider, RENDERER_VERSION, RenderInput, Tools};
-use super::recipe::{OverrideInput, ProviderRecipe, Recipe};
+use super::recipe::{EngineInput, OverrideInput, ProviderRecipe, Recipe};
 use super::resolver::{ClusterValues, Need, Resolver};
 use super::variable_checks::early_problems;
 use super::variables::{ClusterFacts, Layers, SharedDeclarations, layers, needed_variables};
@@ -56,9 +57,22 @@ impl<'a> ClusterIndices<'a> {
     }
 }
 
-/// Distinguishes renderings: the index of the engine input, the matching overrides, the early variables and the names
-/// among them that the cluster supplied.
-type CombinationKey = (usize, Vec<usize>, Variables, BTreeSet<String>);
+/// The parts of a recipe that a cluster gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Parts {
+    engine_input: usize,
+    overrides: Vec<usize>,
+    paths: ChosenPaths,
+}
+
+/// Distinguishes renderings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CombinationKey {
+    parts: Parts,
+    early: Variables,
+    /// The names in `early` that the cluster supplied.
+    supplied: BTreeSet<String>,
+}
 
 /// The clusters of each engine input and list of overrides.
 type Groups = BTreeMap<(usize, Vec<usize>), RoaringBitmap>;
@@ -145,11 +159,11 @@ impl Recipe {
         if !layers.uses_examples() {
             self.take_waiting(&item.spec, clusters, &mut groups, &mut members.failures);
         }
-        for ((engine_input, overrides), group) in groups {
-            members.ready |= &group;
-            let needs = self.needs(engine_input, &overrides);
+        groups.values().for_each(|group| members.ready |= group);
+        for (parts, group) in self.split_by_paths(item, &layers, clusters, groups, &mut members.failures) {
+            let needs = self.needs(&parts);
             if needs.is_empty() {
-                by_key.insert((engine_input, overrides, Variables::default(), BTreeSet::new()), group);
+                by_key.insert(CombinationKey { parts, ..CombinationKey::default() }, group);
                 continue;
             }
             let late_names = late_values::names(&item.spec, &needs);
@@ -162,7 +176,8 @@ impl Recipe {
                     let values = late_values::take(&mut table, &late_names, &own);
                     late.insert(cluster.number, (cluster.name.clone(), values));
                 }
-                by_key.entry((engine_input, overrides.clone(), table, own)).or_default().insert(cluster.number);
+                let key = CombinationKey { parts: parts.clone(), early: table, supplied: own };
+                by_key.entry(key).or_default().insert(cluster.number);
             }
         }
         for (key, group) in self.split_by_facts(&item.spec, &layers, clusters, by_key) {
@@ -181,9 +196,8 @@ impl Recipe {
         tools: &Tools,
         members: &Members,
     ) -> Result<Vec<Combination>, Vec<Defect>> {
-        let engine_input = self.targets.first().copied().unwrap_or_default();
-        let defaults = members.ready.is_empty().then(|| defaults(item, &self.needs(engine_input, &[]))).flatten();
-        let default_key = defaults.map(|table| (((engine_input, Vec::new(), table, BTreeSet::new()), None), None));
+        let default_key = members.ready.is_empty().then(|| self.default_key(item)).flatten();
+        let default_key = default_key.map(|key| ((key, None), None));
         let count = members.by_key.len() + usize::from(default_key.is_some());
         if count > limits::RENDERINGS_PER_BUNDLE_MAX {
             let defect = item.defect("spec.variables", too_many_renderings(count));
@@ -195,7 +209,7 @@ impl Recipe {
         let keys = members.by_key.clone().into_iter().chain(default_key.map(|key| (key, SameRendering::default())));
         let mut all = Vec::new();
         for (((key, version), baseline), SameRendering { clusters, late }) in keys {
-            let mut names = late_values::names(&item.spec, &self.needs(key.0, &key.1));
+            let mut names = late_values::names(&item.spec, &self.needs(&key.parts));
             let mut input = self.versioned_input((key, version), baseline, tools);
             names.retain(|name, _| !input.early.0.contains_key(name));
             if !names.is_empty() {
@@ -210,6 +224,42 @@ impl Recipe {
         late_values::choose_check(&item.spec, all.iter_mut().map(|entry| &mut entry.input));
         late_values::cover(all.iter_mut().map(|entry| &mut entry.input));
         Ok(all)
+    }
+
+    /// The rendering of a bundle without clusters; `None` if a variable has no default.
+    fn default_key(&self, item: &Declared<BundleSpec>) -> Option<CombinationKey> {
+        let engine_input = self.targets.first().copied().unwrap_or_default();
+        let default = |name: &str| Some(item.spec.variables.get(name)?.default.as_ref()?.0.text().to_owned());
+        let paths = self.choose_paths(item, engine_input, &[], default).ok()?;
+        let parts = Parts { engine_input, overrides: Vec::new(), paths };
+        Some(CombinationKey { early: defaults(item, &self.needs(&parts))?, parts, supplied: BTreeSet::new() })
+    }
+
+    /// Splits the groups by the files that their variables choose, and withholds the clusters that lack one.
+    fn split_by_paths(
+        &self,
+        item: &Declared<BundleSpec>,
+        layers: &Layers<'_>,
+        clusters: Clusters<'_>,
+        groups: Groups,
+        failures: &mut Failures,
+    ) -> BTreeMap<Parts, RoaringBitmap> {
+        let mut split: BTreeMap<Parts, RoaringBitmap> = BTreeMap::new();
+        for ((engine_input, overrides), group) in groups {
+            let parts = |paths| Parts { engine_input, overrides: overrides.clone(), paths };
+            if self.choices.is_empty() {
+                split.insert(parts(ChosenPaths::new()), group);
+                continue;
+            }
+            for cluster in group.iter().filter_map(|number| clusters.by_number.get(&number)) {
+                let value_of = |name: &str| Some(layers.value(name, cluster)?.text().to_owned());
+                match self.choose_paths(item, engine_input, &overrides, value_of) {
+                    Ok(paths) => drop(split.entry(parts(paths)).or_default().insert(cluster.number)),
+                    Err(defects) => failures.reject(cluster, defects),
+                }
+            }
+        }
+        split
     }
 
     /// Removes the clusters that wait for a fact.
@@ -236,7 +286,7 @@ impl Recipe {
     ) -> Renderings {
         let (mut split, selects) = (Renderings::new(), spec.overrides.iter().any(|one| one.selector.uses_facts()));
         for (key, members) in by_key {
-            let follows = self.follows_cluster(key.0, &key.1);
+            let follows = self.follows_cluster(key.parts.engine_input, &key.parts.overrides);
             if members.is_empty() || !(follows || selects) {
                 *split.entry(((key, None), None)).or_default() |= members;
                 continue;
@@ -245,13 +295,13 @@ impl Recipe {
             for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number).copied()) {
                 let (name, labels) = (cluster.name.clone(), cluster.labels.clone());
                 let plain = ClusterFacts { number: cluster.number, name, labels, ..ClusterFacts::default() };
-                let (engine_input, mut overrides, mut early, supplied) = key.clone();
-                overrides
-                    .retain(|index| spec.overrides.get(*index).is_some_and(|one| plain.is_selected(&one.selector)));
-                early.0.extend(needed_variables(layers, key.2.0.keys().map(String::as_str), &plain).0);
+                let mut by_labels = key.clone();
+                let is_selected =
+                    |index: &usize| spec.overrides.get(*index).is_some_and(|one| plain.is_selected(&one.selector));
+                by_labels.parts.overrides.retain(is_selected);
+                by_labels.early.0.extend(needed_variables(layers, key.early.0.keys().map(String::as_str), &plain).0);
                 let own = (key.clone(), version(cluster));
-                let baseline =
-                    Some(((engine_input, overrides, early, supplied), version(&plain))).filter(|one| *one != own);
+                let baseline = Some((by_labels, version(&plain))).filter(|one| *one != own);
                 split.entry((own, baseline)).or_default().insert(cluster.number);
             }
         }
@@ -310,36 +360,44 @@ impl Recipe {
         groups
     }
 
-    fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<NeededVariable> {
-        let mut needs = self.engine_input(engine_input, overrides).map(|input| input.needs.clone()).unwrap_or_default();
-        needs.extend(
-            overrides.iter().filter_map(|index| self.overrides.get(*index)).flat_map(|extra| extra.needs.clone()),
-        );
-        needs
+    fn needs(&self, parts: &Parts) -> BTreeSet<NeededVariable> {
+        let chosen = parts.paths.keys().filter_map(|index| self.chosen(*index, &parts.paths));
+        let inputs = chosen.chain(self.engine_input(parts.engine_input, &parts.overrides));
+        let overrides = parts.overrides.iter().filter_map(|index| self.overrides.get(*index));
+        inputs.flat_map(|input| &input.needs).chain(overrides.flat_map(|extra| &extra.needs)).cloned().collect()
     }
 
-    fn input(&self, (engine_input, overrides, early, supplied): CombinationKey, tools: &Tools) -> RenderInput {
-        let engine_input = self.engine_input(engine_input, &overrides).cloned().unwrap_or_default();
-        let overrides: Vec<_> = overrides.iter().filter_map(|index| self.overrides.get(*index)).collect();
-        let mut how = engine_input.engine;
-        let (mut files, mut additions) = (engine_input.files, engine_input.additions);
-        if let Engine::Helm(helm) = &mut how {
-            helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
-            let is_encrypted = |path: &str| helm.values.iter().any(|layer| layer.encrypted_file() == Some(path));
-            files.extend(
-                overrides.iter().flat_map(|extra| &extra.files).filter(|file| is_encrypted(&file.path)).cloned(),
-            );
-            files.sort_by(|a, b| a.path.cmp(&b.path));
-            files.dedup();
-        }
-        if matches!(how, Engine::Kustomize { .. }) {
-            for extra in &overrides {
-                files.extend(extra.files.iter().cloned());
-                additions.extend(&extra.additions);
+    /// The engine input with the values and components of the overrides, and with its paths filled in.
+    fn merged(&self, parts: &Parts, overrides: &[&OverrideInput]) -> EngineInput {
+        let own = self.engine_input(parts.engine_input, &parts.overrides);
+        let chosen = own.and_then(|own| self.chosen(own.stands_for?, &parts.paths));
+        let mut input = chosen.or(own).cloned().unwrap_or_default();
+        for extra in overrides {
+            match &mut input.engine {
+                Engine::Helm(helm) => {
+                    helm.values.extend(extra.values.iter().cloned());
+                    let is_values = |path: &str| extra.values.iter().any(|layer| layer.file() == Some(path));
+                    input.files.extend(extra.files.iter().filter(|file| is_values(&file.path)).cloned());
+                }
+                Engine::Kustomize { .. } => {
+                    input.files.extend(extra.files.iter().cloned());
+                    input.additions.extend(&extra.additions);
+                }
+                Engine::Manifests | Engine::Ansible(_) => {}
             }
-            files.sort_by(|a, b| a.path.cmp(&b.path));
-            files.dedup();
+            input.choices.extend(&extra.choices);
         }
+        if matches!(input.engine, Engine::Helm(_) | Engine::Kustomize { .. }) {
+            self.fill_paths(&mut input, &parts.paths);
+            input.files.sort_by(|a, b| a.path.cmp(&b.path));
+            input.files.dedup();
+        }
+        input
+    }
+
+    fn input(&self, CombinationKey { parts, early, supplied }: CombinationKey, tools: &Tools) -> RenderInput {
+        let overrides: Vec<_> = parts.overrides.iter().filter_map(|index| self.overrides.get(*index)).collect();
+        let EngineInput { engine, files, additions, .. } = self.merged(&parts, &overrides);
         let mut patches = self.patches.clone();
         patches.extend(overrides.iter().flat_map(|extra| extra.patches.clone()));
         RenderInput {
@@ -348,9 +406,10 @@ impl Recipe {
             path: self.path.clone(),
             files,
             settings: self.settings.clone(),
-            engine: how,
+            engine,
             patches,
             early,
+            values_only: self.values_only.clone(),
             supplied,
             tools: tools.clone(),
             late: None,
@@ -377,13 +436,21 @@ impl ProviderRecipe {
                 .collect()
         });
         for combination in all {
-            let mut provider = Provider { bundle: self.bundle.clone(), input: None };
+            let mut provider = Provider { bundle: self.bundle.clone(), input: None, fallbacks: Vec::new() };
             if let Some(own) = &own {
-                let shared = own.iter().find(|(clusters, _)| !clusters.is_disjoint(&combination.clusters));
-                let Some((members, input)) = shared.or(own.first()) else { continue };
-                // The facts of one cluster must not change the rendering of another.
-                let is_own = combination.input.baseline.is_some() && combination.clusters.is_subset(members);
-                provider.input = Some(Arc::clone(input.baseline.as_ref().filter(|_| !is_own).unwrap_or(input)));
+                let has_shared = own.iter().any(|(clusters, _)| !clusters.is_disjoint(&combination.clusters));
+                let usable =
+                    own.iter().filter(|(clusters, _)| !has_shared || !clusters.is_disjoint(&combination.clusters));
+                let mut inputs = usable.map(|(members, input)| {
+                    // The facts of one cluster must not change the rendering of another.
+                    let is_own = combination.input.baseline.is_some() && combination.clusters.is_subset(members);
+                    input.baseline.as_ref().filter(|_| !is_own).unwrap_or(input)
+                });
+                let Some(first) = inputs.next() else { continue };
+                let mut seen = BTreeSet::from([first.digest]);
+                let others = inputs.filter(|input| seen.insert(input.digest));
+                provider.fallbacks = others.take(limits::PROVIDER_FALLBACKS_MAX).cloned().collect();
+                provider.input = Some(Arc::clone(first));
             }
             combination.input.providers.push(provider);
         }
@@ -449,6 +516,7 @@ fn input_digest(input: &RenderInput) -> Digest {
         engine: how,
         patches,
         early,
+        values_only,
         supplied,
         late,
         tools,
@@ -466,8 +534,8 @@ fn input_digest(input: &RenderInput) -> Digest {
     let patches: Vec<String> = patches.iter().map(|patch| patch.digest.to_string()).collect();
     let inflated = (!additions.inflations.is_empty()).then_some(&tools.helm);
     let providers: Vec<_> =
-        providers.iter().map(|item| (&item.bundle, item.input.as_ref().map(|input| input.digest))).collect();
-    let key = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
+        providers.iter().map(|item| (&item.bundle, Vec::from_iter(item.inputs().map(|input| input.digest)))).collect();
+    let key = json!([how, settings, path, patches, patched, early.0, values_only, additions, inflated, providers]);
     let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
     // Sources share the cache. One that copies another's encrypted files must not get that source's rendering.
     let key = match decryption_key {

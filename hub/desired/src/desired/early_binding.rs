@@ -40,11 +40,17 @@ pub fn needs(values: &Json, listed: &ListedVariables) -> Result<BTreeSet<NeededV
 
 /// Substitutes variables in a values document. Fails if a value is missing or has the wrong type.
 pub fn bind(values: &Json, variables: &Variables, listed: &ListedVariables) -> Result<Json, String> {
-    let mut wrapped = json!({"values": values});
+    let mut values = values.clone();
     if bind::is_flux(listed) {
         let escape = if bind::escapes_dollars(listed) { ("$$", "$$$$") } else { ("$${", "$$${") };
-        keep_escapes(&mut wrapped, escape);
+        keep_escapes(&mut values, escape);
     }
+    bind_once(&values, variables, listed)
+}
+
+/// Like [`bind`], for a bundle whose rendered objects are not bound again.
+pub fn bind_once(values: &Json, variables: &Variables, listed: &ListedVariables) -> Result<Json, String> {
+    let wrapped = json!({"values": values});
     let mut bound = bind::bind(&wrapped, variables, listed).map_err(|error| describe(&error))?;
     Ok(bound.get_mut("values").map(Json::take).unwrap_or_default())
 }

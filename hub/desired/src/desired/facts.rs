@@ -29,6 +29,9 @@ impl Recipe {
             return false;
         };
         let extras = overrides.iter().filter_map(|index| self.overrides.get(*index));
+        if own.stands_for.is_some() || extras.clone().any(|extra| !extra.choices.is_empty()) {
+            return self.uses_cluster_version();
+        }
         let mut inflated = extras.flat_map(|extra| &extra.additions.inflations).chain(&own.additions.inflations);
         matches!(own.engine, Engine::Helm(_)) || inflated.any(|one| one.helm.kube_version == CLUSTER_VERSION)
     }

@@ -3,7 +3,7 @@
 //! | Failure | Other clusters have content | None has | `lint` and `plan` |
 //! |---|---|---|---|
 //! | a value or fact that the cluster must report | withheld | withheld | a defect, unless it is assumed |
-//! | a value from Git, or a rendering | withheld, with a note | a defect | a defect |
+//! | a value from Git, a file that it chooses, or a rendering | withheld, with a note | a defect | a defect |
 //!
 //! **Invariant:** a cluster's reason names no other cluster. It is part of the goal, and a scoped viewer can read it.
 
@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 
-use super::variables::SharedDeclarations;
+use super::variables::{ClusterFacts, SharedDeclarations};
+use crate::limits;
 use crate::source::catalog::Defect;
 
 /// The failures of one bundle.
@@ -32,6 +33,17 @@ impl Failures {
         if !new.is_empty() {
             self.clusters |= &new;
             *self.by_reason.entry(reason).or_default() |= new;
+        }
+    }
+
+    /// Withholds a cluster because of defects in its own files.
+    pub(super) fn reject(&mut self, cluster: &ClusterFacts, defects: Vec<Defect>) {
+        for defect in defects.into_iter().map(Defect::sanitized) {
+            self.withhold(&[cluster.number].into(), format!("{}: {}", defect.file, defect.message));
+            if self.defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
+                self.defects
+                    .push(Defect { message: format!("cluster {}: {}", cluster.name, defect.message), ..defect });
+            }
         }
     }
 

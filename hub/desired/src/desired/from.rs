@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use super::collector::InputCollector;
 use super::input::{Base, PinnedCopy};
 use super::paths::join;
-use super::recipe::{RecipeBuild, RecipeBuilder};
+use super::recipe::{PathRole, RecipeBuild, RecipeBuilder};
 use super::remote::RemoteBase;
 use crate::source::catalog::spec::{BundleSpec, FromSpec};
 use crate::source::catalog::{Defect, DefectReason};
+use crate::source::path_template::escape;
 
 /// Marks a values file or component as relative to `from.path`.
 const REMOTE_PREFIX: &str = "$from/";
@@ -30,7 +31,9 @@ impl RecipeBuild {
     /// Makes every rendering verify the copy.
     pub(super) fn attach_copy(&mut self) {
         let Some(copy) = &self.copy else { return };
-        for input in &mut self.recipe.engine_inputs {
+        let folders = self.recipe.choices.iter_mut().filter(|choice| choice.path.role == PathRole::Content);
+        let matches = folders.flat_map(|choice| choice.matches.values_mut().flatten());
+        for input in self.recipe.engine_inputs.iter_mut().chain(matches) {
             let mut copy = copy.clone();
             copy.other_files.retain(|file| input.files.binary_search_by(|own| own.path.cmp(&file.path)).is_err());
             input.additions.copy = Some(copy);
@@ -41,13 +44,16 @@ impl RecipeBuild {
 impl RecipeBuilder<'_> {
     pub(super) fn pinned_copy(&self, from: &FromSpec, build: &mut RecipeBuild) -> Result<PinnedCopy, Defect> {
         let defect = |message: String| self.item.defect("spec.from", message);
-        let root = join("", &from.path).unwrap_or_default();
+        let root = join("", &escape(&from.path)).unwrap_or_default();
         let locate = |path: &str| {
-            join(&root, path)
+            join(&root, &escape(path))
                 .ok_or_else(|| defect(format!("{path:?} is outside the repository; give its path from from.path")))
         };
         let reads = named_paths(&self.item.spec).into_iter().map(locate).collect::<Result<_, _>>()?;
-        let (key, base) = RemoteBase::of(from, reads);
+        let (key, mut base) = RemoteBase::of(from, reads);
+        let optional = self.item.spec.path_entries().into_iter().filter(|(_, entry)| entry.is_optional());
+        base.optional =
+            optional.filter_map(|(_, entry)| locate(entry.path().strip_prefix(REMOTE_PREFIX)?).ok()).collect();
         let (url, folder) = (base.url.clone(), base.folder.clone());
         let mut reader = InputCollector::new(self.snapshot);
         let digest = reader.lock().bases.get(&key).map(|locked| locked.digest.clone());
@@ -73,11 +79,9 @@ fn named_paths(spec: &BundleSpec) -> BTreeSet<&str> {
     let kustomize = spec.render.as_ref().and_then(|render| render.kustomize.as_ref());
     let own = kustomize.map(|own| &*own.path).or(helm.map(|helm| &*helm.chart)).unwrap_or(".");
     let roots = spec.targets.iter().map(|target| target.kustomize.as_ref().map_or(own, |other| &*other.path));
-    let added = spec.overrides.iter().flat_map(|extra| extra.values_files.iter().chain(&extra.components));
-    let added = added.chain(helm.into_iter().flat_map(|helm| &helm.values_files));
     roots
         .chain(spec.targets.is_empty().then_some(own))
         .chain(spec.overrides.iter().filter_map(|extra| extra.helm.as_ref()?.chart.as_deref()))
-        .chain(added.filter_map(|path| path.strip_prefix(REMOTE_PREFIX)))
+        .chain(spec.path_entries().into_iter().filter_map(|(_, entry)| entry.path().strip_prefix(REMOTE_PREFIX)))
         .collect()
 }

@@ -469,7 +469,9 @@ impl BundleGoalsBuilder<'_> {
             }
         }
         // Examples stand in for reports, so a failure means that no cluster could supply a usable value.
-        misused.extend(failures.unreported().iter().filter(|_| layers.uses_examples()).cloned());
+        // A plan can have real reports, and must still show the other clusters.
+        let list = if self.inputs.common.isolates_failures() { &mut invalid } else { &mut misused };
+        list.extend(failures.unreported().iter().filter(|_| layers.uses_examples()).cloned());
         let holds_bundle = !misused.is_empty() || !forbidden.is_empty();
         invalid.extend(misused);
         failures.defects.extend(self.shorten("spec.variables", invalid));

@@ -9,6 +9,7 @@ const HIDDEN_TEMPLATES: &str = "templates/.?*";
 #[derive(Debug)]
 pub struct HelmIgnore {
     rules: Vec<Rule>,
+    invalid_line: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -25,8 +26,21 @@ impl HelmIgnore {
     /// Parses the rules. `read` returns a file by its path in the chart.
     pub fn of<'a>(read: impl FnOnce(&str) -> Option<&'a [u8]>) -> Self {
         let text = read(FILE).map(String::from_utf8_lossy).unwrap_or_default();
-        // Invalid rules are left for Helm to report.
-        Self { rules: text.lines().chain([HIDDEN_TEMPLATES]).filter_map(rule).collect() }
+        let mut parsed = Self { rules: Vec::new(), invalid_line: None };
+        let lines = text.trim_start_matches('\u{feff}').lines().chain([HIDDEN_TEMPLATES]).map(str::trim);
+        for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+            match rule(line) {
+                Some(rule) => parsed.rules.push(rule),
+                None => parsed.invalid_line = parsed.invalid_line.or(Some(number)),
+            }
+        }
+        parsed
+    }
+
+    /// The line of the first rule that Helm refuses.
+    #[must_use]
+    pub fn invalid_line(&self) -> Option<u32> {
+        self.invalid_line
     }
 
     /// Whether a file or one of its parent folders is ignored.
@@ -50,16 +64,31 @@ impl HelmIgnore {
 }
 
 fn rule(line: &str) -> Option<Rule> {
-    let line = line.trim();
-    if line.is_empty() || line.starts_with('#') {
+    if line.contains("**") {
         return None;
     }
     let (negated, line) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest));
     let (only_folders, line) = line.strip_suffix('/').map_or((false, line), |rest| (true, rest));
     let whole = line.contains('/');
     let line = line.strip_prefix('/').unwrap_or(line);
-    let glob = GlobBuilder::new(line).literal_separator(true).backslash_escape(true).build().ok()?;
+    let glob = GlobBuilder::new(&to_glob(line)).literal_separator(true).backslash_escape(true).build().ok()?;
     Some(Rule { glob: glob.compile_matcher(), negated, only_folders, matches_whole_path: whole })
+}
+
+/// Go's patterns have no alternatives in braces, and only `^` negates a class.
+fn to_glob(pattern: &str) -> String {
+    let mut glob = String::new();
+    let mut characters = pattern.chars().peekable();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => glob.extend([character].into_iter().chain(characters.next())),
+            '{' | '}' => glob.extend(['\\', character]),
+            // No name has a NUL, so this member only moves the `!` from the first place.
+            '[' if characters.peek() == Some(&'!') => glob.push_str("[\0"),
+            _ => glob.push(character),
+        }
+    }
+    glob
 }
 
 #[cfg(test)]

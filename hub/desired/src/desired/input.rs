@@ -9,11 +9,12 @@ use proto_model::{Digest, Settings, Value, Variables};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
+use super::early_binding::ListedVariables;
 use super::lock::Origin;
 use crate::source::catalog::spec::Lookup;
 
 /// Increase this whenever the same input would render differently. It invalidates all cached renderings.
-pub const RENDERER_VERSION: u32 = 7;
+pub const RENDERER_VERSION: u32 = 8;
 
 /// The input for one combination of a bundle's target, overrides and early variables.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,6 +33,8 @@ pub struct RenderInput {
     pub patches: Vec<Arc<Patch>>,
     /// Values to substitute in Helm values and Kustomize generator inputs before the program runs.
     pub early: Variables,
+    /// The variables that only Helm values get, and that `settings` therefore lacks.
+    pub values_only: ListedVariables,
     /// The names in `early` whose values a cluster chose.
     pub supplied: BTreeSet<String>,
     /// Set if the program gets placeholders for some variables, which the spoke then binds.
@@ -55,8 +58,7 @@ pub struct RenderInput {
 impl RenderInput {
     /// Its own files and those of its providers.
     pub fn all_files(&self) -> impl Iterator<Item = &InputFile> {
-        let providers = self.providers.iter().filter_map(|provider| provider.input.as_deref());
-        let provided = providers.flat_map(|input| input.files.iter().chain(input.additions.chart_files()));
+        let provided = self.providers.iter().flat_map(Provider::files);
         self.files.iter().chain(self.additions.other_files()).chain(provided)
     }
 
@@ -122,6 +124,22 @@ pub struct Provider {
     pub bundle: String,
     /// `None` while it has a defect.
     pub input: Option<Arc<RenderInput>>,
+    /// Its inputs in other clusters of the chart, for the case that `input` does not render.
+    pub fallbacks: Vec<Arc<RenderInput>>,
+}
+
+impl Provider {
+    /// In the order in which they are tried.
+    pub fn inputs(&self) -> impl Iterator<Item = &RenderInput> {
+        self.input.iter().chain(&self.fallbacks).map(Arc::as_ref)
+    }
+
+    /// The files of all its inputs, each once.
+    pub fn files(&self) -> impl Iterator<Item = &InputFile> {
+        let mut seen = BTreeSet::new();
+        let all = self.inputs().flat_map(|input| input.files.iter().chain(input.additions.chart_files()));
+        all.filter(move |file| seen.insert(&file.path))
+    }
 }
 
 /// Content that is put in place before a program runs, so that the program fetches and starts nothing.
@@ -284,25 +302,26 @@ pub struct Helm {
 #[serde(untagged)]
 pub enum Values {
     Plain(Map<String, Json>),
-    /// The path of an input file that SOPS encrypted.
-    Encrypted(String),
+    /// The path of an input file, which SOPS may have encrypted.
+    #[serde(rename = "Encrypted")]
+    File(String),
 }
 
 impl Values {
-    /// The values if they are not encrypted.
+    /// The values if they are inline.
     #[must_use]
     pub fn plain(&self) -> Option<Json> {
         match self {
             Self::Plain(values) => Some(Json::Object(values.clone())),
-            Self::Encrypted(_) => None,
+            Self::File(_) => None,
         }
     }
 
     #[must_use]
-    pub fn encrypted_file(&self) -> Option<&str> {
+    pub fn file(&self) -> Option<&str> {
         match self {
             Self::Plain(_) => None,
-            Self::Encrypted(path) => Some(path),
+            Self::File(path) => Some(path),
         }
     }
 }

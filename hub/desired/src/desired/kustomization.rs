@@ -1,11 +1,13 @@
 //! Finds the files that a kustomization reads, transitively and without running Kustomize. References that are missing,
 //! remote and unpinned, or would run a program are reported as defects with their line.
 
+mod document;
 mod helm_charts;
 mod plugins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::sync::Arc;
 
 use proto_model::bind;
 use serde_json::Value as Json;
@@ -13,13 +15,14 @@ use serde_json::Value as Json;
 use super::collector::{InputCollector, PathKind};
 use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::input::{Additions, Base, InputFile};
-use super::paths::join;
+use super::paths::{IN_SUBMODULE, join};
 use super::remote::{RemoteBase, Remotes};
 use super::tracked::TrackedTree;
 use crate::limits;
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
+pub use document::read_kustomization;
 pub use plugins::{is_chart_generator, is_ksops};
 
 /// The file names that Kustomize accepts.
@@ -41,10 +44,24 @@ pub(super) struct Closure {
 }
 
 pub(super) fn closure<'a>(root: &str, snapshot: impl Into<TrackedTree<'a>>, listed: &ListedVariables) -> Closure {
+    closure_with(root, snapshot.into(), listed, &ListedVariables::new())
+}
+
+/// `values_only` is the part of `listed` that only the values of `helmCharts` get.
+pub(super) fn closure_with(
+    root: &str,
+    snapshot: TrackedTree<'_>,
+    listed: &ListedVariables,
+    values_only: &ListedVariables,
+) -> Closure {
     let reader = InputCollector::new(snapshot);
+    let mut in_generators = listed.clone();
+    in_generators.retain(|name, _| !values_only.contains_key(name));
     let mut walk = Walk {
         reader,
         listed,
+        values_only,
+        in_generators: &in_generators,
         needs: BTreeSet::new(),
         visited: BTreeSet::new(),
         stack: Vec::new(),
@@ -75,6 +92,8 @@ pub fn base_files(root: &str, snapshot: &Snapshot) -> BTreeSet<String> {
 struct Walk<'a> {
     reader: InputCollector<'a>,
     listed: &'a ListedVariables,
+    values_only: &'a ListedVariables,
+    in_generators: &'a ListedVariables,
     needs: BTreeSet<NeededVariable>,
     visited: BTreeSet<String>,
     stack: Vec<String>,
@@ -140,6 +159,9 @@ impl Walk<'_> {
         let files: Vec<String> = NAMES.iter().filter_map(locate).collect();
         let file = match files.as_slice() {
             [file] => file.clone(),
+            [] if self.reader.kind_at(folder) == PathKind::Submodule => {
+                return self.reject(location, &format!("{folder} {IN_SUBMODULE}"));
+            }
             [] => {
                 let message = format!("folder {} has no kustomization.yaml", display_folder(folder));
                 return self.reject(location, &message);
@@ -154,19 +176,16 @@ impl Walk<'_> {
         };
         self.reader.add_file(&file);
         let Some(bytes) = self.reader.content(&file) else { return };
-        match yaml::read(&bytes) {
+        match read_kustomization(&bytes) {
             Err(error) => self.reader.defect(&file, error.line, &error.message),
-            Ok(documents) => {
-                let mut roots = documents.into_iter().filter(|item| !item.root.is_null());
-                let Some(first) = roots.next() else {
-                    return self.reader.defect(&file, 0, "the kustomization is empty; write at least `resources: []`");
-                };
+            Ok(None) => self.reader.defect(&file, 0, "the kustomization is empty; write at least `resources: []`"),
+            Ok(Some(root)) => {
                 self.stack.push(folder.to_owned());
                 let outer = (self.namespace.clone(), self.namespace_depth);
-                if let Some(namespace) = first.root.get("namespace").and_then(Node::text) {
+                if let Some(namespace) = root.get("namespace").and_then(Node::text) {
                     (self.namespace, self.namespace_depth) = (Some(namespace.to_owned()), self.stack.len());
                 }
-                self.kustomization(&file, folder, &first.root);
+                self.kustomization(&file, folder, &root);
                 (self.namespace, self.namespace_depth) = outer;
                 self.stack.pop();
             }
@@ -264,7 +283,7 @@ impl Walk<'_> {
             (_, PathKind::File) => "is a file, but this field needs a folder",
             (_, PathKind::Folder) => "is a folder, but this field needs a file",
             (_, PathKind::Link) => return,
-            (_, PathKind::Submodule) => "is in a Git submodule, which Drover does not read; copy the files instead",
+            (_, PathKind::Submodule) => IN_SUBMODULE,
             (_, PathKind::Missing) if is_remote(path) => return self.remote(location, path, accepts),
             (None, PathKind::Missing) => "is outside the source",
             (Some(_), PathKind::Missing) => "does not exist",
@@ -283,18 +302,36 @@ impl Walk<'_> {
         }
         self.entry(location, text, if is_plugin { Accepts::Both } else { Accepts::File });
         let Some(target) = join(location.folder, text).filter(|_| is_plugin) else { return };
-        if self.reader.kind_at(&target) == PathKind::File
-            && let Some(bytes) = self.reader.content(&target)
-        {
-            let folder = location.folder;
-            self.plugin(Location { file: &target, folder, line: 0 }, &bytes);
+        self.plugin_files(location.folder, target);
+    }
+
+    /// Checks a file of plugins, or the resources of a folder of them. Their paths start at `folder`, which uses them.
+    fn plugin_files(&mut self, folder: &str, target: String) {
+        let mut pending = vec![target];
+        let mut seen = BTreeSet::new();
+        while let Some(path) = pending.pop() {
+            let Some(stored) = self.reader.try_resolve(&path).ok().filter(|stored| seen.insert(stored.clone())) else {
+                continue;
+            };
+            if let Some(bytes) = self.file_content(&path) {
+                self.plugin(Location { file: &path, folder, line: 0 }, &bytes);
+            } else if let Some(bytes) = NAMES.iter().find_map(|name| self.file_content(&join(&stored, name)?))
+                && let Ok(Some(root)) = read_kustomization(&bytes)
+            {
+                let listed = root.list("resources").iter().chain(root.list("bases"));
+                pending.extend(listed.filter_map(|entry| join(&stored, entry.text()?)));
+            }
         }
+    }
+
+    fn file_content(&mut self, path: &str) -> Option<Arc<[u8]>> {
+        (self.reader.kind_at(path) == PathKind::File).then(|| self.reader.content(path))?
     }
 
     /// Checks the configuration of a generator or transformer. It may read files, but must not run programs.
     fn plugin(&mut self, location: Location<'_>, bytes: &[u8]) {
         // Unreadable documents are left for Kustomize to report.
-        for document in yaml::read(bytes).unwrap_or_default() {
+        for document in yaml::read_lenient(bytes).unwrap_or_default().0 {
             let annotations = document.root.at(["metadata", "annotations"]);
             for name in ["config.kubernetes.io/function", "config.k8s.io/function"] {
                 if annotations.is_some_and(|all| all.get(name).is_some()) && !is_ksops(&document.root) {
@@ -302,11 +339,11 @@ impl Walk<'_> {
                     self.reader.defect(location.file, location.line.max(document.line), message);
                 }
             }
-            for field in ["path", "paths", "files", "envs", "env"] {
+            for field in ["path", "paths", "files", "envs", "env", "replacements", "targetFilePath"] {
                 let Some(node) = document.root.get(field) else { continue };
                 let items = std::slice::from_ref(node);
                 let items = if let Data::List(items) = &node.data { items.as_slice() } else { items };
-                for text in items.iter().filter_map(Node::text) {
+                for text in items.iter().filter_map(|item| item.get("path").unwrap_or(item).text()) {
                     let path = text.split_once('=').map_or(text, |(_, path)| path);
                     if let Some(target) = join(location.folder, path) {
                         self.reader.add_file(&target);
@@ -318,9 +355,9 @@ impl Walk<'_> {
 
     fn generators(&mut self, location: Location<'_>, root: &Node) {
         let json: Json = root.to_json();
-        match early_binding::generator_needs(&json, self.listed) {
+        match early_binding::generator_needs(&json, self.in_generators) {
             // Flux substitutes after the build, where `substitute: disabled` is visible.
-            _ if bind::is_flux(self.listed) => {}
+            _ if bind::is_flux(self.in_generators) => {}
             Ok(needs) => self.needs.extend(needs),
             Err(message) => self.reader.defect(location.file, 0, &message),
         }
@@ -341,14 +378,17 @@ impl Walk<'_> {
     fn generator_file(&mut self, location: Location<'_>, path: &str) {
         self.entry(location, path, Accepts::File);
         let Some(target) = join(location.folder, path) else { return };
-        if self.listed.is_empty() || bind::is_flux(self.listed) || self.reader.kind_at(&target) != PathKind::File {
+        if self.in_generators.is_empty()
+            || bind::is_flux(self.in_generators)
+            || self.reader.kind_at(&target) != PathKind::File
+        {
             return;
         }
         // Binary files have no variables.
         if let Some(bytes) = self.reader.content(&target)
             && let Ok(text) = std::str::from_utf8(&bytes)
         {
-            match early_binding::text_needs(text, self.listed) {
+            match early_binding::text_needs(text, self.in_generators) {
                 Ok(needs) => self.needs.extend(needs),
                 Err(message) => self.reader.defect(&target, 0, &message),
             }

@@ -129,7 +129,7 @@ impl RenderInput {
     }
 
     /// Leaves out the clusters that have these values, and returns their names.
-    pub(super) fn drop_late_values(&mut self, refused: &RefusedValues) -> BTreeSet<String> {
+    pub fn drop_late_values(&mut self, refused: &RefusedValues) -> BTreeSet<String> {
         let Some(late) = &mut self.late else { return BTreeSet::new() };
         let dropped = late.clusters.iter().filter(|(_, values)| **values == refused.values);
         let names: BTreeSet<String> = dropped.map(|(name, _)| name.clone()).collect();

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use globset::GlobSet;
 use serde_json::Value as Json;
 
-use super::collector::InputCollector;
+use super::collector::{InputCollector, PathKind};
 use super::input::InputFile;
-use super::paths::{INVALID_NAME, globset, is_in_nested_bundle, join, relative};
+use super::paths::{IN_SUBMODULE, INVALID_NAME, globset, is_in_nested_bundle, join, relative};
 use super::recipe::{EngineInput, RecipeBuild, RecipeBuilder};
 use super::walk::{Entry, Step, walk};
 use crate::limits;
 use crate::source::catalog::Defect;
+use crate::source::path_template::has_variables;
 use crate::source::tree::{Mode, is_declaration, is_vendored};
 
 impl RecipeBuilder<'_> {
@@ -32,6 +33,12 @@ impl RecipeBuilder<'_> {
                 format!("{path} is a file; set path to its folder, and list the file in include")
             }
             Some(_) => format!("{path} is a submodule, which Drover does not read; set path to a folder"),
+            None if InputCollector::new(self.snapshot).kind_at(path) == PathKind::Submodule => {
+                format!("{path} {IN_SUBMODULE}")
+            }
+            None if has_variables(path) => {
+                "path takes no variables; use them in kustomize.path, valuesFiles or from.path".into()
+            }
             None => format!(
                 "folder {path} does not exist; correct the path, or remove the declaration to delete the bundle"
             ),

@@ -30,7 +30,7 @@ pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Arc<Recipe>
 }
 
 pub(super) fn has_chart(recipe: &Recipe) -> bool {
-    recipe.engine_inputs.iter().any(|way| matches!(way.engine, Engine::Helm(_)) || !way.additions.inflations.is_empty())
+    recipe.all_inputs().any(|way| matches!(way.engine, Engine::Helm(_)) || !way.additions.inflations.is_empty())
         || recipe.overrides.iter().any(|extra| !extra.additions.inflations.is_empty())
 }
 

@@ -1,13 +1,13 @@
 //! Defines a bundle's recipe: the engine and input files for each target, and the additions of each override. A recipe
 //! does not depend on which clusters exist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::Settings;
 
 use super::collector::InputCollector;
-use super::early_binding::NeededVariable;
+use super::early_binding::{ListedVariables, NeededVariable};
 use super::input::{Additions, Engine, InputFile, Patch, PinnedCopy, Values};
 use super::remote::Remotes;
 use super::tracked::TrackedTree;
@@ -23,6 +23,10 @@ pub struct Recipe {
     /// The bundle's folder, relative to the source's path; empty for its root.
     pub path: String,
     pub settings: Settings,
+    /// The variables that only Helm values and paths get.
+    pub(super) values_only: ListedVariables,
+    /// Its paths with variables.
+    pub(super) choices: Vec<PathChoice>,
     /// With `kubeVersion: cluster`, the hub's version, for renderings that have no cluster's.
     pub(super) default_version: Option<String>,
     /// Without duplicates.
@@ -51,22 +55,68 @@ pub(super) struct EngineInput {
     pub(super) needs: BTreeSet<NeededVariable>,
     /// The name and version of its Helm chart, for display.
     pub(super) chart: Option<String>,
+    /// Set if it only stands for the matches of this entry of [`Recipe::choices`].
+    pub(super) stands_for: Option<usize>,
+    /// The entries of [`Recipe::choices`] for its values files.
+    pub(super) choices: Vec<usize>,
+}
+
+/// A path with variables, and all that it can lead to.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct PathChoice {
+    pub(super) path: DeclaredPath,
+    pub(super) names: Vec<String>,
+    /// By path. The defects count only for the clusters that choose it.
+    pub(super) matches: BTreeMap<String, Result<EngineInput, Vec<Defect>>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct DeclaredPath {
+    pub(super) field: String,
+    /// Relative to the source's path.
+    pub(super) template: String,
+    pub(super) role: PathRole,
+    pub(super) is_optional: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PathRole {
+    /// The folder of the manifests, chart or kustomization.
+    Content,
+    ValuesFile,
+    Component,
+}
+
+impl PathChoice {
+    pub(super) fn inputs(&self) -> impl Iterator<Item = &EngineInput> {
+        self.matches.values().flatten()
+    }
 }
 
 /// The additions of one override to a rendering.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OverrideInput {
     pub(super) values: Vec<Values>,
-    /// The files of its components, and its encrypted values files.
+    /// The files of its components, and its values files.
     pub(super) files: Vec<InputFile>,
     pub(super) additions: Additions,
     pub(super) patches: Vec<Arc<Patch>>,
     pub(super) needs: BTreeSet<NeededVariable>,
     /// The index of the engine input that replaces the target's, if it sets a chart.
     pub(super) engine_input: Option<usize>,
+    /// The entries of [`Recipe::choices`] for its values files and components.
+    pub(super) choices: Vec<usize>,
 }
 
 impl OverrideInput {
+    /// Adds the inputs of a values file or component.
+    pub(super) fn add(&mut self, input: EngineInput) {
+        self.additions.extend(&input.additions);
+        self.files.extend(input.files);
+        self.needs.extend(input.needs);
+        self.choices.extend(input.choices);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty()
             && self.patches.is_empty()
@@ -76,6 +126,19 @@ impl OverrideInput {
 }
 
 impl Recipe {
+    /// Its engine inputs, and the matches of its paths with variables.
+    pub(super) fn all_inputs(&self) -> impl Iterator<Item = &EngineInput> {
+        self.engine_inputs.iter().chain(self.choices.iter().flat_map(PathChoice::inputs))
+    }
+
+    /// Whether a cluster can get such an engine.
+    pub(super) fn may_use(&self, is_wanted: impl Fn(&Engine) -> bool) -> bool {
+        self.engine_inputs.iter().any(|input| match input.stands_for.and_then(|index| self.choices.get(index)) {
+            Some(choice) => choice.inputs().next().is_none() || choice.inputs().any(|found| is_wanted(&found.engine)),
+            None => is_wanted(&input.engine),
+        })
+    }
+
     /// The engine input of a cluster that has this one from its target, and matches these overrides.
     pub(super) fn engine_input(&self, of_target: usize, overrides: &[usize]) -> Option<&EngineInput> {
         let replaced = overrides.iter().rev().find_map(|index| self.overrides.get(*index)?.engine_input);
@@ -102,21 +165,21 @@ impl Recipe {
     }
 
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        let own = self.engine_inputs.iter().flat_map(|input| input.files.iter().chain(input.additions.other_files()));
+        let own = self.all_inputs().flat_map(|input| input.files.iter().chain(input.additions.other_files()));
         own.chain(self.overrides.iter().flat_map(|extra| extra.files.iter().chain(extra.additions.other_files())))
     }
 
     /// Whether the bundle has no manifests, chart or kustomization.
     #[must_use]
     pub fn has_no_files(&self) -> bool {
-        self.engine_inputs.iter().all(|input| input.files.is_empty() && input.engine == Engine::Manifests)
+        self.all_inputs().all(|input| input.files.is_empty() && input.engine == Engine::Manifests)
     }
 
     /// The variables needed at render time.
     pub fn early_names(&self) -> impl Iterator<Item = &str> {
-        let needs =
-            self.engine_inputs.iter().map(|input| &input.needs).chain(self.overrides.iter().map(|extra| &extra.needs));
-        needs.flatten().map(|need| &*need.name)
+        let needs = self.all_inputs().map(|input| &input.needs).chain(self.overrides.iter().map(|extra| &extra.needs));
+        let in_paths = self.choices.iter().flat_map(|choice| &choice.names);
+        needs.flatten().map(|need| &need.name).chain(in_paths).map(String::as_str)
     }
 }
 

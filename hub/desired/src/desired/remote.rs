@@ -53,6 +53,8 @@ pub struct RemoteBase {
     pub folder: String,
     /// For `from`, the files and folders of the repository that the bundle names. Empty for a Kustomize base.
     pub reads: BTreeSet<String>,
+    /// Those of `reads` that need not exist.
+    pub optional: BTreeSet<String>,
     /// The name of the credentials for an OCI registry.
     pub credentials: Option<String>,
 }
@@ -87,7 +89,7 @@ impl RemoteBase {
             key.extend(Digest::of_parts(reads.iter().map(String::as_bytes)).to_string().chars().take(16));
         }
         let (folder, credentials) = (vendor_folder(&key), from.credentials.clone());
-        (key, Self { url, reference: Some(reference.to_owned()), path, folder, reads, credentials })
+        (key, Self { url, reference: Some(reference.to_owned()), path, folder, reads, credentials, ..Self::default() })
     }
 
     #[must_use]

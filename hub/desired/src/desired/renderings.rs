@@ -106,7 +106,8 @@ impl<'a> Lookup<'a> {
                 None if self.renderings.failed.contains(&input.digest) => self.fail(&input, &clusters, &mut found),
                 None => found.missing.push(input),
                 Some(shared) if self.renderings.purposes(&input, shared).is_empty() => {
-                    found.complete.push((shared, clusters))
+                    let passed = self.without_failed_checks(&input, clusters, &mut found);
+                    found.complete.push((shared, passed));
                 }
                 Some(template) => self.add_instances(Combination { input, clusters }, template, &mut found),
             }
@@ -132,6 +133,24 @@ impl<'a> Lookup<'a> {
         }
         found.has_failed = true;
         None
+    }
+
+    /// A preview waits for no check of late values, but withholds the clusters of those that have failed.
+    fn without_failed_checks(
+        &self,
+        input: &RenderInput,
+        clusters: RoaringBitmap,
+        found: &mut BundleRenderings<'a>,
+    ) -> RoaringBitmap {
+        if !self.renderings.is_preview || input.late.is_none() || self.renderings.causes.is_empty() {
+            return clusters;
+        }
+        for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
+            if let Some(cause) = self.renderings.causes.get(&input.digest_for(Purpose::LateCheck, &cluster.name)) {
+                found.fail(Some(cause), &[cluster.number].into());
+            }
+        }
+        clusters - found.failures.clusters()
     }
 
     fn add_instances(&self, combination: Combination, template: &'a Rendering, found: &mut BundleRenderings<'a>) {

@@ -11,18 +11,40 @@ use crate::feature::Feature;
 use crate::source::catalog::spec::{self, BundleSpec};
 use crate::source::catalog::{Declared, full_name, service_account};
 
+fn syntax(spec: &BundleSpec) -> Binds {
+    let dollars = spec.variable_syntax == Some(spec::VariableSyntax::Envsubst);
+    let flux = dollars || spec.variable_syntax == Some(spec::VariableSyntax::Flux);
+    Binds { identity: false, flux, dollars }
+}
+
+/// The variables that Helm values can use.
+pub(super) fn listed_variables(spec: &BundleSpec) -> BTreeMap<String, Binds> {
+    let syntax = syntax(spec);
+    let mut binds: BTreeMap<String, Binds> = spec
+        .variables
+        .iter()
+        .map(|(name, entry)| (name.clone(), Binds { identity: entry.identity, ..syntax }))
+        .collect();
+    if syntax.flux {
+        // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
+        binds.entry(CLUSTER.into()).or_insert(syntax);
+    }
+    binds
+}
+
+/// The variables of the rendered objects. If all are for values only, not even defaults and escapes apply there.
+fn output_variables(spec: &BundleSpec) -> BTreeMap<String, Binds> {
+    let binds_output = spec.variables.is_empty() || spec.variables.values().any(|entry| !entry.values_only);
+    let mut binds = listed_variables(spec);
+    binds.retain(|name, _| spec.variables.get(name).map_or(binds_output, |entry| !entry.values_only));
+    binds
+}
+
 /// Health checks, the apply rules that the objects need and the [`LateSettings`] are added after rendering.
 pub(super) fn settings(item: &Declared<BundleSpec>, may: Option<&spec::May>) -> Settings {
     let spec = &item.spec;
-    let dollars = spec.variable_syntax == Some(spec::VariableSyntax::Envsubst);
-    let flux = dollars || spec.variable_syntax == Some(spec::VariableSyntax::Flux);
-    let binding = |identity| Binds { identity, flux, dollars };
-    let mut binds: BTreeMap<String, Binds> =
-        spec.variables.iter().map(|(name, entry)| (name.clone(), binding(entry.identity))).collect();
-    if flux {
-        // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
-        binds.entry(CLUSTER.into()).or_insert(binding(false));
-    }
+    let Binds { flux, dollars, .. } = syntax(spec);
+    let binds = output_variables(spec);
     let depends_on = spec.depends_on.iter().filter(|on| on.same_label.is_none());
     let depends_on = depends_on.map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();

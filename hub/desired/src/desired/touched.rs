@@ -162,6 +162,7 @@ fn have_same_inputs(old: &Recipe, new: &Recipe) -> bool {
             && digests(&old.patches) == digests(&new.patches)
     };
     old.engine_inputs == new.engine_inputs
+        && old.choices == new.choices
         && digests(&old.patches) == digests(&new.patches)
         && old.overrides.iter().zip(&new.overrides).all(is_same)
 }

@@ -25,10 +25,9 @@ pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapsh
     let mut found = BTreeMap::new();
     for (name, recipe) in &wanted.recipes {
         let Some(Ok(exclude)) = catalog.bundles.get(name).map(|item| globset(&item.spec.exclude)) else { continue };
-        let is_plain = recipe
-            .engine_inputs
-            .iter()
-            .any(|input| input.engine == Engine::Manifests && input.additions.copy.is_none());
+        let is_plain = recipe.engine_inputs.iter().any(|input| {
+            input.engine == Engine::Manifests && input.stands_for.is_none() && input.additions.copy.is_none()
+        });
         for (path, file) in below(snapshot, &recipe.path) {
             if !file.mode.is_file()
                 || used.contains(path)

@@ -9,6 +9,7 @@ use super::input::{Additions, InputFile};
 use super::kustomization::{NAMES, closure};
 use super::paths::{below, join};
 use super::remote::RemoteBase;
+use crate::source::path_template::has_variables;
 use crate::source::tree::{Mode, Snapshot};
 
 const MANIFEST_SUFFIXES: [&str; 3] = [".yaml", ".yml", ".json"];
@@ -35,14 +36,12 @@ pub fn select(base: &RemoteBase, remote: &Snapshot) -> Selection {
         return selection;
     }
     for path in &base.reads {
-        match reader.kind_at(path) {
-            PathKind::File => reader.add_file(path),
-            PathKind::Folder if remote.is_folder(path) => selection.add_folder(path, remote, &mut reader),
-            PathKind::Folder => selection.errors.push(linked_folder(path)),
-            PathKind::Link => {}
-            PathKind::Missing | PathKind::Submodule => {
-                selection.errors.push(format!("/{path} does not exist there; correct the path or the ref"));
+        if has_variables(path) || base.optional.contains(path) {
+            for found in reader.matching(path) {
+                selection.add_path(&found, remote, &mut reader);
             }
+        } else if !selection.add_path(path, remote, &mut reader) {
+            selection.errors.push(format!("folder /{path} has no manifests, chart or kustomization; correct the path"));
         }
     }
     selection.check_links(&reader.additions);
@@ -50,12 +49,29 @@ pub fn select(base: &RemoteBase, remote: &Snapshot) -> Selection {
     selection.errors.extend(reader.defects.iter().map(|defect| format!("{}: {}", defect.file, defect.message)));
     selection.files.extend(reader.files());
     selection.files.retain(|file| file.path.rsplit('/').next().is_none_or(|name| !GIT_FILES.contains(&name)));
+    if selection.files.is_empty() && selection.errors.is_empty() {
+        selection.errors.push("nothing there matches the bundle's paths; correct them or the ref".into());
+    }
     selection
 }
 
 impl Selection {
+    /// Returns `false` for a folder with nothing to deploy.
+    fn add_path(&mut self, path: &str, remote: &Snapshot, reader: &mut InputCollector<'_>) -> bool {
+        match reader.kind_at(path) {
+            PathKind::File => reader.add_file(path),
+            PathKind::Folder if remote.is_folder(path) => return self.add_folder(path, remote, reader),
+            PathKind::Folder => self.errors.push(linked_folder(path)),
+            PathKind::Link => {}
+            PathKind::Missing | PathKind::Submodule => {
+                self.errors.push(format!("/{path} does not exist there; correct the path or the ref"));
+            }
+        }
+        true
+    }
+
     /// Takes what any engine would read, so that the copy does not depend on `render`, `include` or `exclude`.
-    fn add_folder(&mut self, folder: &str, remote: &Snapshot, reader: &mut InputCollector<'_>) {
+    fn add_folder(&mut self, folder: &str, remote: &Snapshot, reader: &mut InputCollector<'_>) -> bool {
         let has = |name: &str| join(folder, name).is_some_and(|path| remote.files.contains_key(&path));
         let (is_kustomization, is_chart) = (NAMES.into_iter().any(has), has("Chart.yaml"));
         if is_kustomization {
@@ -76,9 +92,7 @@ impl Selection {
                 is_empty = false;
             }
         }
-        if is_plain && is_empty {
-            self.errors.push(format!("folder /{folder} has no manifests, chart or kustomization; correct the path"));
-        }
+        !(is_plain && is_empty)
     }
 
     fn add_kustomization(&mut self, folder: &str, remote: &Snapshot) {

@@ -28,6 +28,7 @@ mod metric_spec;
 mod notification_spec;
 mod notifications;
 mod parse;
+mod path_spec;
 mod permissions;
 mod policy_spec;
 mod references;

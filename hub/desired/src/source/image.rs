@@ -8,5 +8,6 @@ mod repository;
 mod tags;
 
 pub use key::{KeyType, PublicKey};
+pub use range::chart_satisfies;
 pub use repository::{Repository, is_docker_hub, is_tag};
 pub use tags::{Order, RuleError, TagRule, TagSelection};

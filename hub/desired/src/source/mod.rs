@@ -10,8 +10,10 @@ pub mod encrypted;
 pub mod image;
 pub mod kind_scope;
 pub mod links;
+pub(crate) mod path_template;
 pub mod remote_url;
 pub mod selector;
 pub mod tree;
 pub mod window;
-pub mod yaml;
+
+pub use proto_yaml as yaml;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, WaveGroup, assign_groups, wave_label};
-use crate::source::catalog::spec::{BundleSpec, OnFailure, RolloutPolicySpec, Window, Windows};
+use crate::source::catalog::spec::{Approval, BundleSpec, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
 use crate::source::catalog::{Amount, Catalog, Declared, Defect};
 
 /// The maximum number of clusters named in one warning; the rest are only counted.
@@ -49,11 +49,8 @@ pub fn lint_policy<'a>(
         let members: RoaringBitmap =
             groups.iter().filter(|(group, _)| group.wave == at).flat_map(|(_, members)| members).collect();
         if members.is_empty() {
-            let message = format!(
-                "{name} is empty: its selector matches none of the bundle's clusters that earlier waves leave; check the \
-                 bundle's targets and the wave's selector"
-            );
-            found.push((path(""), message));
+            let has_later = groups.iter().any(|(group, members)| group.wave > at && !members.is_empty());
+            found.push((path(""), empty_wave(&name, wave, has_later)));
             continue;
         }
         let own: Vec<&[Window]> = match &wave.windows {
@@ -74,6 +71,21 @@ pub fn lint_policy<'a>(
         }
     }
     found
+}
+
+/// The approval of an empty wave still gates the later ones.
+fn empty_wave(name: &str, wave: &Wave, has_later_clusters: bool) -> String {
+    let gates_nobody = wave.approval != Approval::None && !has_later_clusters;
+    let effect = if gates_nobody { ", so its approval gates no cluster" } else { "" };
+    let cause = match (wave.selector.keys().next(), gates_nobody) {
+        (Some(_), _) => {
+            "its selector matches none of the bundle's clusters that earlier waves leave; check the bundle's targets and \
+             the wave's selector"
+        }
+        (None, true) => "earlier waves take all of the bundle's clusters; move `approval` into the wave that must wait",
+        (None, false) => "earlier waves take all of the bundle's clusters; narrow them, or remove this wave",
+    };
+    format!("{name} is empty{effect}: {cause}")
 }
 
 /// Notes the clusters of a bundle that `windows: cluster` does not restrict, because they have no `maintenance`.
@@ -190,8 +202,8 @@ mod tests {
             [
                 "spec.failureBudget failureBudget 10% rounds down to 0 clusters in wave \"all\", so a single \
                      failure there exceeds the budget",
-                "spec.waves.1 wave \"rest\" is empty: its selector matches none of the bundle's clusters that earlier waves \
-                 leave; check the bundle's targets and the wave's selector",
+                "spec.waves.1 wave \"rest\" is empty: earlier waves take all of the bundle's clusters; narrow them, or \
+                 remove this wave",
             ]
         );
         assert_eq!(

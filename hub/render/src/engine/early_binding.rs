@@ -1,8 +1,8 @@
 //! Substitutes early variables into the inputs of Helm and Kustomize. Values are inserted after parsing, so that they
 //! cannot inject YAML syntax.
 
+use hub_desired::desired::RenderInput;
 use hub_desired::desired::early_binding::{self, ListedVariables};
-use hub_desired::source::yaml;
 use proto_model::Variables;
 use proto_model::bind::CLUSTER;
 use proto_model::variant::Binds;
@@ -12,6 +12,8 @@ use serde_json::Value as Json;
 pub(crate) struct EarlyVariables<'a> {
     variables: &'a Variables,
     listed: ListedVariables,
+    /// Whether the rendered objects are not bound again.
+    is_last: bool,
 }
 
 impl<'a> EarlyVariables<'a> {
@@ -20,23 +22,42 @@ impl<'a> EarlyVariables<'a> {
             Some((CLUSTER, _)) => CLUSTER.to_owned(),
             _ => name.clone(),
         };
-        Self { variables, listed: variables.0.keys().map(|name| (listed(name), Binds::default())).collect() }
+        Self {
+            variables,
+            listed: variables.0.keys().map(|name| (listed(name), Binds::default())).collect(),
+            is_last: false,
+        }
     }
 
-    /// Uses the syntax of a bundle that lists these variables.
-    pub(crate) fn with_syntax(mut self, binds: &ListedVariables) -> Self {
-        let syntax = Binds { identity: false, ..binds.values().next().copied().unwrap_or_default() };
-        self.listed.values_mut().for_each(|item| *item = syntax);
-        self
+    pub(crate) fn for_generators(input: &'a RenderInput) -> Self {
+        let mut early = Self::of(&input.early);
+        early.listed.retain(|name, _| !input.values_only.contains_key(name));
+        early
+    }
+
+    /// Uses the bundle's syntax.
+    pub(crate) fn for_values(input: &'a RenderInput) -> Self {
+        let mut early = Self::of(&input.early);
+        let syntax =
+            input.settings.binds.values().chain(input.values_only.values()).next().copied().unwrap_or_default();
+        early.listed.values_mut().for_each(|item| *item = Binds { identity: false, ..syntax });
+        if input.settings.binds.is_empty() {
+            // Nothing else will resolve defaults and escapes.
+            early.is_last = true;
+            early.listed.extend(input.values_only.clone());
+        }
+        early
     }
 
     /// Whether a file may reference a variable. Most do not, and are passed on byte for byte.
     pub(crate) fn may_be_in(&self, bytes: &[u8]) -> bool {
-        !self.listed.is_empty() && bytes.windows(2).any(|pair| pair == b"${")
+        // UTF-16 has a NUL between the two characters.
+        !self.listed.is_empty() && bytes.windows(2).any(|pair| matches!(pair, [b'$', b'{' | b'$' | 0]))
     }
 
     pub(crate) fn json(&self, value: &Json) -> Result<Json, String> {
-        early_binding::bind(value, self.variables, &self.listed)
+        let bind = if self.is_last { early_binding::bind_once } else { early_binding::bind };
+        bind(value, self.variables, &self.listed)
     }
 
     pub(crate) fn text(&self, text: &str) -> Result<String, String> {
@@ -46,20 +67,6 @@ impl<'a> EarlyVariables<'a> {
     /// Binds the literals of a kustomization's generators.
     pub(crate) fn generators(&self, kustomization: &Json) -> Result<Json, String> {
         early_binding::bind_generators(kustomization, self.variables, &self.listed)
-    }
-
-    /// Binds a Helm values file. The result is JSON, which is valid YAML. An error has the line and the message.
-    pub(crate) fn values_file(&self, bytes: &[u8]) -> Result<Vec<u8>, (u32, String)> {
-        let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
-        // Helm reads only the first document.
-        let Some(first) = documents.first() else { return Ok(bytes.to_vec()) };
-        let bound = self.json(&first.root.to_json()).map_err(|reason| {
-            let pointer = reason.split(": ").next().unwrap_or_default();
-            let steps: Vec<String> =
-                pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
-            (first.root.line_at(steps.iter().map(String::as_str)), reason)
-        })?;
-        Ok(bound.to_string().into_bytes())
     }
 }
 
@@ -81,20 +88,5 @@ mod tests {
         let bound = early.json(&json!({"a": "${n|int}", "metadata": {"name": "x-${cluster.name}-${other}"}})).unwrap();
         assert_eq!(bound, json!({"a": 3, "metadata": {"name": "x-edge-${other}"}}));
         assert_eq!(early.text("a ${n} b").unwrap(), "a 3 b");
-    }
-
-    #[test]
-    fn values_cannot_inject_yaml() {
-        let variables = variables(&[("n", "x\nadmin: true")]);
-        let early = EarlyVariables::of(&variables);
-        let bound = early.values_file(b"a: ${n}\n").unwrap();
-        assert_eq!(serde_json::from_slice::<Json>(&bound).unwrap(), json!({"a": "x\nadmin: true"}));
-    }
-
-    #[test]
-    fn reports_line_of_invalid_value() {
-        let variables = variables(&[("n", "x")]);
-        let (line, reason) = EarlyVariables::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
-        assert!(line == 3 && reason.contains("/a/c"), "{line}: {reason}");
     }
 }

@@ -76,16 +76,34 @@ pub(crate) fn read_manifests(
     defects: &mut Vec<Defect>,
 ) -> Vec<Manifest> {
     let mut documents = Vec::new();
+    let mut charts = Vec::new();
     for (path, bytes) in input::within_limits(input, read, defects) {
         match document::read(path, &bytes) {
             Ok(found) => documents.extend(found),
             Err(_) if is_fleet_config(path, &bytes) => {}
             Err(_) if path.rsplit('/').next() == Some(".sops.yaml") => {}
+            Err(_) if path.ends_with("/Chart.yaml") => charts.push(path.trim_end_matches("Chart.yaml")),
             Err(found) => defects.extend(found),
         }
     }
+    // In reverse, so that a chart also replaces the defect of its subchart.
+    for folder in charts.into_iter().rev() {
+        defects.retain(|defect| !defect.file.starts_with(folder));
+        defects.push(unrendered_chart(input, folder));
+    }
     crds::drop_equal_copies(&mut documents);
     documents
+}
+
+/// `folder` ends with a slash.
+fn unrendered_chart(input: &RenderInput, folder: &str) -> Defect {
+    let root = input.additions.copy.as_ref().map_or(&input.path, |copy| &copy.base.target);
+    let inside = folder.strip_prefix(root).unwrap_or(folder).trim_matches('/');
+    let message = format!(
+        "the folder is a Helm chart, but is read as plain manifests; set render.helm.chart to ./{inside}, or add its files \
+         to the bundle's exclude"
+    );
+    at_file(&format!("{folder}Chart.yaml"), message)
 }
 
 /// Whether a file is Rancher Fleet's configuration. A manifest that has this name is still a manifest.
@@ -186,6 +204,14 @@ fn clean(mut manifest: Json, kind: &GroupKind, namespace: Option<&str>, scopes: 
     };
     for field in SERVER_FIELDS {
         metadata.remove(field);
+    }
+    // An exported Deployment has the counter of its controller, which would write it back after every apply.
+    if kind.is("apps", "Deployment")
+        && let Some(annotations) = metadata.get_mut("annotations").and_then(Json::as_object_mut)
+        && annotations.remove("deployment.kubernetes.io/revision").is_some()
+        && annotations.is_empty()
+    {
+        metadata.remove("annotations");
     }
     metadata.retain(|_, value| !value.is_null());
     // The API server treats a null label or annotation, which templates often produce, as an empty string.

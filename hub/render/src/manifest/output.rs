@@ -13,7 +13,17 @@ pub(crate) fn read(
     output: &[u8],
     file_of: impl Fn(u32) -> String,
 ) -> Result<Vec<Manifest>, Vec<Defect>> {
-    locate(program, document::read("", output), file_of)
+    locate(program, parse(output).and_then(|(documents, _)| document::from_documents("", documents)), file_of)
+}
+
+/// An error gives the line within the object, and no excerpt, which could be a secret.
+fn parse(output: &[u8]) -> Result<(Vec<yaml::Document>, Vec<yaml::Key>), Vec<Defect>> {
+    yaml::read_lenient(output).map_err(|error| {
+        let before = (1..error.line).zip(output.split(|byte| *byte == b'\n'));
+        let start = before.filter(|(_, line)| line.starts_with(b"---") || line.starts_with(b"# Source: ")).last();
+        let line = error.line - start.map_or(0, |(number, _)| number);
+        vec![Defect::new("", error.line, format!("line {line} of the rendered object: {}", error.message))]
+    })
 }
 
 /// Reads Helm's output, in which the last of repeated keys and environment variables wins.
@@ -22,8 +32,7 @@ pub(crate) fn read_chart(
     file_of: impl Fn(u32) -> String,
     notes: &mut Vec<Defect>,
 ) -> Result<Vec<Manifest>, Vec<Defect>> {
-    let parsed = yaml::read_lenient(output).map_err(|error| vec![Defect::new("", error.line, error.message)]);
-    let manifests = parsed.and_then(|(documents, repeated)| {
+    let manifests = parse(output).and_then(|(documents, repeated)| {
         let mut manifests = document::from_documents("", documents)?;
         let mut note = |object: &Manifest, field: String| {
             let message =

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hub_desired::desired::{Purpose, RenderInput};
 use hub_desired::source::catalog::{Catalog, Defect, DefectReason};
+use proto_model::Digest;
 
 use crate::error::{RenderError, ok_if_empty, truncate_defects};
 use crate::limits;
@@ -46,19 +47,33 @@ impl<'a> LateChecks<'a> {
         shared: &Rendered,
         render: impl Fn(&RenderInput) -> Result<Rendered, RenderError> + Sync,
     ) -> Result<(), RenderError> {
+        let mut defects =
+            self.failures(input, shared, render).into_iter().flat_map(|(_, error)| error.defects).collect();
+        truncate_defects(&mut defects);
+        Ok(ok_if_empty(defects)?)
+    }
+
+    /// The digest and the error of each check that fails.
+    pub(super) fn failures(
+        &self,
+        input: &RenderInput,
+        shared: &Rendered,
+        render: impl Fn(&RenderInput) -> Result<Rendered, RenderError> + Sync,
+    ) -> Vec<(Digest, RenderError)> {
         let Some(late) = input.late.as_ref().filter(|_| !self.sampled.contains_key(&*input.bundle)) else {
-            return Ok(());
+            return Vec::new();
         };
         let clusters = match self.scope {
             LateScope::Cluster(name) => Vec::from_iter(late.clusters.contains_key(name).then_some(name.as_str())),
             LateScope::SmallBundles | LateScope::All => late.representatives(),
         };
         let variant = shared.variant.digest();
-        let check = |index: usize| render(&input.for_cluster(Purpose::LateCheck, clusters[index], variant)).err();
+        let check = |index: usize| {
+            let check = input.for_cluster(Purpose::LateCheck, clusters[index], variant);
+            render(&check).err().map(|error| (check.digest, error))
+        };
         let mut errors = parallel_map(clusters.len(), check);
         errors.sort_by_key(|(index, _)| *index);
-        let mut defects = errors.into_iter().filter_map(|(_, error)| error).flat_map(|error| error.defects).collect();
-        truncate_defects(&mut defects);
-        Ok(ok_if_empty(defects)?)
+        errors.into_iter().filter_map(|(_, error)| error).collect()
     }
 }

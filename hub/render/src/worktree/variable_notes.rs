@@ -127,13 +127,26 @@ fn visit(value: &Json, path: &str, listed: &ListedVariables, messages: &mut Vec<
 fn near_misses(text: &str, listed: &ListedVariables) -> Vec<String> {
     let references = text.split("${").zip(text.split("${").skip(1)).filter(|(before, _)| !before.ends_with('$'));
     let near_miss = |(_, reference): (&str, &str)| {
-        let (name, rest) = reference.split_at(reference.find(['}', '|', ':', '=', '.'])?);
+        let written = reference.split_once('}')?.0;
+        let (name, rest) = written.split_at(written.find(['|', ':', '=', '.']).unwrap_or(written.len()));
+        // A default may have spaces.
+        let rest = if rest.contains([':', '=']) { rest.to_owned() } else { rest.replace(' ', "") };
+        let name = name.trim();
         if listed.contains_key(name) {
-            return None;
+            if rest
+                .strip_prefix('|')
+                .is_some_and(|form| form.chars().all(char::is_alphabetic) && !["int", "bool", "json"].contains(&form))
+            {
+                return Some(format!(
+                    "${{{written}}} has an unknown type, so it is not replaced; use |int, |bool or |json"
+                ));
+            }
+            let has_spaces = name.len() + rest.len() < written.len();
+            return has_spaces
+                .then(|| format!("${{{written}}} has spaces, so it is not replaced; write ${{{name}{rest}}}"));
         }
         let closest = listed.keys().filter_map(|known| Some((typo_distance(name, known)?, known))).min()?.1;
-        let rest = rest.split_once('}')?.0;
-        Some(format!("${{{name}{rest}}} is not a listed variable; did you mean ${{{closest}{rest}}}?"))
+        Some(format!("${{{written}}} is not a listed variable; did you mean ${{{closest}{rest}}}?"))
     };
     references.filter_map(near_miss).collect()
 }

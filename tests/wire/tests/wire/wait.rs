@@ -75,6 +75,10 @@ fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<
     expect(&hub, &format!("{wait} -l site=z --timeout 1m"), 1, "no deployment matches")?;
     expect(&hub, &format!("{wait} --bundle wbe --timeout 1m"), 5, "not found")?;
     expect(&hub, "wait --commit main --timeout 1m", 2, "hexadecimal")?;
+    let mut in_checkout = Command::new(program("drover")?);
+    in_checkout.current_dir(hub.fleet.repo.dir()).env("DROVER_CONTEXT", hub.fleet.context());
+    let output = in_checkout.args("wait --commit HEAD -l site=a --timeout 1m".split(' ')).output()?;
+    ensure!(output.status.success(), "{output:?}");
 
     hub.fleet.kill_hub();
     let skipped = hub.commit("agent/agent.yaml", &config_map("agent", "never fetched"))?;

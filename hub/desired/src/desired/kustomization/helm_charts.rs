@@ -113,10 +113,13 @@ impl Walk<'_> {
     /// The layers of values, from lowest to highest precedence.
     fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Values>, String> {
         let mut read = |path: &str| {
-            self.reader.values(folder, path).ok_or("a values file is not in the source; commit it, or correct its path")
+            let file = join(folder, path).filter(|file| self.reader.expects_file(file));
+            let file = file.ok_or("a values file is not in the source; commit it, or correct its path")?;
+            self.needs.extend(self.reader.add_values(&file, self.listed, self.values_only));
+            Ok::<_, &str>(Values::File(file))
         };
         let file = entry.get("valuesFile").and_then(Node::text);
-        let mut layers = file.map(&mut read).transpose()?.unwrap_or_default();
+        let mut layers = Vec::from_iter(file.map(&mut read).transpose()?);
         if let Some(Json::Object(inline)) = entry.get("valuesInline").map(Node::to_json) {
             let inline = Values::Plain(inline);
             match scalar(entry, "valuesMerge") {
@@ -127,7 +130,7 @@ impl Walk<'_> {
             }
         }
         for path in entry.list("additionalValuesFiles").iter().filter_map(Node::text) {
-            layers.extend(read(path)?);
+            layers.push(read(path)?);
         }
         Ok(layers)
     }

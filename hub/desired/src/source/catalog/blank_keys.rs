@@ -103,10 +103,12 @@ pub(super) fn check(kind: Kind, node: &Node, path: &str) -> Result<(), Finding> 
     for (key, value) in entries {
         let path = if path.is_empty() { key.written.clone() } else { format!("{path}.{}", key.written) };
         if value.is_null() && !is_harmless(kind, &path) {
-            let message = format!(
-                "{path} has no value; give it one ([] for an empty list), or remove the key if you mean its default"
-            );
-            return Err(Finding::defect(key.line, message));
+            let advice = match &*key.written {
+                "selector" | "labelSelector" => "write {matchLabels: {KEY: VALUE}}, or {} to select all",
+                "matchLabels" => "write {KEY: VALUE}, or {} to select all",
+                _ => "give it one ([] for an empty list), or remove the key if you mean its default",
+            };
+            return Err(Finding::defect(key.line, format!("{path} has no value; {advice}")));
         }
         check(kind, value, &path)?;
     }

@@ -16,7 +16,7 @@ pub struct FromSpec {
     /// A branch, tag or commit, by default `HEAD`. With `oci`, a tag or `sha256:…`, by default `latest`.
     #[serde(rename = "ref", default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// The folder in the repository or artifact. Defaults to its root.
+    /// The folder in the repository or artifact. Defaults to its root. It may use variables.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub path: String,
     /// With `oci`, the name of a folder in the credentials directory of `drover lock`. An additional source may use

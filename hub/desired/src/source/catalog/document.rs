@@ -133,6 +133,10 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Resul
     let line_of = |path: &str| root.line_at(path.split('.'));
     match root.get("apiVersion").and_then(Node::text) {
         Some(API_VERSION) => {}
+        Some(other) if other.to_lowercase().starts_with("drover") => {
+            let message = format!("apiVersion is {other}, which this version does not know; write {API_VERSION}");
+            return Err(Finding::defect(line_of("apiVersion"), message));
+        }
         found => {
             let message = format!(
                 "apiVersion is {}, expected {API_VERSION}; put Kubernetes manifests in a separate file",

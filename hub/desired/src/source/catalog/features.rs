@@ -28,9 +28,13 @@ impl Catalog {
         let mut features: Vec<Feature> = Feature::ALL.iter().copied().filter(|one| one.level() > level).collect();
         if !features.is_empty() {
             let stored = serde_json::to_value(self).unwrap_or_default();
-            // An older leader would read a fact as a label that no cluster has.
-            let uses_facts = |feature: &Feature| *feature == Feature::Profiles && !self.used_facts().is_empty();
-            features.retain(|feature| uses_facts(feature) || feature.fields().iter().any(|field| uses(&stored, field)));
+            // An older leader would read a fact as a label that no cluster has, and a variable as part of a file's name.
+            let is_in_text = |feature: &Feature| match feature {
+                Feature::Profiles => !self.used_facts().is_empty(),
+                Feature::PathVariables => self.bundles.values().any(|item| !item.spec.path_variables().is_empty()),
+                _ => false,
+            };
+            features.retain(|feature| is_in_text(feature) || feature.fields().iter().any(|field| uses(&stored, field)));
         }
         features
     }

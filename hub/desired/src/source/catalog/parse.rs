@@ -114,8 +114,7 @@ pub fn parse_within(
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     builder.defects.extend(super::freeze::notes(&builder.catalog));
-    let invalid_policies = builder.invalid_policies.keys().map(String::as_str).collect();
-    references::check(&mut builder.catalog, builder.last, source, &invalid_policies, &mut builder.defects);
+    references::check(&mut builder.catalog, builder.last, source, &builder.invalid_policies, &mut builder.defects);
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);
     builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
@@ -172,8 +171,8 @@ struct CatalogBuilder<'a> {
     unreadable: BTreeMap<&'a str, Defect>,
     /// The file and line of a rejected Freeze.
     invalid_freeze: Option<(String, u32)>,
-    /// The same for each rejected RolloutPolicy, by name.
-    invalid_policies: BTreeMap<String, (String, u32)>,
+    /// The first defect of each rejected RolloutPolicy, by name.
+    invalid_policies: BTreeMap<String, Defect>,
 }
 
 impl<'a> CatalogBuilder<'a> {
@@ -425,7 +424,12 @@ impl<'a> CatalogBuilder<'a> {
             Kind::Freeze => self.invalid_freeze = Some((candidate.file.to_owned(), candidate.read.line)),
             Kind::RolloutPolicy => {
                 self.keep_policy(&qualified);
-                self.invalid_policies.insert(name.to_owned(), (candidate.file.to_owned(), candidate.read.line));
+                let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
+                let cause = match found {
+                    Some(finding) => Defect::new(candidate.file, finding.line, &finding.message),
+                    None => Defect::new(candidate.file, candidate.read.line, reason.unwrap_or_default()),
+                };
+                self.invalid_policies.insert(name.to_owned(), cause);
             }
             Kind::Bundle => {
                 let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
@@ -468,10 +472,12 @@ impl<'a> CatalogBuilder<'a> {
     /// If the `default` policy has never been valid, its bundles would be updated everywhere at once.
     fn hold_without_default_policy(&mut self) {
         let is_missing = !self.catalog.policies.contains_key(&self.qualify(DEFAULT_POLICY));
-        let Some((file, line)) = self.invalid_policies.get(DEFAULT_POLICY).cloned().filter(|_| is_missing) else {
+        let Some(Defect { file, line, message, .. }) =
+            self.invalid_policies.get(DEFAULT_POLICY).cloned().filter(|_| is_missing)
+        else {
             return;
         };
-        let message = "the bundle's rollout policy, `default`, is invalid; correct it";
+        let message = &format!("{message} (in the bundle's rollout policy, `default`)");
         let affected = self
             .catalog
             .bundles

@@ -17,7 +17,7 @@ pub(super) fn check(
     catalog: &mut Catalog,
     last: &Catalog,
     source: &str,
-    invalid_policies: &BTreeSet<&str>,
+    invalid_policies: &BTreeMap<String, Defect>,
     defects: &mut BTreeSet<Defect>,
 ) {
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
@@ -70,15 +70,22 @@ fn check_path(item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     }
 }
 
-fn check_policy(catalog: &Catalog, item: &Declared<BundleSpec>, invalid: &BTreeSet<&str>, defects: &mut Vec<Defect>) {
+fn check_policy(
+    catalog: &Catalog,
+    item: &Declared<BundleSpec>,
+    invalid: &BTreeMap<String, Defect>,
+    defects: &mut Vec<Defect>,
+) {
     let Some(name) = &item.spec.rollout else {
         return;
     };
     if catalog.policy_of(item).is_none() && !catalog.uses_root_policies() {
         let known: Vec<&str> = catalog.policies.values().map(|item| &*item.name).collect();
-        let message = match invalid.contains(name.as_str()) {
-            true => format!("the bundle's rollout policy, `{name}`, is invalid; correct it"),
-            false => unknown("rollout policy", name, &known),
+        let message = match invalid.get(name) {
+            Some(Defect { file, line, message, .. }) => {
+                format!("{message} (in the bundle's rollout policy, `{name}`, at {file}:{line})")
+            }
+            None => unknown("rollout policy", name, &known),
         };
         defects.push(item.defect("spec.rollout", message));
     }
@@ -174,7 +181,7 @@ fn check_dependencies(
         found.push(if qualified_name.starts_with(&format!("{source}/")) {
             let own = known.iter().filter_map(|name| name.strip_prefix(source)?.strip_prefix('/'));
             let message = match defects.saturating_mul(known.len()) < SUGGESTION_COMPARISONS_MAX {
-                true => unknown("bundle", &dependency.bundle, &own.collect::<Vec<_>>()),
+                true => unknown("bundle", &dependency.bundle, &own.filter(|name| *name != item.name).collect::<Vec<_>>()),
                 false => format!("unknown bundle {:?}", dependency.bundle),
             };
             item.defect(&field, message)

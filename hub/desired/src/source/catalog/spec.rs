@@ -16,6 +16,7 @@ pub use super::helm_override::HelmOverride;
 pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
+pub use super::path_spec::{PathEntry, PathSpec};
 pub use super::policy_spec::*;
 pub use super::report_spec::{FieldTarget, ReportedField};
 pub use super::restart_on_change::RestartOnChange;
@@ -242,7 +243,7 @@ pub struct HelmSpec {
     pub release_name: Option<String>,
     /// Values files, relative to the bundle's path. Later files take precedence.
     #[serde(default)]
-    pub values_files: Vec<String>,
+    pub values_files: Vec<PathEntry>,
     /// Inline values. They take precedence over `valuesFiles`.
     #[serde(default)]
     pub values: serde_json::Map<String, Json>,
@@ -275,7 +276,7 @@ pub enum Lookup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KustomizeSpec {
-    /// The directory of the kustomization, relative to the bundle's path.
+    /// The directory of the kustomization, relative to the bundle's path. It may use variables.
     #[serde(default = "current_directory")]
     pub path: String,
 }
@@ -298,6 +299,10 @@ pub struct VariableSpec {
     /// Value for a cluster that may supply the variable and does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<Scalar>,
+    /// Whether only Helm values and paths get the variable. References in the rendered objects, such as a chart's
+    /// scripts, are then left unchanged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub values_only: bool,
 }
 
 /// Clusters that get the bundle.
@@ -331,10 +336,10 @@ pub struct Override {
     pub patches: Vec<Json>,
     /// Helm values files, relative to the bundle's path. This override's `values` take precedence over them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub values_files: Vec<String>,
+    pub values_files: Vec<PathEntry>,
     /// Kustomize components to add to the kustomization, relative to the bundle's path.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub components: Vec<String>,
+    pub components: Vec<PathEntry>,
     /// Another version or folder of the chart in `render.helm`. Of several matching overrides that set it, the last applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helm: Option<HelmOverride>,

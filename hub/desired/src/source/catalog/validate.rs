@@ -9,6 +9,7 @@ mod metric_gates;
 mod overrides;
 mod report;
 mod revert;
+mod variable_uses;
 
 use std::collections::BTreeMap;
 
@@ -282,6 +283,7 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
     bundle_fields(item, &mut findings);
     variables(item, &mut findings);
+    variable_uses::check(&item.spec, &mut findings);
     render(item, &mut findings);
     from::check(&item.spec, &mut findings);
     apply_options::check(item, &mut findings);

@@ -41,6 +41,15 @@ pub(super) fn version(tag: &str) -> Option<Version> {
     (numbers.len() == 3 && numbers.into_iter().all(is_number)).then(|| Version::parse(text).ok())?
 }
 
+/// Whether Helm takes a chart of this version for a dependency. It reads `1.2` as `1.2.0`.
+#[must_use]
+pub fn chart_satisfies(chart_version: &str, range: &str) -> bool {
+    let (numbers, suffix) = chart_version.split_at(chart_version.find(['-', '+']).unwrap_or(chart_version.len()));
+    let padding = ".0".repeat(2_usize.saturating_sub(numbers.matches('.').count()));
+    let parsed = version(&format!("{numbers}{padding}{suffix}")).zip(SemverRange::parse(range).ok());
+    chart_version == range || parsed.is_some_and(|(version, range)| range.contains(&version))
+}
+
 pub(super) fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -23,8 +23,12 @@ impl Selector {
         labels.chain(self.match_expressions.iter().map(|one| (&*one.key, one.operator, &*one.values)))
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.requirements().map(|(key, ..)| key)
+    }
+
     pub fn fact_keys(&self) -> impl Iterator<Item = &str> {
-        self.requirements().map(|(key, ..)| key).filter(|key| is_fact(key))
+        self.keys().filter(|key| is_fact(key))
     }
 
     #[must_use]

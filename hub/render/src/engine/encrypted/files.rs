@@ -99,7 +99,7 @@ fn values_files(helm: &Helm) -> impl Iterator<Item = String> {
         Chart::Folder(folder) => Some(join(folder, "values.yaml")),
         Chart::Archive { .. } => None,
     };
-    let layers = helm.values.iter().filter_map(Values::encrypted_file).map(str::to_owned);
+    let layers = helm.values.iter().filter_map(Values::file).map(str::to_owned);
     helm.values_files.iter().cloned().chain(layers).chain(defaults)
 }
 

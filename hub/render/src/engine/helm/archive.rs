@@ -1,18 +1,22 @@
-//! Unpacks chart archives, treating them as untrusted input.
+//! Unpacks chart archives, treating them as untrusted input, and packs them for Helm.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::io::{self, Read as _, Write as _};
 use std::path::{Component, Path};
 use std::sync::Arc;
 
+use flate2::Compression;
 use flate2::read::GzDecoder;
-use tar::{Archive, EntryType};
+use flate2::write::GzEncoder;
+use tar::{Archive, Builder, EntryType, Header};
 
 use crate::engine::input::Files;
 use crate::limits;
 
 /// Extra bytes allowed for tar headers.
 const HEADERS_BYTES: usize = 64 * 1024;
+/// Helm refuses a larger file in a chart. Below this size, compressing would only cost time.
+const UNCOMPRESSED_BYTES_MAX: usize = 5_000_000;
 
 /// The remaining bytes and files for a chart and all its subcharts. They share one limit, so that subcharts cannot
 /// multiply it.
@@ -51,9 +55,8 @@ pub(super) fn unpack(bytes: &[u8], budget: &mut ChartBudget) -> Result<Files, St
     // Limit the decompressed size to stop compression bombs, allowing for each entry's header.
     let max = budget.bytes.saturating_mul(2).saturating_add(HEADERS_BYTES);
     let mut archive = Archive::new(GzDecoder::new(bytes).take(u64::try_from(max).unwrap_or(u64::MAX)));
-    let bad = |error: std::io::Error| {
-        format!("the file is not a valid chart archive, or is too large when unpacked: {error}")
-    };
+    let bad =
+        |error: io::Error| format!("the file is not a valid chart archive, or is too large when unpacked: {error}");
     let (mut files, mut entries) = (BTreeMap::new(), 0usize);
     for entry in archive.entries().map_err(bad)? {
         let mut entry = entry.map_err(bad)?;
@@ -82,6 +85,23 @@ pub(super) fn unpack(bytes: &[u8], budget: &mut ChartBudget) -> Result<Files, St
         files.insert(inside, Arc::from(content));
     }
     Ok(files)
+}
+
+/// Packs files in the order in which Helm reads a folder, which decides the order of the CRDs in its output.
+pub(super) fn pack<'a>(files: impl Iterator<Item = (&'a str, &'a Arc<[u8]>)>) -> io::Result<Vec<u8>> {
+    let mut files = Vec::from_iter(files);
+    files.sort_by_key(|(path, _)| Path::new(*path));
+    let mut archive = Builder::new(Vec::new());
+    for (path, bytes) in files {
+        let mut header = Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        archive.append_data(&mut header, format!("chart/{path}"), &**bytes)?;
+    }
+    let archive = archive.into_inner()?;
+    let level = if archive.len() > UNCOMPRESSED_BYTES_MAX { Compression::new(2) } else { Compression::none() };
+    let mut encoder = GzEncoder::new(Vec::new(), level);
+    encoder.write_all(&archive)?;
+    encoder.finish()
 }
 
 /// The path within the chart's top-level folder; `None` for an entry at the archive's root.
@@ -116,8 +136,6 @@ fn display_path(path: &Path) -> String {
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use super::*;
-    use flate2::{Compression, write::GzEncoder};
-    use tar::{Builder, Header};
 
     fn packed(entries: &[(&str, EntryType, &[u8])]) -> Vec<u8> {
         let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));

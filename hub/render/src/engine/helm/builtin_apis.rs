@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use proto_model::GroupKind;
+
 const NEVER: u32 = u32::MAX;
 
 /// API version, the minor versions of Kubernetes from its introduction to its removal, and its kinds.
@@ -32,6 +34,7 @@ const APIS: &[(&str, Range<u32>, &str)] = &[
     ("batch/v1", 21..NEVER, "CronJob"),
     ("batch/v1beta1", 0..25, "CronJob"),
     ("certificates.k8s.io/v1", 19..NEVER, "CertificateSigningRequest"),
+    ("certificates.k8s.io/v1", 37..NEVER, "ClusterTrustBundle PodCertificateRequest"),
     ("coordination.k8s.io/v1", 0..NEVER, "Lease"),
     ("discovery.k8s.io/v1", 21..NEVER, "EndpointSlice"),
     ("discovery.k8s.io/v1beta1", 17..25, "EndpointSlice"),
@@ -54,6 +57,7 @@ const APIS: &[(&str, Range<u32>, &str)] = &[
     ("rbac.authorization.k8s.io/v1", 0..NEVER, "ClusterRole ClusterRoleBinding Role RoleBinding"),
     ("rbac.authorization.k8s.io/v1beta1", 0..22, "ClusterRole ClusterRoleBinding Role RoleBinding"),
     ("resource.k8s.io/v1", 34..NEVER, "DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice"),
+    ("resource.k8s.io/v1", 37..NEVER, "DeviceTaintRule"),
     ("scheduling.k8s.io/v1", 0..NEVER, "PriorityClass"),
     ("scheduling.k8s.io/v1beta1", 0..22, "PriorityClass"),
     ("storage.k8s.io/v1", 0..NEVER, "StorageClass VolumeAttachment"),
@@ -62,6 +66,7 @@ const APIS: &[(&str, Range<u32>, &str)] = &[
     ("storage.k8s.io/v1", 34..NEVER, "VolumeAttributesClass"),
     ("storage.k8s.io/v1beta1", 0..22, "CSIDriver CSINode StorageClass VolumeAttachment"),
     ("storage.k8s.io/v1beta1", 21..27, "CSIStorageCapacity"),
+    ("storagemigration.k8s.io/v1", 37..NEVER, "StorageVersionMigration"),
 ];
 
 /// The served APIs, as `group/version` and `group/version/Kind`.
@@ -74,6 +79,13 @@ pub(super) fn served(minor: u32) -> impl Iterator<Item = String> {
 /// Whether an API is in one of Kubernetes' own groups.
 pub(super) fn is_builtin(api: &str) -> bool {
     APIS.iter().any(|(version, ..)| version.split('/').next() == api.split('/').next())
+}
+
+/// The built-in kind that differs from this one only in case.
+pub(crate) fn respelt(kind: &GroupKind) -> Option<&'static str> {
+    let in_group = APIS.iter().filter(|(version, ..)| version.split_once('/').unwrap_or_default().0 == kind.group);
+    let mut known = in_group.flat_map(|(.., kinds)| kinds.split(' '));
+    known.find(|known| known.eq_ignore_ascii_case(&kind.kind)).filter(|known| *known != kind.kind)
 }
 
 /// Whether Kubernetes has removed a kind from an API version.

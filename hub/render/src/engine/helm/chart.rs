@@ -1,25 +1,30 @@
-//! Assembles a chart with all its subcharts as Helm will read it, and maps its files back to the source for error
-//! messages.
+//! A chart with all its subcharts, and the place of each file in the source.
+//!
+//! An archive is kept as a folder of the archive's name, so that its templates can be read and rewritten. Helm gets it
+//! packed again, because `.helmignore` reaches into folders but not into archives.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 
-use hub_desired::source::catalog::{Defect, DefectReason};
-use hub_desired::source::yaml::{self, Node};
+use hub_desired::desired::HelmIgnore;
+use hub_desired::source::catalog::Defect;
 
-use super::archive::{ChartBudget, unpack};
-use crate::engine::input::{Files, below, join, resolve};
+use super::archive;
+use super::metadata::ChartMetadata;
+use crate::engine::input::{Files, below, join};
 use crate::error::at_file;
-use crate::limits;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Chart {
-    /// By path in the chart; packed subcharts are unpacked.
+    /// By path in the chart.
     pub(super) files: Files,
     /// The chart and each subchart, by folder. The top-level chart has the empty key.
-    charts: BTreeMap<String, ChartMetadata>,
-    /// The source location of each folder that does not share its parent's.
-    locations: BTreeMap<String, ChartLocation>,
+    pub(super) charts: BTreeMap<String, ChartMetadata>,
+    /// The source of the top-level chart, and of each folder that stands for an archive.
+    pub(super) locations: BTreeMap<String, ChartLocation>,
+    /// The rules of those `locations` that are folders.
+    pub(super) ignore_rules: BTreeMap<String, HelmIgnore>,
 }
 
 /// The location of a chart in the source.
@@ -30,62 +35,7 @@ pub(super) enum ChartLocation {
     Archive(String),
 }
 
-/// The relevant fields of a Chart.yaml.
-#[derive(Clone, Debug, Default)]
-struct ChartMetadata {
-    name: String,
-    /// The file that declares the dependencies, by its path in the chart.
-    file: String,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Clone, Debug)]
-struct Dependency {
-    name: String,
-    alias: Option<String>,
-    repository: String,
-    line: u32,
-}
-
 impl Chart {
-    /// Assembles a chart: unpacks archived subcharts, and copies local dependencies (`repository: file://../x`) into
-    /// `charts/`.
-    pub(super) fn of(root: ChartLocation, files: Files, source: &Files) -> Result<Self, Vec<Defect>> {
-        let mut chart =
-            Self { files, charts: BTreeMap::new(), locations: BTreeMap::from([(String::new(), root.clone())]) };
-        let mut defects = Vec::new();
-        if !chart.files.contains_key("Chart.yaml") {
-            let (ChartLocation::Folder(file) | ChartLocation::Archive(file)) = root;
-            return Err(vec![at_file(&file, "not a Helm chart: Chart.yaml is missing")]);
-        }
-        let mut budget = ChartBudget::default();
-        if let Some(reason) = chart.files.values().find_map(|bytes| budget.consume(bytes.len()).err()) {
-            return Err(vec![chart.defect("Chart.yaml", 0, reason)]);
-        }
-        let mut pending = vec![(String::new(), 0)];
-        while let Some((folder, depth)) = pending.pop() {
-            if depth > limits::CHART_DEPTH_MAX {
-                let message = format!("subcharts are nested more than {} deep", limits::CHART_DEPTH_MAX);
-                defects.push(chart.defect(&join(&folder, "Chart.yaml"), 0, message));
-                break;
-            }
-            chart.charts.insert(folder.clone(), read_metadata(&chart.files, &folder));
-            if let Err(defect) = chart.unpack_subcharts(&folder, &mut budget) {
-                defects.push(defect);
-            }
-            if let Err(defect) = chart.copy_local_dependencies(&folder, source, &mut budget) {
-                defects.push(defect);
-                break;
-            }
-            pending.extend(chart.children(&folder).into_iter().map(|child| (child, depth + 1)));
-        }
-        // A subchart that failed to unpack would also be reported as missing.
-        if defects.is_empty() {
-            defects.extend(chart.missing_dependencies());
-        }
-        if defects.is_empty() { Ok(chart) } else { Err(defects) }
-    }
-
     /// The templates of the chart and its subcharts, by path in the chart, except NOTES.txt.
     pub(super) fn templates(&self) -> impl Iterator<Item = (&str, &Arc<[u8]>)> {
         self.charts.keys().flat_map(|folder| {
@@ -105,15 +55,21 @@ impl Chart {
         })
     }
 
+    /// The innermost entry of `locations` that contains a file, and the file's path from there.
+    pub(super) fn locate<'p>(&self, path: &'p str) -> Option<(&'p str, &ChartLocation, &'p str)> {
+        let splits = path.rmatch_indices('/').map(|(end, _)| (&path[..end], &path[end + 1..]));
+        splits.chain([("", path)]).find_map(|(folder, inside)| Some((folder, self.locations.get(folder)?, inside)))
+    }
+
+    /// Whether a `.helmignore` hides a file from Helm.
+    pub(super) fn is_ignored(&self, path: &str) -> bool {
+        let place = self.locate(path).and_then(|(folder, _, inside)| Some((self.ignore_rules.get(folder)?, inside)));
+        place.is_some_and(|(rules, inside)| rules.is_ignored(inside))
+    }
+
     /// A defect in a file of the chart, located in the source.
     pub(super) fn defect(&self, path: &str, line: u32, message: String) -> Defect {
-        let contains_path =
-            |prefix: &str| prefix.is_empty() || path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'));
-        let locations = self.locations.iter().filter(|(prefix, _)| contains_path(prefix));
-        let Some((prefix, location)) = locations.max_by_key(|(prefix, _)| prefix.len()) else {
-            return Defect::new(path, line, message);
-        };
-        let inside = path[prefix.len()..].trim_start_matches('/');
+        let Some((_, location, inside)) = self.locate(path) else { return Defect::new(path, line, message) };
         match location {
             ChartLocation::Folder(folder) => Defect::new(&join(folder, inside), line, message),
             ChartLocation::Archive(file) if line == 0 => at_file(file, format!("{inside}: {message}")),
@@ -133,198 +89,51 @@ impl Chart {
         join(&folder, rest)
     }
 
-    fn child(&self, folder: &str, name: &str) -> Option<String> {
-        let aliases = self.charts.get(folder).map(|entry| entry.dependencies.as_slice()).unwrap_or_default();
-        let real = aliases.iter().find(|entry| entry.alias.as_deref() == Some(name)).map_or(name, |entry| &entry.name);
-        self.children(folder).into_iter().find(|child| self.charts.get(child).is_some_and(|entry| entry.name == real))
+    /// The folder of the subchart with this name or alias.
+    pub(super) fn child(&self, folder: &str, key: &str) -> Option<String> {
+        let declared = self.charts.get(folder)?.dependencies.iter().find(|entry| entry.key() == key);
+        let matching = self.children(folder).find(|(_, chart)| declared.is_some_and(|entry| entry.accepts(chart)));
+        matching.or_else(|| self.children(folder).find(|(_, chart)| chart.name == key)).map(|(child, _)| child.clone())
     }
 
-    /// The folders of the subcharts of a chart.
-    fn children(&self, folder: &str) -> Vec<String> {
-        let charts = join(folder, "charts");
-        let names = below(&self.files, &charts).filter_map(|(rest, _)| rest.strip_suffix("/Chart.yaml"));
-        names.filter(|name| !name.contains('/')).map(|name| join(&charts, name)).collect()
+    /// The direct subcharts of a chart, by folder.
+    pub(super) fn children(&self, folder: &str) -> impl Iterator<Item = (&String, &ChartMetadata)> {
+        let prefix = join(folder, "charts/");
+        let start = prefix.len();
+        let inside = self.charts.range(prefix.clone()..).take_while(move |(child, _)| child.starts_with(&prefix));
+        inside.filter(move |(child, _)| !child[start..].contains('/'))
     }
 
-    fn unpack_subcharts(&mut self, folder: &str, budget: &mut ChartBudget) -> Result<(), Defect> {
-        let charts = join(folder, "charts");
-        let packed: Vec<String> = below(&self.files, &charts)
-            .filter_map(|(name, _)| name.strip_suffix(".tgz").filter(|name| !name.contains('/')))
-            .map(ToOwned::to_owned)
-            .collect();
-        for name in packed {
-            let (path, target) = (join(&charts, &format!("{name}.tgz")), join(&charts, &name));
-            let Some(bytes) = self.files.remove(&path) else { continue };
-            let files = unpack(&bytes, budget).map_err(|reason| self.defect(&path, 0, reason))?;
-            let location = self.defect(&path, 0, String::new()).file;
-            self.locations.insert(target.clone(), ChartLocation::Archive(location));
-            self.files.extend(files.into_iter().map(|(inside, bytes)| (join(&target, &inside), bytes)));
+    pub(super) fn remove_subchart(&mut self, folder: &str) {
+        let prefix = format!("{folder}/");
+        self.files.retain(|path, _| !path.starts_with(&prefix));
+        self.charts.remove(folder);
+        self.locations.remove(folder);
+    }
+
+    fn is_archive(&self) -> bool {
+        matches!(self.locations.get(""), Some(ChartLocation::Archive(_)))
+    }
+
+    /// Its path in the work directory.
+    pub(super) fn argument(&self) -> &'static str {
+        if self.is_archive() { "chart.tgz" } else { "chart" }
+    }
+
+    /// The files for the work directory, with some templates replaced or added.
+    pub(super) fn packed(&self, replaced: &BTreeMap<String, String>) -> io::Result<Files> {
+        let mut files = self.files.clone();
+        files.extend(replaced.iter().map(|(path, text)| (path.clone(), text.as_bytes().into())));
+        // In reverse, an archive comes before the one that contains it.
+        for folder in self.locations.keys().rev().filter(|folder| !folder.is_empty()) {
+            let packed = archive::pack(below(&files, folder))?;
+            let paths: BTreeSet<String> = below(&files, folder).map(|(inside, _)| join(folder, inside)).collect();
+            paths.iter().for_each(|path| drop(files.remove(path)));
+            files.insert(folder.clone(), packed.into());
         }
-        Ok(())
-    }
-
-    /// Copies local dependencies into `charts/`.
-    fn copy_local_dependencies(
-        &mut self,
-        folder: &str,
-        source: &Files,
-        budget: &mut ChartBudget,
-    ) -> Result<(), Defect> {
-        let Some(ChartLocation::Folder(location)) = self.locations.get(folder).cloned() else { return Ok(()) };
-        let Some(ChartMetadata { file, dependencies, .. }) = self.charts.get(folder).cloned() else { return Ok(()) };
-        let children = self.children(folder);
-        let mut vendored: BTreeSet<String> =
-            children.iter().map(|child| read_metadata(&self.files, child).name).collect();
-        for dependency in dependencies {
-            let local = dependency.repository.strip_prefix("file://").and_then(|path| resolve(&location, path));
-            let Some(local) = local.filter(|_| !vendored.contains(&dependency.name)) else { continue };
-            let target = join(&join(folder, "charts"), &dependency.name);
-            let mut exists = false;
-            for (inside, bytes) in below(source, &local) {
-                budget.consume(bytes.len()).map_err(|reason| {
-                    self.defect(&file, dependency.line, format!("cannot add this dependency: {reason}"))
-                })?;
-                self.files.insert(join(&target, inside), bytes.clone());
-                exists = true;
-            }
-            if exists {
-                vendored.insert(read_metadata(&self.files, &target).name);
-                self.locations.insert(target, ChartLocation::Folder(local));
-            }
+        if self.is_archive() {
+            return Ok(Files::from([(self.argument().to_owned(), archive::pack(below(&files, ""))?.into())]));
         }
-        Ok(())
-    }
-
-    fn missing_dependencies(&self) -> Vec<Defect> {
-        let mut defects = Vec::new();
-        for (folder, chart) in self.charts.iter().filter(|(_, chart)| !chart.dependencies.is_empty()) {
-            let children = self.children(folder);
-            let name = |child: &String| self.charts.get(child).map(|entry| &*entry.name);
-            let vendored: BTreeSet<&str> = children.iter().filter_map(name).collect();
-            for dependency in chart.dependencies.iter().filter(|entry| !vendored.contains(&*entry.name)) {
-                let name = &dependency.name;
-                let message = format!(
-                    "dependency {name} is not in charts/, and is not pinned; give it an https:// or oci:// \
-                     repository, run `drover lock` and commit drover.lock"
-                );
-                defects.push(self.defect(&chart.file, dependency.line, message).with_reason(DefectReason::NotPinned));
-            }
-        }
-        defects
-    }
-}
-
-/// The names of the charts in a chart's `charts/`. [`Chart::of`] reports archives that cannot be read.
-pub(super) fn vendored_names(files: &Files, folder: &str) -> BTreeSet<String> {
-    let (charts, mut budget) = (join(folder, "charts"), ChartBudget::default());
-    let names = below(files, &charts).filter_map(|(path, bytes)| match path.split_once('/') {
-        Some((child, "Chart.yaml")) => Some(read_metadata(files, &join(&charts, child)).name),
-        None if path.ends_with(".tgz") => Some(read_metadata(&unpack(bytes, &mut budget).ok()?, "").name),
-        _ => None,
-    });
-    names.collect()
-}
-
-/// Reads a chart's metadata as far as possible. Errors are left for Helm to report.
-fn read_metadata(files: &Files, folder: &str) -> ChartMetadata {
-    let read = |name: &str| {
-        let path = join(folder, name);
-        let document = yaml::read(files.get(&path)?).ok()?.into_iter().next()?;
-        Some((path, document.root))
-    };
-    let Some((path, root)) = read("Chart.yaml") else { return ChartMetadata::default() };
-    let name = root.get("name").and_then(Node::text).unwrap_or_default().to_owned();
-    // Charts with `apiVersion: v1` list their dependencies in requirements.yaml.
-    let (file, dependencies) = match root.get("dependencies") {
-        None => read("requirements.yaml").map_or((path, Vec::new()), |(path, root)| (path, dependencies(&root))),
-        Some(_) => (path, dependencies(&root)),
-    };
-    ChartMetadata { name, file, dependencies }
-}
-
-fn dependencies(root: &Node) -> Vec<Dependency> {
-    let text = |node: &Node, field| node.get(field).and_then(Node::text).map(ToOwned::to_owned);
-    let entry = |node: &Node| {
-        let (alias, repository) = (text(node, "alias"), text(node, "repository").unwrap_or_default());
-        Some(Dependency { name: text(node, "name")?, alias, repository, line: node.line })
-    };
-    root.list("dependencies").iter().filter_map(entry).collect()
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-mod tests {
-    use super::*;
-
-    fn files(list: &[(&str, &str)]) -> Files {
-        list.iter().map(|(path, text)| ((*path).to_owned(), Arc::from(text.as_bytes()))).collect()
-    }
-
-    fn chart(list: &[(&str, &str)]) -> Result<Chart, Vec<Defect>> {
-        let source = files(list);
-        let own = below(&source, "app").map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect();
-        Chart::of(ChartLocation::Folder("app".into()), own, &source)
-    }
-
-    #[test]
-    fn finds_subcharts_by_name_and_alias() {
-        let chart = chart(&[
-            ("app/Chart.yaml", "name: app\ndependencies:\n- {name: redis, alias: cache}\n"),
-            ("app/charts/folder/Chart.yaml", "name: redis\n"),
-            ("app/charts/folder/templates/a.yaml", "x"),
-            ("app/templates/NOTES.txt", "x"),
-        ])
-        .unwrap();
-        assert_eq!(chart.path_of("app/charts/cache/templates/a.yaml"), "charts/folder/templates/a.yaml");
-        assert_eq!(chart.path_of("app/templates/b.yaml"), "templates/b.yaml");
-        assert_eq!(chart.templates().map(|(path, _)| path).collect::<Vec<_>>(), ["charts/folder/templates/a.yaml"]);
-    }
-
-    #[test]
-    fn copies_local_dependencies() {
-        let chart = chart(&[
-            ("app/Chart.yaml", "name: app\ndependencies:\n- {name: lib, repository: 'file://../lib'}\n"),
-            ("lib/Chart.yaml", "name: lib\n"),
-            ("lib/templates/a.yaml", "x"),
-        ])
-        .unwrap();
-        assert!(chart.files.contains_key("charts/lib/templates/a.yaml"));
-        let defect = chart.defect("charts/lib/templates/a.yaml", 3, "x".into());
-        assert_eq!((defect.file.as_str(), defect.line), ("lib/templates/a.yaml", 3));
-    }
-
-    #[test]
-    fn reports_line_of_missing_dependency() {
-        let defects = chart(&[
-            ("app/Chart.yaml", "name: app\ndependencies:\n- name: a\n- name: redis\n"),
-            ("app/charts/a/Chart.yaml", "name: a"),
-        ])
-        .unwrap_err();
-        assert_eq!((defects[0].file.as_str(), defects[0].line, defects.len()), ("app/Chart.yaml", 4, 1));
-        assert!(defects[0].message.contains("redis"), "{defects:?}");
-    }
-
-    #[test]
-    fn dependencies_share_one_limit() {
-        let many: String =
-            (0..20).map(|index| format!("- {{name: lib{index}, repository: 'file://../lib'}}\n")).collect();
-        let mut list = vec![("app/Chart.yaml".to_owned(), format!("name: app\ndependencies:\n{many}"))];
-        list.push(("lib/Chart.yaml".to_owned(), "name: lib".to_owned()));
-        list.extend((0..1_000).map(|index| (format!("lib/f{index}"), String::new())));
-        let list: Vec<(&str, &str)> = list.iter().map(|(path, text)| (&**path, &**text)).collect();
-        let defects = chart(&list).unwrap_err();
-        // The tenth dependency exceeds the limit, and later ones are not copied.
-        assert_eq!((&*defects[0].file, defects[0].line), ("app/Chart.yaml", 12), "{defects:?}");
-        assert!(defects[0].message.contains("have more than 10000 files"), "{defects:?}");
-    }
-
-    #[test]
-    fn dependency_cycle_stops_at_depth_limit() {
-        let defects = chart(&[
-            ("app/Chart.yaml", "name: app\ndependencies:\n- {name: b, repository: 'file://../b'}\n"),
-            ("b/Chart.yaml", "name: b\ndependencies:\n- {name: app, repository: 'file://../app'}\n"),
-        ])
-        .unwrap_err();
-        assert!(defects.iter().any(|one| one.message.contains("deep")), "{defects:?}");
+        Ok(files.into_iter().map(|(path, bytes)| (join(self.argument(), &path), bytes)).collect())
     }
 }

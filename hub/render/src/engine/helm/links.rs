@@ -38,8 +38,7 @@ fn is_interpreted(path: &str) -> bool {
 /// Values count too, because `tpl` runs them as templates.
 fn may_read_files(helm: &Helm, chart: &Chart, files: &Files) -> bool {
     let mentions = |text: &str| text.contains(".Files") || text.contains("\"Files\"");
-    let given =
-        helm.values_files.iter().map(String::as_str).chain(helm.values.iter().filter_map(Values::encrypted_file));
+    let given = helm.values_files.iter().map(String::as_str).chain(helm.values.iter().filter_map(Values::file));
     let own = chart.templates().map(|(_, bytes)| bytes).chain(chart.in_each("values.yaml").map(|(_, bytes)| bytes));
     own.chain(given.filter_map(|path| files.get(path))).any(|bytes| mentions(&String::from_utf8_lossy(bytes)))
         || helm.values.iter().filter_map(Values::plain).any(|values| mentions(&values.to_string()))

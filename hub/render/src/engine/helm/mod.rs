@@ -2,24 +2,27 @@
 //! so that they show up as differences.
 
 mod archive;
-mod builtin_apis;
+pub(crate) mod builtin_apis;
 pub(crate) mod capabilities;
 mod chart;
+mod dependencies;
 mod diagnostics;
 mod guard;
 mod links;
+mod metadata;
 mod scan;
+mod value_types;
+mod values;
 
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use hub_desired::desired::{Chart as Where, Helm, HelmIgnore, RenderInput, Values, sops};
+use hub_desired::desired::{Chart as Where, Helm, RenderInput, Values, read_chart_file, sops};
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::catalog::spec::Lookup;
-use hub_desired::source::yaml::{self, Data};
+use hub_desired::source::yaml::Data;
 
-use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Files, Read, archive_path, below};
 use crate::engine::pipeline::{run_error, write_error};
 use crate::engine::providers;
@@ -31,9 +34,9 @@ use crate::rendered::GeneratedValues;
 use archive::ChartBudget;
 use capabilities::Capabilities;
 use chart::{Chart, ChartLocation};
+use dependencies::Pinned;
+use metadata::ChartMetadata;
 
-/// The chart's folder in the work directory.
-const CHART: &str = "chart";
 /// The pause between the two runs of a chart that uses the time, which usually has a resolution of one second.
 const CLOCK_STEP: Duration = Duration::from_millis(1_100);
 
@@ -53,10 +56,9 @@ pub(crate) fn objects(
     let (ChartLocation::Folder(file) | ChartLocation::Archive(file)) = &location;
     runner.programs.require(Tool::Helm, file)?;
     // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
-    let mut files = input::collect(input, read, |path| {
+    let files = input::collect(input, read, |path| {
         path.ends_with(".tgz") || helm.values_files.iter().any(|item| item == path)
     })?;
-    add_subcharts(input, &mut files, read)?;
     let own = match &location {
         ChartLocation::Folder(folder) => {
             below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect()
@@ -67,26 +69,33 @@ pub(crate) fn objects(
             unpacked.map_err(|reason| vec![at_file(path, reason)])?
         }
     };
-    let mut chart = Chart::of(location.clone(), own, &files)?;
+    let mut chart = dependencies::assemble(location.clone(), own, &files, &pinned_dependencies(input, read)?, notes)?;
     links::reject_used(input, helm, &chart, &files)?;
     reject_lfs_pointers(&chart)?;
     reject_ciphertext(helm, &chart, &files)?;
     check_lookups(helm, &chart, notes)?;
     notes.extend(capabilities::version_note(input, helm, &chart));
+    notes.extend(upgrade_note(&chart));
     let mut capabilities = Capabilities::of(helm, &chart);
     if capabilities.may_need_crds() {
         capabilities.provide(providers::apis(runner, input, read)?, &chart);
     }
     capabilities.hide_unserved(&mut chart);
     let work_dir = runner.work_dir().map_err(|failure| run_error(Tool::Helm, file, &failure))?;
-    write_inputs(&work_dir, input, helm, &chart, &files)?;
+    let layers = values::prepare(input, helm, &chart, &files, notes).map_err(|defect| vec![defect])?;
+    for (number, bytes) in layers.iter().enumerate() {
+        work_dir
+            .write_input(&values_path(number), bytes)
+            .map_err(|error| write_error(&input.path, Tool::Helm, &error))?;
+    }
     let run_with = |capabilities: &Capabilities| {
-        let mut args = arguments(input, helm, &capabilities.list());
+        let mut args = arguments(input, helm, chart.argument(), &capabilities.list());
         args.splice(1..1, schema_argument(runner));
         runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args)
     };
     let explain = |failure: Failure| render_error(&failure, &chart, &work_dir, file);
     if capabilities.depends_on_subcharts() {
+        write_chart(&work_dir, &chart, &BTreeMap::new()).map_err(explain)?;
         capabilities.keep_rendered(&parse(&run_with(&capabilities).map_err(explain)?, &chart, &mut Vec::new())?);
     }
     let (first_output, second_output) =
@@ -107,26 +116,27 @@ fn outputs(
     work_dir: &WorkDir,
     run: impl Fn() -> Result<Vec<u8>, Failure>,
 ) -> Result<(Vec<u8>, Option<Vec<u8>>), Failure> {
-    let write = |path: &str, bytes: &[u8]| {
-        let written = work_dir.write_input(&format!("{CHART}/{path}"), bytes);
-        written.map_err(|error| Failure::Start(format!("cannot write its input: {error}")))
-    };
     // NOTES.txt counts, because it can change the values of other templates.
     let templates: BTreeMap<&str, &[u8]> =
         chart.in_each("templates/").map(|(path, bytes)| (&**path, &**bytes)).collect();
     let other_files = chart.files.keys().map(String::as_str).filter(|path| !templates.contains_key(path));
+    // Empties the files that only the guarded chart has.
+    let mut originals = BTreeMap::new();
     // An instance is known to generate values.
     if input.instance.is_none()
         && let Some(guarded) = guard::rewrite(&templates, other_files)
     {
-        guarded.iter().try_for_each(|(path, text)| write(path, text.as_bytes()))?;
+        write_chart(work_dir, chart, &guarded)?;
         match run() {
             // The chart's own errors are also reported from its original text.
             Err(Failure::Stderr(_)) if !guarded.is_empty() => {}
             result => return Ok((result?, None)),
         }
-        guarded.keys().try_for_each(|path| write(path, templates.get(path.as_str()).copied().unwrap_or_default()))?;
+        originals.extend(
+            guarded.into_keys().filter(|path| !templates.contains_key(&**path)).map(|path| (path, String::new())),
+        );
     }
+    write_chart(work_dir, chart, &originals)?;
     let first = run()?;
     if chart.templates().any(|(_, bytes)| !calls(bytes, &["now", "ago"]).is_empty()) {
         thread::sleep(CLOCK_STEP);
@@ -137,7 +147,7 @@ fn outputs(
 /// The version of a packed chart.
 pub(crate) fn version_of(archive: &[u8]) -> Option<String> {
     let files = archive::unpack(archive, &mut ChartBudget::default()).ok()?;
-    match &yaml::read(files.get("Chart.yaml")?).ok()?.first()?.root.get("version")?.data {
+    match &read_chart_file(files.get("Chart.yaml")?)?.get("version")?.data {
         Data::Text(version) | Data::Number(_, version) => Some(version.clone()),
         _ => None,
     }
@@ -161,25 +171,22 @@ fn not_fetched(path: &str) -> RenderError {
     RenderError::transient(at_file(path, "the chart's archive has not been fetched"))
 }
 
-/// Puts pinned dependencies where `helm dependency build` would. A chart that is already in `charts/` wins.
-fn add_subcharts(input: &RenderInput, files: &mut Files, read: Read<'_>) -> Result<(), RenderError> {
-    let mut vendored = BTreeMap::new();
+fn pinned_dependencies<'a>(input: &'a RenderInput, read: Read<'_>) -> Result<Vec<Pinned<'a>>, RenderError> {
+    let mut pinned = Vec::new();
     for subchart in &input.additions.subcharts {
         let Where::Archive { origin, digest, .. } = &subchart.chart else { continue };
-        let names = vendored.entry(&subchart.parent).or_insert_with(|| chart::vendored_names(files, &subchart.parent));
-        if !names.contains(&origin.chart) {
-            let path = input::join(&subchart.parent, &format!("charts/{}-{}.tgz", origin.chart, origin.version));
-            let bytes = read(&archive_path(digest)).ok_or_else(|| not_fetched(&path))?;
-            files.insert(path, bytes);
-        }
+        let path = input::join(&subchart.parent, &format!("charts/{}-{}.tgz", origin.chart, origin.version));
+        let bytes = read(&archive_path(digest)).ok_or_else(|| not_fetched(&path))?;
+        let metadata =
+            ChartMetadata { name: origin.chart.clone(), version: origin.version.clone(), ..ChartMetadata::default() };
+        pinned.push(Pinned { parent: &subchart.parent, metadata, bytes });
     }
-    Ok(())
+    Ok(pinned)
 }
 
 /// Checks values before rendering, because a template can hash or encode ciphertext beyond recognition.
 fn reject_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Vec<Defect>> {
-    let given =
-        helm.values_files.iter().map(String::as_str).chain(helm.values.iter().filter_map(Values::encrypted_file));
+    let given = helm.values_files.iter().map(String::as_str).chain(helm.values.iter().filter_map(Values::file));
     let given = given.filter(|path| files.get(*path).is_some_and(|bytes| sops::in_yaml(bytes)));
     let mut defects: Vec<Defect> = given.map(|path| at_file(path, sops::REFUSAL)).collect();
     let own =
@@ -193,8 +200,7 @@ fn reject_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Ve
 
 /// Rejects Git LFS pointers in every file that Helm loads, because a template can read any of them.
 fn reject_lfs_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
-    let ignored = HelmIgnore::of(|path| chart.files.get(path).map(AsRef::as_ref));
-    let pointers = chart.files.iter().filter(|(path, bytes)| input::is_lfs_pointer(bytes) && !ignored.is_ignored(path));
+    let pointers = chart.files.iter().filter(|(path, bytes)| input::is_lfs_pointer(bytes) && !chart.is_ignored(path));
     let message = format!("{}, or list it in .helmignore", input::LFS_POINTER_ERROR);
     let defects: Vec<Defect> = pointers.map(|(path, _)| chart.defect(path, 1, message.clone())).collect();
     ok_if_empty(defects)
@@ -223,6 +229,16 @@ fn check_lookups(helm: &Helm, chart: &Chart, notes: &mut Vec<Defect>) -> Result<
     Ok(())
 }
 
+fn upgrade_note(chart: &Chart) -> Option<Defect> {
+    let message = "the chart reads .Release.IsUpgrade, which is always false; if it leaves a field to a controller after \
+                   the install, list that field in the bundle's `ignore`";
+    chart.templates().find_map(|(path, bytes)| {
+        let (before, _) = str::from_utf8(bytes).ok()?.split_once(".IsUpgrade")?;
+        let line = u32::try_from(before.matches('\n').count() + 1).ok()?;
+        Some(chart.defect(path, line, message.into()).as_note())
+    })
+}
+
 fn values_path(number: usize) -> String {
     format!("values/{number:04}.yaml")
 }
@@ -234,59 +250,34 @@ fn schema_argument(runner: Runner<'_>) -> Option<String> {
     has_flag.then(|| "--skip-schema-validation".to_owned())
 }
 
-fn arguments(input: &RenderInput, helm: &Helm, api_versions: &[&str]) -> Vec<String> {
+fn arguments(input: &RenderInput, helm: &Helm, chart: &str, api_versions: &[&str]) -> Vec<String> {
     let namespace = input.settings.namespace.as_deref().unwrap_or("default");
     let mut args = vec!["template".to_owned()];
     args.extend((!helm.skip_crds).then(|| "--include-crds".to_owned()));
     args.extend(helm.skip_hooks.then(|| "--no-hooks".to_owned()));
     args.extend(["--namespace".to_owned(), namespace.to_owned()]);
     if !helm.kube_version.is_empty() {
-        args.extend(["--kube-version".to_owned(), helm.kube_version.clone()]);
+        args.extend(["--kube-version".to_owned(), full_version(&helm.kube_version)]);
     }
     args.extend(["--api-versions".to_owned(), api_versions.join(",")]);
     let values = helm.values_files.len() + helm.values.len();
     args.extend((0..values).flat_map(|number| ["--values".to_owned(), values_path(number)]));
     // `--` keeps a release name from being parsed as a flag.
-    args.extend(["--".to_owned(), helm.release.clone(), CHART.to_owned()]);
+    args.extend(["--".to_owned(), helm.release.clone(), chart.to_owned()]);
     args
 }
 
-/// Writes the chart and the values to the work directory, with early variables substituted.
-fn write_inputs(
-    work_dir: &WorkDir,
-    input: &RenderInput,
-    helm: &Helm,
-    chart: &Chart,
-    files: &Files,
-) -> Result<(), RenderError> {
-    let early = EarlyVariables::of(&input.early).with_syntax(&input.settings.binds);
-    let mut values_files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
-    let bind_file = |path: &str| {
-        let Some(bytes) = files.get(path) else {
-            return Err(vec![at_file(path, "the values file is not in the source; commit it, or correct its path")]);
-        };
-        if !early.may_be_in(bytes) {
-            return Ok(bytes.to_vec());
-        }
-        early.values_file(bytes).map_err(|(line, reason)| vec![Defect::new(path, line, reason)])
-    };
-    for (number, path) in helm.values_files.iter().enumerate() {
-        values_files.insert(values_path(number), bind_file(path)?);
-    }
-    for (number, layer) in (helm.values_files.len()..).zip(&helm.values) {
-        let invalid = |reason| vec![at_file(&input.path, format!("in the bundle's values: {reason}"))];
-        let bound = match layer {
-            Values::Encrypted(path) => bind_file(path)?,
-            Values::Plain(values) => early.json(&values.clone().into()).map_err(invalid)?.to_string().into_bytes(),
-        };
-        values_files.insert(values_path(number), bound);
-    }
-    let chart = chart.files.iter().map(|(path, bytes)| (format!("{CHART}/{path}"), bytes.as_ref()));
-    let values = values_files.iter().map(|(path, bytes)| (path.clone(), bytes.as_slice()));
-    for (path, bytes) in chart.chain(values) {
-        work_dir.write_input(&path, bytes).map_err(|error| write_error(&input.path, Tool::Helm, &error))?;
-    }
-    Ok(())
+/// A cluster reports three numbers, and Helm has not added the third since 3.19.
+fn full_version(version: &str) -> String {
+    if version.matches('.').count() == 1 { format!("{version}.0") } else { version.to_owned() }
+}
+
+/// Writes the chart to the work directory, with some templates replaced or added.
+fn write_chart(work_dir: &WorkDir, chart: &Chart, replaced: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let written = chart
+        .packed(replaced)
+        .and_then(|files| files.iter().try_for_each(|(path, bytes)| work_dir.write_input(path, bytes)));
+    written.map_err(|error| Failure::Start(format!("cannot write its input: {error}")))
 }
 
 fn render_error(failure: &Failure, chart: &Chart, work_dir: &WorkDir, file: &str) -> RenderError {
@@ -331,8 +322,8 @@ mod tests {
             kube_version: "1.33".into(),
             ..Helm::default()
         };
-        let message = "template --include-crds --namespace shop --kube-version 1.33 --api-versions x/v1 \
+        let message = "template --include-crds --namespace shop --kube-version 1.33.0 --api-versions x/v1 \
                      --values values/0000.yaml --values values/0001.yaml -- web chart";
-        assert_eq!(arguments(&input, &helm, &["x/v1"]).join(" "), message);
+        assert_eq!(arguments(&input, &helm, "chart", &["x/v1"]).join(" "), message);
     }
 }

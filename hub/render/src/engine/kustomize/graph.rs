@@ -1,6 +1,6 @@
 //! Parses the kustomizations of an input, and finds the file and line of a name in them.
 
-use hub_desired::desired::KUSTOMIZATION_NAMES;
+use hub_desired::desired::{KUSTOMIZATION_NAMES, read_kustomization};
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml::{self, Data, Node};
 
@@ -23,7 +23,7 @@ pub(super) fn kustomizations(files: &Files, root: &str) -> Vec<Kustomization> {
         if !KUSTOMIZATION_NAMES.contains(&name) {
             return None;
         }
-        let root = yaml::read(bytes).ok()?.into_iter().next()?.root;
+        let root = read_kustomization(bytes).ok()??;
         Some(Kustomization { path: path.clone(), folder: folder.to_owned(), root })
     };
     let mut all: Vec<Kustomization> = files.iter().filter_map(entry).collect();

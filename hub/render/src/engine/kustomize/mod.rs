@@ -43,7 +43,7 @@ pub(crate) fn objects(
     generators::reject_ciphertext(&all, &files)?;
     empty_documents::clear(&mut files);
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
-        generators::bind(&all, &mut files, &EarlyVariables::of(&input.early))?;
+        generators::bind(&all, &mut files, &EarlyVariables::for_generators(input))?;
     }
     let charts = localize::render_charts(runner, input, read, notes, generated)?;
     localize::rewrite(input, root, charts, &mut files)?;

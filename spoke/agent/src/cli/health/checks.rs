@@ -9,7 +9,7 @@ use spoke_core::object::health::Checks;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InvalidCheck {
-    #[error("invalid YAML: {0}")]
+    #[error("{0}")]
     NotYaml(String),
     #[error("document {number} is not a valid HealthCheck: {error}")]
     NotACheck {

@@ -85,7 +85,8 @@ fn last_matching_check_takes_precedence() {
 #[test]
 fn rejects_invalid_objects_and_checks() {
     let error = |text: &str| verdicts(text, &Checks::default()).unwrap_err().to_string();
-    assert_eq!(error("a: ["), "invalid YAML: unclosed bracket '[' at line 1, column 4");
+    assert_eq!(error("a: ["), "line 1: invalid YAML: unclosed bracket '['");
+    assert_eq!(error("a: 1\na: 2"), "line 2: duplicate key \"a\", first defined in line 1");
     assert_eq!(error("kind: Pod"), "object 1 has no apiVersion; expected the output of `kubectl get -o yaml`");
     assert_eq!(error("- 1"), "object 1 is not a map; expected the output of `kubectl get -o yaml`");
     let error = |text: &str| checks::parse(text).unwrap_err().to_string();

@@ -21,7 +21,7 @@ pub(super) struct Verdict {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InvalidObjects {
-    #[error("invalid YAML: {0}")]
+    #[error("{0}")]
     NotYaml(String),
     #[error("object {number} {error}; expected the output of `kubectl get -o yaml`")]
     NotAnObject {
@@ -39,9 +39,8 @@ pub(super) fn verdicts(text: &str, checks: &Checks) -> Result<Vec<Verdict>, Inva
 }
 
 pub(super) fn documents(text: &str) -> Result<Vec<Json>, String> {
-    // No size budget, because a cluster dump can be very large. The limits on aliases still apply.
-    let options = serde_saphyr::options! { budget: None, with_snippet: false };
-    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| error.to_string())
+    let documents = proto_yaml::read_large(text.as_bytes()).map_err(|error| format!("line {}: {error}", error.line))?;
+    Ok(documents.iter().map(|document| document.root.to_json()).collect())
 }
 
 /// Expands lists into their items and skips empty documents.

@@ -64,7 +64,7 @@ fn kubernetes_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bu
         fields
             .extend((0..spec.overrides.len()).map(|index| (format!("overrides.{index}.{name}"), " and use variables")));
     }
-    for option in ["identity", "late", "fallback"] {
+    for option in ["identity", "late", "fallback", "valuesOnly"] {
         fields.extend(spec.variables.keys().map(|name| (format!("variables.{name}.{option}"), "")));
     }
     for (name, hint) in fields {

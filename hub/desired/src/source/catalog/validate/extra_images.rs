@@ -10,7 +10,9 @@ use crate::source::catalog::spec::BundleSpec;
 pub(super) fn check(spec: &BundleSpec, findings: &mut Findings<'_, BundleSpec>) {
     findings.at_most("spec.extraImages", spec.extra_images.len(), PULLS_MAX);
     for (index, image) in spec.extra_images.iter().enumerate() {
-        if let Err(message) = check_image(image, |name| spec.variables.contains_key(name)) {
+        if let Err(message) =
+            check_image(image, |name| spec.variables.get(name).is_some_and(|variable| !variable.values_only))
+        {
             findings.defect(&format!("spec.extraImages.{index}"), message);
         }
     }

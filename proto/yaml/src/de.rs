@@ -8,7 +8,7 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializ
 use super::{Data, Key, Node};
 
 /// The newtype name that makes the YAML deserializer yield a scalar in its stored form, with its original spelling.
-pub(crate) const SCALAR: &str = "drover.dev/scalar";
+pub const SCALAR: &str = "drover.dev/scalar";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeError {
@@ -153,9 +153,24 @@ impl<'de> Deserializer<'de> for &'de Node {
         visitor.visit_enum(variant).map_err(|error| error.at(self.line))
     }
 
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        let found = match &self.data {
+            Data::Map(_) | Data::List(_) => return self.deserialize_any(visitor),
+            Data::Null => "no value".to_owned(),
+            Data::Text(text) | Data::Number(_, text) | Data::Bool(_, text) => format!("{text:?}"),
+        };
+        let example = fields.first().map(|field| format!("{field}: …")).unwrap_or_default();
+        Err(DeError { line: self.line, message: format!("expected a map such as {{{example}}}, but found {found}") })
+    }
+
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf
-        unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        unit unit_struct seq tuple tuple_struct map identifier ignored_any
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 use super::scalar::{self, TYPES};
-use super::{Budget, Data, Document, Error, Key, Node, check_depth, duplicate_key};
+use super::{Budget, Data, Document, Error, Key, Node, check_depth, duplicate_key, hints};
 
 /// Each anchored node with its depth and node count, by anchor id.
 type Anchors = BTreeMap<usize, (Node, usize, usize)>;
@@ -13,7 +13,9 @@ type Anchors = BTreeMap<usize, (Node, usize, usize)>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Strict,
-    /// The last value of a repeated key wins.
+    /// Strict, without a limit on the nodes that are written out.
+    Large,
+    /// As in go-yaml: the last value of a repeated key wins, a float can be a key, and unknown tags are ignored.
     Lenient,
     /// `<<` stays a key.
     Unmerged,
@@ -27,6 +29,14 @@ struct Reader<'a> {
     mode: Mode,
     /// The repeated keys so far; `None` if a repeated key is an error.
     repeated: Option<Vec<Key>>,
+    is_ambiguous: bool,
+}
+
+pub(super) struct Parsed {
+    pub(super) documents: Vec<Document>,
+    pub(super) repeated: Vec<Key>,
+    /// Whether go-yaml may split a scalar in another way, as in `[a:, ?b]`.
+    pub(super) is_ambiguous: bool,
 }
 
 /// A node with its depth and node count, which are checked against the limits.
@@ -41,13 +51,15 @@ enum RawKey {
     Key { text: String, written: String },
 }
 
-pub(super) fn read(text: &str, mode: Mode) -> Result<(Vec<Document>, Vec<Key>), Error> {
-    let options = granit_parser::options! { emit_comments: false };
+pub(super) fn read(text: &str, mode: Mode) -> Result<Parsed, Error> {
+    let options =
+        granit_parser::options! { emit_comments: false, bom_inside_document_as_content: mode == Mode::Lenient };
     let mut reader = Reader {
         parser: Parser::new_from_str_with_options(text, options),
         text,
         anchors: Anchors::new(),
-        budget: Budget::new(),
+        budget: Budget::new(if mode == Mode::Large { text.len() } else { 0 }),
+        is_ambiguous: false,
         mode,
         repeated: (mode == Mode::Lenient).then(Vec::new),
     };
@@ -55,7 +67,10 @@ pub(super) fn read(text: &str, mode: Mode) -> Result<(Vec<Document>, Vec<Key>), 
     loop {
         let (event, _) = reader.next()?;
         match event {
-            Event::StreamEnd => return Ok((documents, reader.repeated.unwrap_or_default())),
+            Event::StreamEnd => {
+                let repeated = reader.repeated.unwrap_or_default();
+                return Ok(Parsed { documents, repeated, is_ambiguous: reader.is_ambiguous });
+            }
             Event::DocumentStart(..) => {
                 reader.anchors.clear();
                 let (event, span) = reader.next()?;
@@ -71,11 +86,7 @@ impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<(Event<'a>, Span), Error> {
         match self.parser.next_event() {
             Some(Ok(found)) => Ok(found),
-            Some(Err(error)) => {
-                let line = u32::try_from(error.marker().line()).unwrap_or(u32::MAX);
-                let hint = unusual_space(self.text, error.marker().line()).unwrap_or_default();
-                Err(Error::new(line, format!("invalid YAML: {}{hint}", error.info())))
-            }
+            Some(Err(error)) => Err(hints::syntax_error(self.text, error.marker().line(), &error.info())),
             None => Ok((Event::StreamEnd, Span::default())),
         }
     }
@@ -86,8 +97,14 @@ impl<'a> Reader<'a> {
         self.budget.take(1, line)?;
         let anchor = event.anchor_id();
         let (data, levels, nodes) = match event {
+            Event::Scalar(text, _, _, Some(tag)) if self.mode == Mode::Lenient && !scalar::is_typed(&tag) => {
+                (Data::Text(text.into_owned()), 0, 1)
+            }
+            Event::SequenceStart(..) if self.mode == Mode::Lenient => self.list(depth)?,
+            Event::MappingStart(..) if self.mode == Mode::Lenient => self.map(depth)?,
             Event::Scalar(text, style, _, tag) => {
                 let plain = style == ScalarStyle::Plain;
+                self.is_ambiguous |= plain && matches!(text.as_bytes(), [b'?', ..]);
                 (scalar::read(&text, plain, tag.as_deref(), line)?, 0, 1)
             }
             Event::SequenceStart(_, _, tag) => {
@@ -162,8 +179,15 @@ impl<'a> Reader<'a> {
         {
             return Ok(match self.mode {
                 Mode::Unmerged => RawKey::Key { text: "<<".into(), written: "<<".into() },
-                Mode::Strict | Mode::Lenient => RawKey::Merge,
+                Mode::Strict | Mode::Large | Mode::Lenient => RawKey::Merge,
             });
+        }
+        if let (Mode::Lenient, Event::Scalar(written, ScalarStyle::Plain, _, None)) = (self.mode, &event) {
+            let rest = span.end.byte_offset().and_then(|end| self.text.as_bytes().get(end..));
+            self.is_ambiguous |= matches!(rest, Some([b':', b',' | b']' | b'}', ..]));
+            if let Some(text) = scalar::float_key(written) {
+                return Ok(RawKey::Key { text, written: written.to_string() });
+            }
         }
         let node = self.node(event, span, 0)?.node;
         let reject = |what| Err(Error::new(node.line, format!("{what} cannot be a key; quote it")));
@@ -229,21 +253,6 @@ impl Entries {
             _ => Err(Error::new(value.line, "only maps can be merged with `<<`")),
         }
     }
-}
-
-/// Names a character that looks like the space that YAML needs. The parser often fails one line after it.
-fn unusual_space(text: &str, error_line: usize) -> Option<String> {
-    let lines = (1..=error_line).zip(text.lines());
-    let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty() && !line.trim_ascii().starts_with('#'));
-    let last_two = lines.fold([None, None], |[_, previous], line| [previous, Some(line)]);
-    last_two.into_iter().flatten().find_map(|(number, line)| {
-        let places =
-            [line.trim_start_matches([' ', '-']), line.split_once(':').unwrap_or_default().1.trim_ascii_start()];
-        let space =
-            places.iter().filter_map(|rest| rest.chars().next()).find(|c| c.is_whitespace() && !c.is_ascii())?;
-        let name = if matches!(space, '\u{a0}' | '\u{202f}') { "no-break" } else { "Unicode" };
-        Some(format!(" (line {number} has a {name} space, U+{:04X}: replace it with a plain space)", u32::from(space)))
-    })
 }
 
 fn line(span: Span) -> u32 {

@@ -96,3 +96,25 @@ fn names_a_no_break_space_near_a_syntax_error() {
     }
     assert!(!error("a: 10\u{a0}km\nb: c: d\n").1.contains("U+00A0"));
 }
+
+#[test]
+fn names_the_slip_behind_a_syntax_error() {
+    for (text, line, cause) in [
+        ("a: 1\n<<<<<<< HEAD\nb: 2\n=======\nb: 3\n>>>>>>> main\n", 2, "Git conflict marker"),
+        ("```yaml\na: 1\n```\n", 1, "Markdown code fence"),
+        ("a: 1\n```\n", 2, "Markdown code fence"),
+        ("apiVersion: v1\nkind: A\napiVersion: v1\n", 3, "put a line `---` before it"),
+    ] {
+        let found = error(text);
+        assert!(found.0 == line && found.1.contains(cause), "{found:?}");
+    }
+}
+
+#[test]
+fn respelling_leaves_the_content_of_scalars_alone() {
+    let text =
+        "a: |\n  \"x\"# [a:, -]\n\n  \\'\nb:\n- c: >2\n      'x'#\n    [?\n  d: é \"x\"#y\n    [z:]\n- 'it''s \\'\n";
+    assert_eq!(respell::to_standard(text), text);
+    // An unfinished token is left to the parser.
+    text.char_indices().for_each(|(end, _)| assert_eq!(respell::to_standard(&text[..end]), text[..end]));
+}

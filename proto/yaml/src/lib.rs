@@ -1,21 +1,22 @@
 //! Parses YAML and JSON the way kubectl does, and records the line of every node.
 //!
 //! kubectl reads YAML 1.1 through go-yaml 2: `yes` and `on` are booleans, `0644` is octal and `1_000` is a number. A
-//! YAML 1.2 parser would apply different objects than `kubectl apply`. This parser is stricter in two ways: duplicate
-//! keys and floating-point keys are errors. Lines start at 1.
+//! YAML 1.2 parser would apply different objects than `kubectl apply`. [`read`] is stricter than kubectl: duplicate
+//! keys, floating-point keys, unknown tags and invalid syntax that go-yaml tolerates are errors. [`read_lenient`] is for
+//! the input and output of other programs. Lines start at 1.
 
 mod de;
+mod hints;
 mod json;
+pub mod limits;
 mod parse;
+mod respell;
 mod scalar;
 mod text;
 
 use serde_json::Value as Json;
 
-use crate::limits;
-
-pub(crate) use de::SCALAR;
-pub use de::{DeError, closest, from_node, unknown};
+pub use de::{DeError, SCALAR, closest, from_node, unknown};
 use parse::Mode;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -74,8 +75,13 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
 }
 
 /// Like [`read`], but keeps `<<` as an ordinary key, as SOPS does.
-pub(crate) fn read_unmerged(bytes: &[u8]) -> Result<Vec<Document>, Error> {
+pub fn read_unmerged(bytes: &[u8]) -> Result<Vec<Document>, Error> {
     read_as(bytes, Mode::Unmerged)
+}
+
+/// Like [`read`], for a dump of a cluster: a file of any size is accepted, and only its aliases are limited.
+pub fn read_large(bytes: &[u8]) -> Result<Vec<Document>, Error> {
+    read_as(bytes, Mode::Large)
 }
 
 fn read_as(bytes: &[u8], mode: Mode) -> Result<Vec<Document>, Error> {
@@ -86,12 +92,17 @@ fn read_as(bytes: &[u8], mode: Mode) -> Result<Vec<Document>, Error> {
     {
         return documents;
     }
-    parse::read(text, mode).map(|(documents, _)| documents)
+    parse::read(text, mode).map(|parsed| parsed.documents)
 }
 
-/// Reads YAML as Helm does: the last value of a repeated key wins. Also returns the repeated keys.
+/// Reads YAML as Helm and kubectl do: the last value of a repeated key wins. Also returns the repeated keys.
 pub fn read_lenient(bytes: &[u8]) -> Result<(Vec<Document>, Vec<Key>), Error> {
-    parse::read(&text::decode(bytes)?, Mode::Lenient)
+    let text = text::decode(bytes)?;
+    let parsed = match parse::read(&text, Mode::Lenient) {
+        Ok(parsed) if !parsed.is_ambiguous && !respell::has_unicode_breaks(&text) => parsed,
+        _ => parse::read(&respell::to_standard(&text), Mode::Lenient)?,
+    };
+    Ok((parsed.documents, parsed.repeated))
 }
 
 impl Node {
@@ -202,8 +213,8 @@ struct Budget {
 }
 
 impl Budget {
-    fn new() -> Self {
-        Self { nodes: limits::YAML_NODES_MAX }
+    fn new(extra_nodes: usize) -> Self {
+        Self { nodes: limits::YAML_NODES_MAX.saturating_add(extra_nodes) }
     }
 
     fn take(&mut self, nodes: usize, line: u32) -> Result<(), Error> {
@@ -223,7 +234,9 @@ fn check_depth(depth: usize, line: u32) -> Result<(), Error> {
 }
 
 fn duplicate_key(key: &str, line: u32, first: u32) -> Error {
-    Error::new(line, format!("duplicate key {key:?}, first defined in line {first}"))
+    let starts_object = matches!(key, "apiVersion" | "kind");
+    let hint = if starts_object { " (if another document starts here, put a line `---` before it)" } else { "" };
+    Error::new(line, format!("duplicate key {key:?}, first defined in line {first}{hint}"))
 }
 
 #[cfg(test)]

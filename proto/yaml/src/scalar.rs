@@ -36,6 +36,35 @@ pub(super) fn read(text: &str, plain: bool, tag: Option<&Tag>, line: u32) -> Res
     }
 }
 
+/// Whether go-yaml converts a scalar with this tag. With any other, it is text.
+pub(super) fn is_typed(tag: &Tag) -> bool {
+    matches!(tag.suffix_in_namespace(TYPES).as_deref(), Some("null" | "bool" | "int" | "float" | "binary"))
+}
+
+/// The key that kubectl makes of a plain scalar, if that is a float: Go's `%g` of a 32-bit number.
+pub(super) fn float_key(text: &str) -> Option<String> {
+    if !matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..]) {
+        return None;
+    }
+    if is_not_finite(text) {
+        return Some(text.trim_start_matches('+').to_lowercase());
+    }
+    let plain = text.replace('_', "");
+    if !looks_like_float(&plain) || integer(plain.trim_start_matches(['+', '-']), false).is_some() {
+        return None;
+    }
+    let value: f32 = plain.parse().ok()?;
+    let scientific = format!("{value:e}");
+    let (mantissa, exponent) = scientific.split_once('e')?;
+    let exponent: i32 = exponent.parse().ok()?;
+    Some(if (-4..6).contains(&exponent) { value.to_string() } else { format!("{mantissa}e{exponent:+03}") })
+}
+
+fn is_not_finite(text: &str) -> bool {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    matches!(unsigned, ".inf" | ".Inf" | ".INF") || matches!(text, ".nan" | ".NaN" | ".NAN")
+}
+
 /// kubectl decodes a `!!binary` value and treats the result as a string.
 fn binary(text: &str, line: u32) -> Result<Data, Error> {
     let packed: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
@@ -56,12 +85,11 @@ fn resolve(text: &str, line: u32) -> Result<Data, Error> {
         }
         _ => {}
     }
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if matches!(unsigned, ".inf" | ".Inf" | ".INF") || matches!(text, ".nan" | ".NaN" | ".NAN") {
+    if is_not_finite(text) {
         return Err(Error::new(line, format!("{text} cannot be represented in JSON; quote it")));
     }
     let number = match text.as_bytes().first() {
-        Some(b'.') => float(text),
+        Some(b'.') if text[1..].split('_').all(|digits| !digits.is_empty()) => float(&text.replace('_', "")),
         // A date does not parse as a number and stays a string, as in go-yaml.
         Some(b'0'..=b'9' | b'+' | b'-') => number(text),
         _ => None,
@@ -72,6 +100,9 @@ fn resolve(text: &str, line: u32) -> Result<Data, Error> {
 /// Follows go-yaml: removes underscores, then tries Go's `ParseInt` with base 0, then a float.
 fn number(text: &str) -> Option<Number> {
     let plain = text.replace('_', "");
+    if let Some(value) = plain.strip_prefix("0b").and_then(|signed| i64::from_str_radix(signed, 2).ok()) {
+        return Some(value.into());
+    }
     let (negative, digits) = match plain.as_bytes().first()? {
         b'-' => (true, &plain[1..]),
         b'+' => (false, &plain[1..]),

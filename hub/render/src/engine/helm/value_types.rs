@@ -1,0 +1,128 @@
+//! Finds the type that a chart expects for a value, in its schema or else in its defaults.
+
+use std::collections::BTreeMap;
+
+use hub_desired::source::yaml;
+use regex::Regex;
+use serde_json::Value as Json;
+
+use super::chart::Chart;
+use crate::engine::input::join;
+
+/// Subschemas followed for one level of a value. References can form cycles.
+const SUBSCHEMAS_MAX: usize = 200;
+
+/// If a schema allows several, the first counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ValueType {
+    Boolean,
+    Text,
+    Number,
+}
+
+pub(super) struct ValueTypes<'a> {
+    chart: &'a Chart,
+    /// The documents of the files that have been needed so far.
+    parsed: BTreeMap<String, Vec<Json>>,
+}
+
+impl<'a> ValueTypes<'a> {
+    pub(super) fn of(chart: &'a Chart) -> Self {
+        Self { chart, parsed: BTreeMap::new() }
+    }
+
+    /// `path` has the keys and list indexes of a value of the top-level chart.
+    pub(super) fn at(&mut self, path: &[String]) -> Option<ValueType> {
+        let readers = self.readers("", path);
+        let in_schemas = readers
+            .iter()
+            .find_map(|(folder, path)| in_schema(self.documents(folder, "values.schema.json").first()?, path));
+        in_schemas.or_else(|| {
+            let mut defaults = |(folder, path): &(String, &[String])| {
+                self.documents(folder, "values.yaml").iter().rev().find_map(|document| in_defaults(document, path))
+            };
+            readers.iter().find_map(&mut defaults)
+        })
+    }
+
+    /// The charts that get a value, each with the value's path there. Parents come first.
+    fn readers<'p>(&self, folder: &str, path: &'p [String]) -> Vec<(String, &'p [String])> {
+        let mut all = vec![(folder.to_owned(), path)];
+        match path.split_first() {
+            Some((key, _)) if key == "global" => {
+                all.extend(self.chart.children(folder).flat_map(|(child, _)| self.readers(child, path)))
+            }
+            Some((key, rest)) => {
+                all.extend(self.chart.child(folder, key).iter().flat_map(|child| self.readers(child, rest)))
+            }
+            None => {}
+        }
+        all
+    }
+
+    fn documents(&mut self, folder: &str, name: &str) -> &[Json] {
+        self.parsed.entry(join(folder, name)).or_insert_with_key(|path| {
+            let bytes = self.chart.files.get(path).cloned().unwrap_or_default();
+            let as_yaml = |_| {
+                yaml::read_lenient(&bytes)
+                    .unwrap_or_default()
+                    .0
+                    .iter()
+                    .map(|document| document.root.to_json())
+                    .collect()
+            };
+            serde_json::from_slice(&bytes).map_or_else(as_yaml, |document| vec![document])
+        })
+    }
+}
+
+fn in_defaults(value: &Json, path: &[String]) -> Option<ValueType> {
+    match (value, path.split_first()) {
+        (Json::Object(map), Some((key, rest))) => in_defaults(map.get(key)?, rest),
+        // A list replaces the default one, so positions mean nothing.
+        (Json::Array(items), Some((_, rest))) => {
+            let mut types = items.iter().filter_map(|item| in_defaults(item, rest));
+            types.next().filter(|first| types.all(|other| other == *first))
+        }
+        (Json::Bool(_), None) => Some(ValueType::Boolean),
+        (Json::Number(_), None) => Some(ValueType::Number),
+        (Json::String(_), None) => Some(ValueType::Text),
+        _ => None,
+    }
+}
+
+fn in_schema(root: &Json, path: &[String]) -> Option<ValueType> {
+    let mut schemas = expand(root, vec![root]);
+    for key in path {
+        schemas = expand(root, schemas.into_iter().filter_map(|schema| member(schema, key)).collect());
+    }
+    let names =
+        schemas.iter().flat_map(|schema| schema["type"].as_array().into_iter().flatten().chain([&schema["type"]]));
+    let named = names.filter_map(|name| match name.as_str()? {
+        "boolean" => Some(ValueType::Boolean),
+        "string" => Some(ValueType::Text),
+        "integer" | "number" => Some(ValueType::Number),
+        _ => None,
+    });
+    let listed = schemas.iter().filter_map(|schema| schema["enum"].as_array()).flatten();
+    named.chain(listed.filter_map(|value| in_defaults(value, &[]))).min()
+}
+
+fn member<'s>(schema: &'s Json, key: &str) -> Option<&'s Json> {
+    let by_pattern = || {
+        let mut patterns = schema["patternProperties"].as_object()?.iter();
+        Some(patterns.find(|(pattern, _)| Regex::new(pattern).is_ok_and(|pattern| pattern.is_match(key)))?.1)
+    };
+    schema["properties"].get(key).or_else(by_pattern).or(schema.get("items")).or(schema.get("additionalProperties"))
+}
+
+/// Adds the schemas that these refer to or combine.
+fn expand<'s>(root: &'s Json, mut schemas: Vec<&'s Json>) -> Vec<&'s Json> {
+    for index in 0..SUBSCHEMAS_MAX {
+        let Some(&schema) = schemas.get(index) else { break };
+        schemas.extend(schema["$ref"].as_str().and_then(|target| root.pointer(target.strip_prefix('#')?)));
+        schemas.extend(["allOf", "anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array()).flatten());
+        schemas.truncate(SUBSCHEMAS_MAX);
+    }
+    schemas
+}

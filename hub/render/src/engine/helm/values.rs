@@ -1,0 +1,181 @@
+//! Prepares the files for Helm's `--values`. One without a reference is passed on byte for byte, and the others keep
+//! their documents, so that Helm merges them by its own rules.
+
+use hub_desired::desired::{Helm, RenderInput, Values};
+use hub_desired::source::catalog::Defect;
+use hub_desired::source::yaml;
+use proto_model::Value;
+use serde_json::Value as Json;
+
+use super::chart::Chart;
+use super::value_types::{ValueType, ValueTypes};
+use crate::engine::early_binding::EarlyVariables;
+use crate::engine::input::Files;
+use crate::error::at_file;
+
+/// In the order of their precedence, lowest first.
+pub(super) fn prepare(
+    input: &RenderInput,
+    helm: &Helm,
+    chart: &Chart,
+    files: &Files,
+    notes: &mut Vec<Defect>,
+) -> Result<Vec<Vec<u8>>, Defect> {
+    let mut binder =
+        Binder { input, files, early: EarlyVariables::for_values(input), types: ValueTypes::of(chart), notes };
+    let mut layers = helm.values_files.iter().map(|path| binder.file(path)).collect::<Result<Vec<_>, _>>()?;
+    for layer in &helm.values {
+        let locate = |_: &[String], message: String| at_file(&input.path, format!("in the bundle's values: {message}"));
+        layers.push(match layer {
+            Values::File(path) => binder.file(path)?,
+            Values::Plain(values) => to_yaml(&binder.document(&values.clone().into(), &locate)?).into_bytes(),
+        });
+    }
+    Ok(layers)
+}
+
+/// Makes a defect at a value, which is given by its keys and list indexes.
+type Locate<'a> = &'a dyn Fn(&[String], String) -> Defect;
+
+struct Binder<'a> {
+    input: &'a RenderInput,
+    files: &'a Files,
+    early: EarlyVariables<'a>,
+    types: ValueTypes<'a>,
+    notes: &'a mut Vec<Defect>,
+}
+
+impl Binder<'_> {
+    fn file(&mut self, path: &str) -> Result<Vec<u8>, Defect> {
+        let missing = || at_file(path, "the values file is not in the source; commit it, or correct its path");
+        let bytes = self.files.get(path).ok_or_else(missing)?;
+        if !self.early.may_be_in(bytes) {
+            return Ok(bytes.to_vec());
+        }
+        let (documents, _) = yaml::read_lenient(bytes).map_err(|error| Defect::new(path, error.line, error.message))?;
+        let mut texts = Vec::new();
+        let mut is_changed = false;
+        for yaml::Document { root, .. } in documents {
+            let locate =
+                |steps: &[String], message| Defect::new(path, root.line_at(steps.iter().map(String::as_str)), message);
+            let written = root.to_json();
+            let bound = self.document(&written, &locate)?;
+            is_changed |= bound != written;
+            texts.push(to_yaml(&bound));
+        }
+        Ok(if is_changed { texts.join("---\n").into_bytes() } else { bytes.to_vec() })
+    }
+
+    fn document(&mut self, written: &Json, locate: Locate<'_>) -> Result<Json, Defect> {
+        let mut bound = self.early.json(written).map_err(|reason| {
+            let pointer = reason.split(": ").next().unwrap_or_default();
+            let steps = pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~"));
+            locate(&Vec::from_iter(steps), reason)
+        })?;
+        self.keep_types(written, &mut bound, &mut Vec::new(), locate);
+        Ok(bound)
+    }
+
+    fn keep_types(&mut self, written: &Json, bound: &mut Json, path: &mut Vec<String>, locate: Locate<'_>) {
+        let members: Vec<(String, &Json, &mut Json)> = match (written, bound) {
+            (Json::String(text), bound) => {
+                let advice = whole_reference(text).and_then(|name| self.keep_type(name, bound, path));
+                let note =
+                    advice.map(|advice| locate(path, format!("{} gets text, {advice}", path.join("."))).as_note());
+                return self.notes.extend(note);
+            }
+            (_, Json::Object(map)) => map.iter_mut().map(|(key, item)| (key.clone(), &written[key], item)).collect(),
+            (_, Json::Array(items)) => {
+                items.iter_mut().enumerate().map(|(index, item)| (index.to_string(), &written[index], item)).collect()
+            }
+            _ => return,
+        };
+        for (step, written, bound) in members {
+            path.push(step);
+            self.keep_types(written, bound, path, locate);
+            path.pop();
+        }
+    }
+
+    /// Restores a boolean where the chart has one. Returns advice if the value stays text and probably should not.
+    fn keep_type(&mut self, name: &str, bound: &mut Json, path: &[String]) -> Option<String> {
+        let value = self.input.early.0.get(name)?;
+        let text = bound.as_str()?;
+        let is_late = self.input.late.as_ref().is_some_and(|late| late.names.contains_key(name));
+        // These may be placeholders.
+        let is_unknown = is_late || self.input.supplied.contains(name);
+        let flag = text.parse::<bool>().ok();
+        let (problem, form) = match self.types.at(path) {
+            // Late values carry no type. Their check must fail if the chart treats the boolean unlike the placeholder.
+            Some(ValueType::Boolean) if matches!(value, Value::Bool(_)) || is_late && flag.is_some() => {
+                *bound = flag?.into();
+                return None;
+            }
+            Some(ValueType::Boolean) => ("but the chart has a boolean there", "bool"),
+            None if flag == Some(false) => ("and a template takes \"false\" as true", "bool"),
+            Some(ValueType::Number) if is_unknown || text.parse::<i64>().is_ok() => {
+                ("but the chart has a number there", "int")
+            }
+            Some(ValueType::Number) if text.parse::<serde_json::Number>().is_ok() => {
+                ("but the chart has a number there", "json")
+            }
+            _ => return None,
+        };
+        Some(format!("{problem}; write ${{{name}|{form}}}"))
+    }
+}
+
+/// The name in a text that is one reference, with or without a default.
+fn whole_reference(text: &str) -> Option<&str> {
+    text.strip_prefix("${")?.strip_suffix('}').filter(|inside| !inside.contains('}'))?.split([':', '=']).next()
+}
+
+/// JSON, with escapes for the characters that YAML refuses or takes as line breaks.
+fn to_yaml(values: &Json) -> String {
+    let mut text = String::new();
+    for character in values.to_string().chars() {
+        match character {
+            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}' => {
+                text += &format!("\\u{:04x}", u32::from(character))
+            }
+            _ => text.push(character),
+        }
+    }
+    text + "\n"
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    fn bound(file: &str, value: &str) -> Result<String, Defect> {
+        let early = [("n".to_owned(), Value::Text(value.into()))].into_iter().collect();
+        let helm = Helm { values_files: vec!["v.yaml".into()], ..Helm::default() };
+        let files = Files::from([("v.yaml".to_owned(), file.as_bytes().into())]);
+        let layers = prepare(
+            &RenderInput { early, ..RenderInput::default() },
+            &helm,
+            &Chart::default(),
+            &files,
+            &mut Vec::new(),
+        )?;
+        Ok(String::from_utf8(layers.concat()).unwrap())
+    }
+
+    #[test]
+    fn values_cannot_inject_yaml() {
+        assert_eq!(bound("a: ${n}\n", "x\nadmin: true\u{85}").unwrap(), "{\"a\":\"x\\nadmin: true\\u0085\"}\n");
+    }
+
+    #[test]
+    fn reports_line_of_invalid_value() {
+        let defect = bound("z: 1\n---\na:\n  b: 1\n  c: ${n|int}\n", "x").unwrap_err();
+        assert!(defect.line == 5 && defect.message.contains("/a/c"), "{defect}");
+    }
+
+    #[test]
+    fn file_without_a_listed_reference_keeps_its_bytes() {
+        assert_eq!(bound("a: ${other} # ${n}", "x").unwrap(), "a: ${other} # ${n}");
+    }
+}
