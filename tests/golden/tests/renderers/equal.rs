@@ -18,7 +18,7 @@ use tests_tools::{Program, tools};
 use crate::case::{Case, KUBE_VERSION, NAMESPACE, RELEASE, folder, manifests, programs, to_error};
 
 /// Parses a program's output with kubectl.
-fn by_kubectl(output: &str) -> Result<Vec<Json>> {
+pub(crate) fn by_kubectl(output: &str) -> Result<Vec<Json>> {
     let temporary = tempfile::tempdir()?;
     let file = temporary.path().join("all.yaml");
     std::fs::write(&file, output)?;
@@ -29,7 +29,7 @@ fn by_kubectl(output: &str) -> Result<Vec<Json>> {
 }
 
 /// Removes the fields that Drover and kubectl add or drop.
-fn normalize(mut object: Json, namespace: &str) -> Json {
+pub(crate) fn normalize(mut object: Json, namespace: &str) -> Json {
     let is_hook = object.pointer("/metadata/annotations/drover.dev~1hook").is_some();
     if let Some(map) = object.as_object_mut() {
         map.remove("status");

@@ -316,3 +316,37 @@ pub(crate) fn pins_a_chart_by_url() -> Result<()> {
     fs::copy(served.join("inner-2.0.0.tgz"), served.join("download"))?;
     check(source, "defect does not match the digest in drover.lock")
 }
+
+pub(crate) fn replaces_an_outdated_archive() -> Result<()> {
+    let fixture = Fixture::new()?;
+    fs::create_dir(fixture.source.join("app/charts"))?;
+    fs::copy(fixture.served.join("inner-1.0.0.tgz"), fixture.source.join("app/charts/inner-1.0.0.tgz"))?;
+    fixture.publish("2.0.0")?;
+    fixture.depend_on(&["2.0.0"])?;
+    check(&fixture.source, "defect needs version 2.0.0, but charts/ has 1.0.0")?;
+    fixture.lock(false)?;
+    check(&fixture.source, "object ConfigMap/d0 /data/a \"2.0.0\"\nabsent ConfigMap/inner")
+}
+
+pub(crate) fn stores_a_folder_for_each_cluster() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let Fixture { source, served, url, .. } = &fixture;
+    write(served, "repo/sites/one/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0")?;
+    write(served, "repo/sites/one/templates/a.yaml", &config_map("web", "{{ .Values.size }}"))?;
+    write(served, "repo/sites/one/large.yaml", "size: large")?;
+    write(served, "repo/sites/two/kustomization.yaml", "resources: [../../common/a.yaml]")?;
+    write(served, "repo/sites/docs/README.md", "")?;
+    fixture.commit("first")?;
+    let from =
+        format!("variables: {{cluster: {{}}}}, from: {{git: '{url}/repo/.git', path: 'sites/${{cluster.name}}'}}");
+    let files = "$from/large.yaml, {path: $from/../../no.yaml, optional: true}";
+    declare(source, &format!("{from}, render: {{helm: {{valuesFiles: [{files}]}}}}"))?;
+    fixture.lock(false)?;
+    fixture.has("web", "large")?;
+    declare(source, &from)?;
+    fixture.lock(false)?;
+    write(source, "more.drover.yaml", &CLUSTER.replace("one", "two"))?;
+    check(source, "object ConfigMap/web\nrender app two\nobject ConfigMap/base\nabsent ConfigMap/web")?;
+    write(source, "more.drover.yaml", &CLUSTER.replace("one", "three"))?;
+    check(source, "defect cluster three: folder /sites/three is not in the pinned copy")
+}

@@ -7,14 +7,22 @@ mod bad_charts;
 mod bad_kustomizations;
 mod case;
 mod charts;
+mod comparison;
+mod dependencies;
+mod dice;
 mod equal;
 mod helm_runs;
 mod late;
 mod limits;
 mod links;
 mod lock;
+mod paths;
+mod plan;
 mod repositories;
+mod sample;
 mod sandbox;
+mod slips;
+mod values;
 
 use std::process::ExitCode;
 
@@ -51,6 +59,21 @@ fn main() -> ExitCode {
             masks_timestamps, follows_lookup_setting, reports_missing_dependency,
             template_errors_name_file_and_line, reports_invalid_values, reports_incompatible_kube_version,
             rejects_link_in_archive, rejects_lfs_pointer_in_chart, values_are_not_quoted;
+        comparison: generated_sources_equal_the_tools;
+        plan: predicts_the_goals_of_the_hub;
+        dependencies:
+            refuses_another_version, ignore_file_stays_in_its_chart, names_an_undeclared_archive,
+            builds_the_subcharts_that_helm_loads, charts_see_a_full_version,
+            bad_value_of_a_provider_holds_no_other_cluster;
+        values:
+            binds_every_document, false_is_false, finds_types_in_schemas_and_subcharts,
+            values_only_leaves_scripts_alone;
+        paths:
+            missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
+            only_git_chooses_a_file_in_the_source;
+        slips:
+            notes_gates_without_effect, refusals_name_their_cause, notes_slips_in_objects, explains_charts,
+            drops_the_revision_of_an_exported_deployment;
         helm_runs:
             runs_once_if_nothing_random_is_reached, finds_hidden_random_calls;
         bad_kustomizations:
@@ -63,7 +86,8 @@ fn main() -> ExitCode {
         lock:
             pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, vendors_charts, pins_kustomize_charts,
             stores_remote_bases, parses_base_urls, hub_rejects_loopback_dependencies,
-            stores_a_chart_of_another_repository, stores_folders_of_another_repository, pins_a_chart_by_url;
+            stores_a_chart_of_another_repository, stores_folders_of_another_repository, pins_a_chart_by_url,
+            replaces_an_outdated_archive, stores_a_folder_for_each_cluster;
         late:
             equals_early_binding, refuses_computed_values, finds_one_cluster_among_many, binds_generators,
             samples_file_names_and_lengths, follows_checksums_over_values, keeps_secrets_out_of_checksums,

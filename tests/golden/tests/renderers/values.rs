@@ -1,0 +1,67 @@
+//! Tests that variables keep their meaning in Helm values.
+
+use anyhow::Result;
+
+use crate::repositories::config_map;
+use crate::sample::{Sample, has};
+
+const SWITCH: &str = "{{ if .Values.debug }}on{{ else }}off{{ end }}";
+
+fn spec(variables: &str) -> String {
+    format!("variables: {{{variables}}}, render: {{helm: {{valuesFiles: [own.yaml]}}}}")
+}
+
+pub(crate) fn binds_every_document() -> Result<()> {
+    let sample = Sample::new(&spec("banner: hello"))?;
+    sample.chart("app", "1.0.0", "", "{{ .Values.banner }} {{ .Values.replicas }}")?;
+    sample.write("app/own.yaml", "banner: first\nbanner: ${banner}\n---\nreplicas: 3\n")?;
+    sample.check(&[&has("app", "hello 3")])
+}
+
+pub(crate) fn false_is_false() -> Result<()> {
+    let sample = Sample::new(&spec("debug: false"))?;
+    sample.chart("app", "1.0.0", "", SWITCH)?;
+    sample.write("app/own.yaml", "debug: ${debug}")?;
+    sample.check(&["note own.yaml:1: debug gets text, and a template takes \"false\" as true; write ${debug|bool}"])?;
+    sample.write("app/values.yaml", "debug: text")?;
+    sample.check(&[&has("app", "on")])?;
+    sample.write("app/values.yaml", "debug: true")?;
+    sample.check(&[&has("app", "off")])?;
+    sample.bundle("app", &spec("debug: 'false'"))?;
+    sample.check(&["note the chart has a boolean there; write ${debug|bool}", &has("app", "on")])?;
+    sample.bundle("app", &spec("debug: {default: false, late: true}"))?;
+    sample.check(&["defect remove `late: true` from variable debug"])
+}
+
+pub(crate) fn finds_types_in_schemas_and_subcharts() -> Result<()> {
+    let sample = Sample::new(&spec("debug: false, size: 3"))?;
+    sample.chart("app", "1.0.0", "{name: inner, version: 1.0.0, alias: db}", "{{ toJson .Values.flags }}")?;
+    let schema = r##"{"properties": {"flags": {"items": {"$ref": "#/$defs/flag"}}}, "$defs": {"flag": {"type": ["null", "boolean"]}}}"##;
+    sample.write("app/values.schema.json", schema)?;
+    sample.chart("app/charts/inner", "1.0.0", "", "{{ toJson .Values }}")?;
+    sample.write("app/charts/inner/values.yaml", "{debug: true, size: 1, global: {trace: true}}")?;
+    sample.write(
+        "app/own.yaml",
+        "{flags: ['${debug}'], global: {trace: '${debug}'}, db: {debug: '${debug}', size: '${size}'}}",
+    )?;
+    sample.check(&[
+        "note db.size gets text, but the chart has a number there; write ${size|int}",
+        &has("app", "[false]"),
+        &has("db", r#"{"debug":false,"global":{"trace":false},"size":"3"}"#),
+    ])
+}
+
+pub(crate) fn values_only_leaves_scripts_alone() -> Result<()> {
+    let own = spec("NAMESPACE: {default: shop, valuesOnly: true}");
+    let sample = Sample::new(&own)?;
+    sample.chart("app", "1.0.0", "", "{{ .Values.owner }}: ${NAMESPACE} ${A:-b} $$")?;
+    sample.write("app/own.yaml", "owner: ${NAMESPACE} ${B:=c} $$")?;
+    sample.check(&[&has("app", "shop ${B:=c} $$: ${NAMESPACE} ${A:-b} $$")])?;
+    sample.bundle("app", &format!("{own}, variableSyntax: envsubst"))?;
+    sample.check(&[&has("app", "shop c $: ${NAMESPACE} ${A:-b} $$")])?;
+    sample.bundle("app", &spec("NAMESPACE: {default: shop, valuesOnly: true}, zone: eu"))?;
+    sample.write("app/templates/a.yaml", &config_map("app", "${zone} ${NAMESPACE}"))?;
+    sample.check(&[&has("app", "eu ${NAMESPACE}")])?;
+    sample.bundle("app", &spec("NAMESPACE: {late: true, valuesOnly: true}"))?;
+    sample.check(&["defect remove late or valuesOnly"])
+}
