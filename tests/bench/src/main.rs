@@ -61,6 +61,9 @@ struct Args {
     /// Folder with the programs of an earlier release, built in the same profile, for `checkout`, `edge-memory` and `soaking-pods`
     #[arg(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
+    /// For large-chart: a packaged chart, such as kube-prometheus-stack
+    #[arg(long, value_name = "FILE")]
+    chart_archive: Option<PathBuf>,
     /// Number of connected clusters in `delivery`, `streams`, `websockets`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
@@ -154,6 +157,8 @@ enum Measure {
     Reading,
     /// Charts rendered per second, against plain Helm
     Renders,
+    /// CPU time to render the chart in --chart-archive, against --baseline
+    LargeChart,
     /// Time until the first of 10,000 clusters has a new chart with a generated password, against 10 clusters
     Generated,
     /// Time from a push until it is applied in four real clusters, with and without preflight, against a minimal program
@@ -269,6 +274,9 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Generated => generated::run(args.generated, args.rounds)?,
+            Measure::LargeChart => {
+                stores::everyday::large_chart(args.chart_archive.as_deref(), args.baseline.as_deref(), args.rounds)?
+            }
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds, &args.pushed))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,

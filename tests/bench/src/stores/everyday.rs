@@ -1,5 +1,6 @@
 //! Measures a new store on the hub of a connected fleet, and `plan` and `lint` in a checkout.
 
+use std::fs;
 use std::io::Read as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -64,6 +65,33 @@ pub(crate) fn checkout(size: Size, baseline: Option<&Path>) -> Result<()> {
             show(&[("  the baseline; the ratios", format!("{old_cpu:.2?}, {} MiB; {ratios}", old_bytes >> 20))]);
         }
     }
+    Ok(())
+}
+
+/// Renders a published chart with `drover lint`. Its archive is the only subchart of a bundle.
+pub(crate) fn large_chart(chart: Option<&Path>, baseline: Option<&Path>, rounds: usize) -> Result<()> {
+    let Some((chart, baseline)) = chart.zip(baseline) else {
+        show(&[("skipped", "it needs --chart-archive and --baseline".into())]);
+        return Ok(());
+    };
+    let (_temp_dir, dir) = folder()?;
+    let declarations = "{apiVersion: drover.dev/v1alpha1, kind: Cluster, metadata: {name: one}}\n---\n\
+                        {apiVersion: drover.dev/v1alpha1, kind: Bundle, metadata: {name: app}, spec: {targets: [selector: {}]}}";
+    fs::write(dir.join("drover.yaml"), declarations)?;
+    fs::write(dir.join("Chart.yaml"), "{apiVersion: v2, name: app, version: 1.0.0}")?;
+    fs::create_dir(dir.join("charts"))?;
+    fs::copy(chart, dir.join("charts/large.tgz")).with_context(|| format!("cannot read {}", chart.display()))?;
+    let mut own = Times::default();
+    let mut old = Times::default();
+    for _ in 0..rounds {
+        own.push(cost(&fleet::program("drover")?, &["lint"], &dir, " 0 defects")?.0);
+        old.push(cost(&baseline.join("drover"), &["lint"], &dir, " 0 defects")?.0);
+    }
+    show(&[
+        ("CPU to render the chart", own.to_string()),
+        ("  the baseline", old.to_string()),
+        ("  the ratio", format!("{:.2}; the target is 1.1", own.median() / old.median())),
+    ]);
     Ok(())
 }
 
