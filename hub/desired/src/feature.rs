@@ -167,6 +167,15 @@ features! {
     RevokedApprovals { level: 11, text: "revocations that discard approvals" }
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
     HubRecords { level: 11, text: "corrections of the log's time, last-seen times and the time of the last backup" }
+    ValuesOnly { level: 11, text: "`valuesOnly` variables", fields: ["Bundle.variables.*.valuesOnly"] }
+    PathVariables {
+        level: 11, text: "paths with variables, and `optional` paths",
+        fields: [
+            "Bundle.render.helm.valuesFiles.path", "Bundle.render.helm.valuesFiles.optional",
+            "Bundle.overrides.valuesFiles.path", "Bundle.overrides.valuesFiles.optional",
+            "Bundle.overrides.components.path", "Bundle.overrides.components.optional"
+        ]
+    }
     Applications {
         level: 11, rules: proto_model::verdict::APPLICATION_RULES,
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",
