@@ -113,6 +113,7 @@ async function rollsBack(page, first) {
   await see(page, "#details ins", "one");
   await confirm(page, "Roll back", "Orders dropped");
   await see(page, "#header .badge", "Rolled back");
+  assert.equal(await page.locator("#header .actions a").first().textContent(), "Unpin");
   await link(page, "Clusters and history").click();
   await see(page, "#commits tr", new RegExp(`All clusters.*${first} The first commit\\s*3 clusters`));
   await checkPage(page);

@@ -25,6 +25,7 @@ async function showsTheStagesSideBySide(page) {
   assert.equal(new Set(tops).size, 1);
   await ask({ commit: 4 });
   await see(page, '[data-key="main/web-dev"]', /v4<.b>Proven/);
+  await see(page, `${PRODUCTION} .running`, /Started.*Healthy/);
   await see(page, PRODUCTION, /Awaiting approval.*v2<.*v4<.b>Waiting.*v3<.b>Next/);
   await checkPage(page);
 }
@@ -55,6 +56,7 @@ async function shipsAHotfix(page) {
   await confirm(page, "Approve", "urgent");
   await visit(page, "/stages");
   await see(page, PRODUCTION, /v4<.b>Proven/);
+  await see(page, `${PRODUCTION} .running`, /Started.*Healthy/);
 }
 
 await withBrowser(async (browser) => {

@@ -51,12 +51,13 @@ pub(crate) async fn look_up(client: &mut Client, kind: Kind) -> Result<Vec<Strin
     let page_size = i32::try_from(limits::PAGE_ITEMS_MAX).unwrap_or(i32::MAX);
     Ok(match kind {
         Kind::Cluster => {
-            let request = |page_token| ListClustersRequest { filter: None, page_size, page_token };
+            let request =
+                |page_token| ListClustersRequest { filter: None, page_size, page_token, ..Default::default() };
             let pages = client.status_pages(async |mut hub, token| hub.list_clusters(request(token)).await).await?;
             pages.into_iter().flat_map(|page| page.clusters).map(|cluster| cluster.name).collect()
         }
         Kind::Bundle => {
-            let request = |page_token| ListBundlesRequest { filter: None, page_size, page_token };
+            let request = |page_token| ListBundlesRequest { filter: None, page_size, page_token, ..Default::default() };
             let pages = client.status_pages(async |mut hub, token| hub.list_bundles(request(token)).await).await?;
             pages.into_iter().flat_map(|page| page.bundles).map(|bundle| bundle.name).collect()
         }

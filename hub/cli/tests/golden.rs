@@ -14,10 +14,56 @@ use hub_cli::output::{self, detail, document, plan, record, rollout};
 use hub_cli::up::clusters::{self, Kubeconfig, SpokeSpec};
 use hub_cli::up::{event, reporter, settled};
 use proto_wire::status::{
-    BundleDetails, ClusterDetails, Defect, DeploymentDetails, FleetStatus, Health, Hold, HoldKind, Problem, Recovery,
-    SourceDetails, Suspension, SyncState, VariableOrigin, VariableValue,
+    BundleDetails, ClusterAssessment, ClusterDetails, Connection, Defect, DeploymentAssessment, DeploymentDetails,
+    FleetStatus, Headline, Health, Hold, HoldKind, Problem, Recovery, Severity, SourceDetails, Suspension, SyncState,
+    VariableOrigin, VariableValue,
 };
 use proto_wire::timestamp;
+
+fn headline(text: &str) -> Option<Headline> {
+    (!text.is_empty()).then(|| Headline { text: text.into(), cause: text.into(), ..Headline::default() })
+}
+
+fn assessed(severity: Severity, text: &str) -> Option<DeploymentAssessment> {
+    Some(DeploymentAssessment { severity: severity.into(), headline: headline(text) })
+}
+
+fn assessed_cluster(severity: Severity, health: Health, text: &str) -> Option<ClusterAssessment> {
+    let assessment = ClusterAssessment {
+        severity: severity.into(),
+        health: health.into(),
+        headline: headline(text),
+        ..<_>::default()
+    };
+    Some(ClusterAssessment { connection: Connection::Connected.into(), ..assessment })
+}
+
+/// Adds the hub's judgement to [`unassessed_fleet`].
+fn failing_fleet() -> FleetStatus {
+    let mut fleet = unassessed_fleet();
+    let invalid = "Deployment shop/web: is invalid: spec.replicas";
+    let deployments = [
+        (Severity::Behind, ""),
+        (Severity::Degraded, invalid),
+        (Severity::Behind, "drifted: an object was changed outside Drover"),
+        (Severity::Progressing, ""),
+        (Severity::Unknown, ""),
+        (Severity::Unknown, ""),
+    ];
+    for (deployment, (severity, text)) in
+        fleet.clusters.iter_mut().flat_map(|cluster| &mut cluster.deployments).zip(deployments)
+    {
+        deployment.assessment = assessed(severity, deployment.hold.as_ref().map_or(text, |hold| &hold.message));
+    }
+    fleet.clusters[0].assessment =
+        assessed_cluster(Severity::Degraded, Health::Degraded, &format!("main/web: {invalid}"));
+    fleet.clusters[1].assessment =
+        assessed_cluster(Severity::Unknown, Health::Unknown, "main/web: waiting for main/platform to be installed");
+    let offline = assessed_cluster(Severity::Unknown, Health::Unknown, "the spoke is not connected");
+    fleet.clusters[2].assessment =
+        offline.map(|rest| ClusterAssessment { connection: Connection::Offline.into(), ..rest });
+    fleet
+}
 
 fn bundle(name: &str, age_secs: u64) -> DeploymentDetails {
     DeploymentDetails {
@@ -28,6 +74,7 @@ fn bundle(name: &str, age_secs: u64) -> DeploymentDetails {
         sync: SyncState::Applied.into(),
         health: Health::Healthy.into(),
         objects: 4,
+        assessment: assessed(Severity::Settled, ""),
         change_time: timestamp(NOW - age_secs * 1000),
         ..DeploymentDetails::default()
     }
@@ -46,6 +93,7 @@ fn cluster(name: &str, mut deployments: Vec<DeploymentDetails>) -> ClusterDetail
         spoke_version: "0.1.0".into(),
         declared: true,
         incarnation: 1,
+        assessment: assessed_cluster(Severity::Settled, Health::Healthy, ""),
         ..ClusterDetails::default()
     }
 }
@@ -104,7 +152,7 @@ fn failing_source() -> SourceDetails {
 }
 
 /// A fleet with one example of each kind of problem.
-fn failing_fleet() -> FleetStatus {
+fn unassessed_fleet() -> FleetStatus {
     let failed = DeploymentDetails {
         sync: SyncState::Failed.into(),
         health: Health::Degraded.into(),
@@ -330,7 +378,7 @@ fn reports_why_each_cluster_is_unsettled() {
     );
     section(
         "not assigned",
-        &modified(&|status| status.clusters[0].deployments[1].goal_variant = "cd".into()),
+        &modified(&|status| status.clusters[0].deployments[1].up_to_date = false),
         &["store-a"],
         started,
     );
@@ -340,6 +388,7 @@ fn reports_why_each_cluster_is_unsettled() {
             status.clusters[0].deployments[1] = DeploymentDetails {
                 variant: String::new(),
                 goal_variant: String::new(),
+                up_to_date: true,
                 sync: SyncState::Removing.into(),
                 ..bundle("storefront", 1)
             };
@@ -532,6 +581,7 @@ fn shows_suspended_bundles_and_leaving_clusters() {
     };
     let held = DeploymentDetails {
         suspended: true,
+        assessment: assessed(Severity::Behind, &at_hub.message),
         hold: Some(Hold { start_time: timestamp(NOW - 60_000), ..hold(HoldKind::Suspended, &at_hub.message) }),
         goal_variant: "cd".repeat(32),
         suspensions: vec![at_hub.clone(), local],
@@ -541,10 +591,16 @@ fn shows_suspended_bundles_and_leaving_clusters() {
         }],
         ..bundle("web", 90)
     };
-    let settled = DeploymentDetails { suspended: true, suspensions: vec![at_hub], ..bundle("db", 30) };
+    let settled = DeploymentDetails {
+        suspended: true,
+        assessment: assessed(Severity::Behind, &at_hub.message),
+        suspensions: vec![at_hub],
+        ..bundle("db", 30)
+    };
     let message = "leaving the fleet: removing Drover's labels from its objects, which keep running";
     let (sync, health, goal_variant) = (SyncState::Removing.into(), Health::Unknown.into(), String::new());
     let removing = DeploymentDetails {
+        assessment: assessed(Severity::Unknown, message),
         sync,
         health,
         goal_variant,
@@ -554,6 +610,7 @@ fn shows_suspended_bundles_and_leaving_clusters() {
     let leaving = ClusterDetails {
         hold: Some(hold(HoldKind::Leaving, message)),
         leaving: true,
+        assessment: assessed_cluster(Severity::Unknown, Health::Unknown, message),
         declared: false,
         ..cluster("store-b", vec![removing])
     };

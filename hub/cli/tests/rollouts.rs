@@ -3,7 +3,9 @@
 use crate::common;
 
 use common::{DISPLAY, HEAD, NOW, OLD, golden};
+use hub_cli::output::assessment::{Headline, RolloutAssessment};
 use hub_cli::output::rollout;
+use hub_cli::output::table::DisplayOptions;
 use hub_cli::rollout::{history, show as rollouts};
 use proto_wire::status as wire;
 use serde_json::json;
@@ -18,6 +20,11 @@ fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave 
 
 fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
     rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), ..Default::default() }
+}
+
+fn assess(rollout: &mut rollout::Rollout, rank: u32) {
+    let headline = rollout.message.clone().map(|text| Headline { text, ..Headline::default() });
+    rollout.assessment = RolloutAssessment { headline, rank, ..RolloutAssessment::default() };
 }
 
 fn running_rollout() -> rollout::Rollout {
@@ -96,11 +103,17 @@ fn shows_rollout_progress_failures_and_next_steps() {
     let finer = [
         with_status("incomplete", "51 clusters offline or not joined"),
         with_status("blocked", "error in Git: storefront/web.yaml:3: invalid YAML"),
-        with_status("rolled_back", "rolled back: edge-07 was Degraded: Deployment.apps shop/web has 0 of 2 replicas"),
+        with_status("rolled_back", "Deployment.apps shop/web has 0 of 2 replicas (edge-07); rolled back"),
     ];
-    let all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).chain(finer).collect();
+    let mut all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).chain(finer).collect();
+    all.iter_mut().zip([9, 10, 1, 6, 4, 4, 8, 5, 3]).for_each(|(rollout, rank)| assess(rollout, rank));
     let mut text = rollouts::list_table(&all).text(DISPLAY);
     all.iter().for_each(|rollout| text += &format!("--\n{}", rollouts::text(rollout, DISPLAY)));
+    text += &format!("--\n{}", history_table());
+    golden("rollout.txt", &text);
+}
+
+fn history_table() -> String {
     let past = |number, state: &str, said| rollout::PastRollout {
         number,
         release: "ab".repeat(32),
@@ -113,8 +126,7 @@ fn shows_rollout_progress_failures_and_next_steps() {
     };
     let failed = rollout::PastRollout { failed: vec![issue("edge-07", true, "Degraded")], ..past(2, "failed", None) };
     let history = [past(3, "aborted", Some(by_ada("broken checkout"))), failed, past(1, "done", None)];
-    text += &format!("--\n{}", history::table(&history, DISPLAY).text(DISPLAY));
-    golden("rollout.txt", &text);
+    history::table(&history, DISPLAY).text(DISPLAY)
 }
 
 #[test]
@@ -193,6 +205,10 @@ fn failing_rollout_says_so_and_keeps_its_json_status() {
     let rollout = rollout::Rollout::from(wire::RolloutDetails {
         bundle: "main/db".into(),
         state: wire::RolloutState::Running.into(),
+        assessment: Some(wire::RolloutAssessment {
+            headline: Some(wire::Headline { text: message.into(), ..Default::default() }),
+            ..Default::default()
+        }),
         failing: Some(wire::Failing { message: message.into(), remaining_millis: Some(99_500), ..Default::default() }),
         waves: vec![wire::Wave { clusters: 1, updating: 1, failing: 1, issues, ..Default::default() }],
         ..Default::default()
@@ -213,5 +229,21 @@ fn rollback_shows_all_its_notes() {
         let rollout = rollout::Rollout { status: Some(status.into()), is_rollback, notes, ..running_rollout() };
         assert!(rollouts::text(&rollout, DISPLAY).contains("Note: a: hook ran."));
         assert!(rollouts::list_table(&[rollout]).text(DISPLAY).contains("note: a: hook ran"));
+    }
+}
+
+#[test]
+fn no_state_or_command_is_cut_at_100_columns() {
+    let display = DisplayOptions { width: Some(100), ..DISPLAY };
+    let command = "`drover rollout approve main/storefront`";
+    let waves = vec![wave("data-centres, europe-west", "awaiting_approval", 300, 0)];
+    let message = Some(format!("wave \"data-centres, europe-west\" is waiting for approval: {command}"));
+    let mut rollout =
+        rollout::Rollout { status: Some("awaiting_approval".into()), message, waves, ..running_rollout() };
+    assess(&mut rollout, 0);
+    let list = rollouts::list_table(&[rollout.clone(), rollout.clone()]).text(display);
+    for (text, command) in [(list, command), (rollouts::text(&rollout, display), "`drover rollout approve`")] {
+        assert!(text.matches("awaiting approval").count() == 2 && text.matches(command).count() == 1, "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
     }
 }

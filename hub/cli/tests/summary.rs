@@ -16,7 +16,7 @@ fn counts(clusters: u32, degraded: u32, offline: u32) -> Option<wire::Counts> {
     Some(wire::Counts {
         clusters,
         unhealthy_clusters: degraded + offline,
-        connection: Some(wire::ConnectionCounts { connected: clusters - offline, offline, not_joined: 0 }),
+        connection: Some(wire::ConnectionCounts { connected: clusters - offline, offline, ..Default::default() }),
         deployments,
         health: Some(wire::HealthCounts {
             healthy: deployments - degraded - offline * 2,
@@ -66,7 +66,12 @@ fn summary_folds_errors_and_joins_pages() {
 
 #[test]
 fn overview_lists_only_deployments_that_need_attention() {
+    let assessed = |severity: wire::Severity, text: &str| {
+        let headline = Some(wire::Headline { text: text.into(), ..Default::default() });
+        Some(wire::DeploymentAssessment { severity: severity.into(), headline })
+    };
     let healthy = wire::BundleDeployment {
+        assessment: assessed(wire::Severity::Settled, ""),
         cluster: "s-7".into(),
         bundle: "main/web".into(),
         sync: wire::SyncState::Applied.into(),
@@ -75,12 +80,12 @@ fn overview_lists_only_deployments_that_need_attention() {
         change_time: proto_wire::timestamp(NOW - 90_000),
         ..Default::default()
     };
-    let hold = Some(wire::Hold { message: "the rollout has failed".into(), ..Default::default() });
-    let held = wire::BundleDeployment { cluster: "s-4".into(), hold, ..healthy.clone() };
+    let assessment = assessed(wire::Severity::Behind, "the rollout has failed");
+    let held = wire::BundleDeployment { cluster: "s-4".into(), assessment, ..healthy.clone() };
     let degraded = wire::BundleDeployment {
         cluster: "s-1".into(),
         health: wire::Health::Degraded.into(),
-        problem: "ImagePullBackOff".into(),
+        assessment: assessed(wire::Severity::Degraded, "ImagePullBackOff"),
         ..held.clone()
     };
     let all_well = vec![wire::GetSummaryResponse { total: counts(2000, 0, 0), ..Default::default() }];

@@ -24,7 +24,9 @@ mod inputs;
 pub mod rollout;
 mod rollout_gate;
 mod succession;
+pub mod waits;
 mod wave_index;
+mod wave_progress;
 mod withdrawn;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +51,7 @@ pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::check_rollback;
 pub use succession::RevertFinder;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
+pub use wave_progress::WaveProgress;
 pub(crate) use withdrawn::has_moved_objects;
 
 /// The planner's output for one revision of `Fleet`.

@@ -9,7 +9,7 @@ pub const VERSION_IMAGES_MAX: usize = 200;
 pub const VERSION_CHARTS_MAX: usize = 20;
 
 /// Distinct sets of changes that are listed for one rollout.
-pub const CHANGE_SETS_MAX: usize = 10;
+pub const CHANGE_SETS_MAX: usize = 100;
 pub const CHANGED_OBJECTS_MAX: usize = 100;
 pub const CHANGED_FIELDS_MAX: usize = 50;
 pub const CHANGED_VARIABLES_MAX: usize = 50;
@@ -17,8 +17,8 @@ pub const CHANGED_VARIABLES_MAX: usize = 50;
 pub const CHANGED_VALUE_BYTES_MAX: usize = 2 * 1024;
 /// All paths and values in one response.
 pub const CHANGES_TEXT_BYTES_MAX: usize = 512 * 1024;
-/// Manifests that are read to answer one request.
-pub const CHANGES_READ_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Manifests that are parsed to answer one request, counted each time.
+pub const CHANGES_READ_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The text of one message. The middle of a longer one is cut.
 pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 500;

@@ -2,21 +2,26 @@
 
 pub(crate) mod application;
 pub mod changes;
+mod cluster;
 mod commit;
 mod commit_bundle;
+mod commit_reverts;
 mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
+mod deployment;
 mod failing;
 mod freeze;
 mod hold;
 mod host_holds;
 pub mod index;
 mod live_fields;
+mod message;
 mod names;
 pub mod page_token;
 mod prepull;
 pub mod preview;
+mod problem;
 mod review;
 mod rollback_progress;
 mod rollout;
@@ -32,6 +37,7 @@ mod suspension;
 mod verdicts;
 pub mod versions;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,16 +47,20 @@ use hub_core::state::{Bundle, Cluster, Fleet, Source};
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::DefectReason;
 use proto_model::ansible::Backend;
-use proto_model::{Digest, Health, Report, Sync};
+use proto_model::{Digest, Report};
 
+pub use cluster::{ClusterAssessment, ConnectionState};
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use commit_scope::commit_status_within;
+pub use deployment::{Deployment, Problem, Severity};
 pub use failing::{Failing, FailureAction, Outlook, failing_within, fleet_time};
 pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use live_fields::{LiveField, ReceivedFields};
+pub use message::Message;
 pub use names::{NameError, resolve_bundle, unknown_cluster};
-pub use review::{action_warning, approval_warning, linked_rollback_note, review_notes};
+pub use problem::cause_of_status;
+pub use review::{action_warning, approval_warning, linked_rollback_note, newer_commit_note, review_notes};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
@@ -63,6 +73,11 @@ pub use suspension::SuspensionView;
 pub trait StatusSource: Facts {
     /// `None` if the cluster never connected to this replica.
     fn connection(&self, cluster: &str) -> Option<Connection>;
+
+    /// Whether the hub's own restart or failover may be why a spoke is not connected, and it still has time to return.
+    fn awaits_reconnect(&self, _cluster: &str) -> bool {
+        false
+    }
     fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
         None
     }
@@ -148,6 +163,7 @@ pub struct ClusterView {
     pub labels: BTreeMap<String, String>,
     pub facts: BTreeMap<String, String>,
     pub connected: bool,
+    pub connection_state: ConnectionState,
     pub generation: u64,
     pub incarnation: u64,
     /// Whether Git declares it.
@@ -162,33 +178,29 @@ pub struct ClusterView {
     pub bundles: Vec<BundleView>,
 }
 
-/// One bundle in one cluster.
+impl ClusterView {
+    #[must_use]
+    pub fn assessment(&self) -> ClusterAssessment {
+        let mut totals = cluster::RollUp::default();
+        self.bundles.iter().for_each(|view| totals.add(&view.bundle, view));
+        totals.assess(self.connection_state, self.hold.as_ref())
+    }
+}
+
+/// A deployment with its details.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BundleView {
     pub bundle: String,
-    /// The newest commit that has the assigned content; `None` if nothing is assigned.
-    pub commit: Option<String>,
-    /// The commit that last changed the assigned content, if it is known.
-    pub change_commit: Option<String>,
+    pub deployment: Deployment,
+    /// The newest commit that has the assigned content. Only [`clusters`] sets it.
+    pub newest_commit: Option<String>,
     /// The assigned variant.
     pub variant: Option<Digest>,
     /// The variant that Git requests.
     pub goal_variant: Option<Digest>,
-    pub is_at_goal: bool,
     /// Whether it may have been rolled back from the content in Git, in the time that a hub recovery lost.
     pub may_be_rolled_back: bool,
-    pub sync: Sync,
-    pub health: Health,
-    /// Whether an object was changed outside Drover.
-    pub drifted: bool,
-    /// Whether the spoke has suspended the bundle, or will once it receives the hub's suspension.
-    pub suspended: bool,
     pub suspensions: Vec<SuspensionView>,
-    pub hold: Option<Hold>,
-    /// The number of objects that the bundle owns in the cluster.
-    pub objects: u64,
-    /// Since when sync and health have been unchanged, if known.
-    pub since_unix_millis: Option<u64>,
     /// What a rollback has left, if an approval would delete it.
     pub kept_objects: Vec<String>,
     /// Only [`clusters`] sets it.
@@ -198,10 +210,37 @@ pub struct BundleView {
 }
 
 impl BundleView {
-    /// Whether the content from Git is assigned, Applied and Healthy.
+    /// The deployment's headline, with the countdown of a failing release. A hold that has stopped the deadline says more.
     #[must_use]
-    pub fn is_settled(&self) -> bool {
-        self.is_at_goal && self.sync == Sync::Applied && self.health == Health::Healthy
+    pub fn headline_at(&self, now_millis: u64) -> Option<Cow<'_, Message>> {
+        let is_shown =
+            |failing: &&Failing| self.hold.is_none() || failing.outlook.remaining_millis(now_millis).is_some();
+        let failing = self.failing.as_ref().filter(is_shown);
+        failing
+            .map(|failing| Cow::Owned(failing.message(now_millis)))
+            .or_else(|| self.headline())
+            .or_else(|| self.describe_kept().map(Cow::Owned))
+    }
+
+    fn describe_kept(&self) -> Option<Message> {
+        let (first, others) = self.kept_objects.split_first()?;
+        let cause = format!("no longer declared: {}", problem::place(first, others.len() as u64));
+        Some(
+            Message::new(cause)
+                .advise(&format!("review and delete with `drover rollout approve {} --deletions`", self.bundle)),
+        )
+    }
+
+    fn since_unix_millis(&self) -> Option<u64> {
+        Some(self.changed_unix_millis).filter(|at| *at > 0)
+    }
+}
+
+impl std::ops::Deref for BundleView {
+    type Target = Deployment;
+
+    fn deref(&self) -> &Deployment {
+        &self.deployment
     }
 }
 
@@ -235,6 +274,7 @@ pub fn clusters(
         .filter(|(name, _)| wanted(only_clusters, name))
         .map(|(name, known)| {
             let connection = replica.connection(name);
+            let connection_state = ConnectionState::of(replica, name, known, connection.as_ref());
             let bundles = fleet
                 .bundles()
                 .iter()
@@ -244,7 +284,10 @@ pub fn clusters(
                     let target =
                         ClusterBundle { cluster: name, record: known, name: bundle_name, bundle, connection, defect };
                     let failing = failing.get(bundle_name).and_then(|all| all.in_cluster(replica, known.number));
-                    Some(BundleView { failing, ..target.view(fleet, replica, &holds)? })
+                    let newest_commit = fleet
+                        .assigned(bundle, known.number)
+                        .and_then(|pair| commit(fleet, (bundle_name, bundle), known.number, pair, defect.is_some()));
+                    Some(BundleView { failing, newest_commit, ..target.view(fleet, replica, &holds)? })
                 })
                 .collect();
             ClusterView {
@@ -256,7 +299,8 @@ pub fn clusters(
                 incarnation: known.incarnation,
                 declared: known.declared.is_some() && !known.declaration_removed,
                 revoked: known.revoked,
-                hold: cluster_hold(fleet, name, known, connection.as_ref()),
+                connection_state,
+                hold: cluster_hold(fleet, name, known, connection.as_ref(), connection_state),
                 leaving: known.leaving.is_some(),
                 backend: known.backend(),
                 connection,
@@ -273,11 +317,17 @@ fn own_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bun
     holds.set_scope([number].into());
     let connection = replica.connection(cluster);
     let target = ClusterBundle { cluster, record, name, bundle, connection: connection.as_ref(), defect: None };
-    target.view(fleet, replica, &holds)?.hold
+    target.view(fleet, replica, &holds)?.deployment.hold.map(Arc::unwrap_or_clone)
 }
 
-fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
-    hold::of_cluster(cluster, connection).or_else(|| suspension::of_cluster(fleet, name, connection))
+fn cluster_hold(
+    fleet: &Fleet,
+    name: &str,
+    cluster: &Cluster,
+    connection: Option<&Connection>,
+    state: ConnectionState,
+) -> Option<Hold> {
+    hold::of_cluster(cluster, connection, state).or_else(|| suspension::of_cluster(fleet, name, connection))
 }
 
 /// The defects at the heads of all sources, by bundle.
@@ -304,15 +354,15 @@ impl ClusterBundle<'_> {
         replica: &impl StatusSource,
         holds: &rollout_holds::RolloutHolds<'_>,
     ) -> Option<BundleView> {
-        let view = self.without_hold(fleet, replica)?;
-        let hold = hold::of_bundle(fleet, replica, holds, self, &view);
+        let mut view = self.without_hold(fleet, replica)?;
+        view.deployment.hold = hold::of_bundle(fleet, replica, holds, self, &view).map(Arc::new);
         // A site that has undone its assignment runs the content before it.
-        let is_at_goal = view.is_at_goal && !self.bundle.reverted.contains(self.record.number);
-        Some(BundleView { hold, is_at_goal, ..view })
+        view.deployment.is_up_to_date &= !self.bundle.reverted.contains(self.record.number);
+        Some(view)
     }
 
     fn without_hold(&self, fleet: &Fleet, replica: &impl StatusSource) -> Option<BundleView> {
-        let Self { cluster, record: known, name, bundle, connection, defect } = *self;
+        let Self { cluster, record: known, name, bundle, connection, .. } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
         // The goal from Git, even if it is still queued or awaits promotion.
@@ -328,38 +378,20 @@ impl ClusterBundle<'_> {
             }
             None => removing,
         });
-        let status = bundle.observed_status(number);
-        let sync = match status.0 {
-            Sync::Pending if removing => Sync::Removing,
-            other => other,
-        };
-        let connected = connection.is_some_and(|one| one.connected);
-        let reported_suspended = status.2 & 2 != 0;
+        let reported_suspended = bundle.observed_status(number).2 & deployment::SUSPENDED != 0;
         let suspensions =
             suspension::of_bundle(fleet, (cluster, name), connection, reported_suspended, report.as_deref());
-        // A disconnected cluster's health has been Unknown since its last message.
-        let disconnected_at = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
-        let since =
-            report.as_ref().and_then(|_| replica.since_unix_millis(cluster, name)).map(|at| at.max(disconnected_at));
+        let is_up_to_date = assigned == goal && !removing;
         Some(BundleView {
             bundle: name.to_owned(),
-            commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, pair, defect.is_some())),
-            change_commit: fleet.delivery().assigned_commit(bundle, number).map(str::to_owned),
+            deployment: Deployment::new(fleet, replica, self, is_up_to_date, report.as_deref(), &suspensions),
+            newest_commit: None,
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
-            is_at_goal: assigned == goal && !removing,
             kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
             may_be_rolled_back: assigned != goal && bundle.rollout.is_some() && bundle.gone_back.contains(number),
-            sync,
-            // The last reported health cannot be trusted while the spoke is disconnected.
-            health: if connected { status.1 } else { Health::Unknown },
-            drifted: status.2 & 1 != 0,
-            suspended: reported_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
             suspensions,
-            hold: None,
             failing: None,
-            objects: report.as_ref().map_or(0, |report| report.objects),
-            since_unix_millis: since,
             report,
         })
     }

@@ -4,6 +4,7 @@
 //! Code outside this crate uses `proto_model` types for the sync protocol, never its protobuf messages. An incomplete
 //! or unrecognized message is an error that names the field.
 
+mod assessment;
 pub mod chunk;
 pub mod compress;
 pub mod convert;

@@ -1,6 +1,6 @@
 //! The names of `StatusService`'s enum values in the CLI's JSON and in `Control`. Programs compare them.
 
-use crate::status::{Backend, Health, HoldKind, RolloutPhase, SyncState, WaveState};
+use crate::status::{Backend, Connection, Health, HoldKind, RolloutPhase, Severity, SyncState, WaveState};
 
 impl Health {
     #[must_use]
@@ -83,5 +83,21 @@ impl WaveState {
             Self::Done => "done",
             Self::Unspecified => "unknown",
         }
+    }
+}
+
+impl Severity {
+    /// Such as `degraded`.
+    #[must_use]
+    pub fn name(self) -> String {
+        self.as_str_name().trim_start_matches("SEVERITY_").to_lowercase()
+    }
+}
+
+impl Connection {
+    /// Such as `not_joined`.
+    #[must_use]
+    pub fn name(self) -> String {
+        self.as_str_name().trim_start_matches("CONNECTION_").to_lowercase()
     }
 }

@@ -136,6 +136,8 @@ enum Measure {
     Release,
     /// The cost of `watch: all` for one rollout, with 10,000 clusters and 30 bundles
     WatchAll,
+    /// The status index, its queries and a watch without a network, with 10,000 clusters and 30 bundles
+    StatusCosts,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
     /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
@@ -259,6 +261,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
             Measure::Release => planner::release::run()?,
+            Measure::StatusCosts => planner::status_costs::run()?,
             Measure::WatchAll => planner::release::run_watching()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,

@@ -2,6 +2,7 @@
 //! or network.
 
 pub(crate) mod release;
+pub(crate) mod status_costs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -353,8 +353,8 @@ impl SimulatedFleet {
 }
 
 fn print_bundle(bundle: &BundleView, out: &mut String) -> std::fmt::Result {
-    let commit = bundle.commit.as_deref().unwrap_or("none");
-    let goal = if bundle.is_at_goal { "" } else { ", not at its goal" };
+    let commit = bundle.newest_commit.as_deref().unwrap_or("none");
+    let goal = if bundle.is_up_to_date { "" } else { ", not at its goal" };
     writeln!(out, "  {} of {commit}: {}, {}{goal}", bundle.bundle, bundle.sync, bundle.health)?;
     let Some(hold) = &bundle.hold else { return Ok(()) };
     writeln!(out, "    held ({}): {}", hold.kind.as_str(), hold.message)?;

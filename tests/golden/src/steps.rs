@@ -224,7 +224,7 @@ fn wave(view: &WaveView) -> String {
 }
 
 fn line(cluster: &str, view: &BundleView) -> String {
-    let commit = view.commit.as_deref().map_or_else(|| "nothing".into(), |commit| format!("of {commit}"));
+    let commit = view.newest_commit.as_deref().map_or_else(|| "nothing".into(), |commit| format!("of {commit}"));
     let state = if view.is_settled() { String::new() } else { format!(", {}, {}", view.sync, view.health) };
     let hold = view.hold.as_ref().map(|hold| format!(", held ({}): {}", hold.kind.as_str(), hold.message));
     format!("in {cluster} {} {commit}{state}{}", view.bundle, hold.unwrap_or_default())

@@ -6,7 +6,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use hub_server::identity::Context;
 use prost::Message as _;
 use proto_wire::status::status_service_client::StatusServiceClient;
-use proto_wire::status::{BundleDeployment, Cluster, ResourceKind, Rollout, WatchRequest, WatchResponse};
+use proto_wire::status::{
+    BundleDeployment, Cluster, ResourceKind, Rollout, Source, Stage, WatchRequest, WatchResponse,
+};
 use tokio::time::timeout;
 use tonic::Streaming;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -34,6 +36,8 @@ pub struct Resources {
     /// By cluster and bundle.
     pub deployments: BTreeMap<(String, String), BundleDeployment>,
     pub rollouts: BTreeMap<String, Rollout>,
+    pub sources: BTreeMap<String, Source>,
+    pub stages: BTreeMap<String, Stage>,
 }
 
 impl Resources {
@@ -50,6 +54,8 @@ impl Resources {
         self.clusters.extend(message.clusters.iter().map(|item| (item.name.clone(), item.clone())));
         self.deployments.extend(message.deployments.iter().map(|item| (key(item), item.clone())));
         self.rollouts.extend(message.rollouts.iter().map(|item| (item.bundle.clone(), item.clone())));
+        self.sources.extend(message.sources.iter().map(|item| (item.name.clone(), item.clone())));
+        self.stages.extend(message.stages.iter().map(|item| (item.bundle.clone(), item.clone())));
         for name in &message.removed {
             match name.kind() {
                 ResourceKind::Cluster => drop(self.clusters.remove(&name.cluster)),
@@ -57,6 +63,8 @@ impl Resources {
                     self.deployments.remove(&(name.cluster.clone(), name.bundle.clone()));
                 }
                 ResourceKind::Rollout => drop(self.rollouts.remove(&name.bundle)),
+                ResourceKind::Source => drop(self.sources.remove(&name.source)),
+                ResourceKind::Stage => drop(self.stages.remove(&name.bundle)),
                 ResourceKind::Unspecified => bail!("a removal has no kind: {name:?}"),
             }
         }

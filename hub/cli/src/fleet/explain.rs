@@ -7,13 +7,15 @@ use anyhow::{Context, Result};
 use proto_model::ProblemReason;
 use proto_wire::millis;
 use proto_wire::status::{
-    Backend, ClusterDetails, Defect, DeploymentDetails, GetClusterRequest, Problem, SyncState, VariableOrigin,
+    Backend, ClusterDetails, Connection, Defect, DeploymentDetails, GetClusterRequest, HoldKind, Problem, Severity,
+    SyncState, VariableOrigin,
 };
 
 use super::{qualify_bundle, short_or_none, shown_commit, tone};
 use crate::client::Client;
-use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, ranking, time};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
+use crate::output::wrap::wrap;
+use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, time};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -60,12 +62,16 @@ pub fn text(
     if cluster.backend() == Backend::Ansible {
         text.push_str(", Ansible hosts");
     }
-    text.push_str(if cluster.connected { ", connected" } else { ", not connected" });
+    text.push_str(match cluster.connection() {
+        _ if cluster.connected => ", connected",
+        Connection::Unknown => ", expected to reconnect",
+        _ => ", not connected",
+    });
     if !cluster.connected && cluster.last_seen_time.is_some() {
         let _ = write!(text, ", last seen {} ago", time::age(millis(cluster.last_seen_time), display.now_unix_millis));
     }
     text.push('\n');
-    if ranking::is_delivered(cluster) == Some(false) {
+    if super::is_delivered(cluster) == Some(false) {
         text.push_str("  the spoke has not received the latest change yet\n");
     }
     if let Some(hold) = &cluster.hold {
@@ -75,7 +81,7 @@ pub fn text(
         text.push_str("  no bundle is assigned to this cluster; list bundles with `drover get bundles`\n");
     }
     let mut bundles: Vec<&DeploymentDetails> = cluster.deployments.iter().collect();
-    bundles.sort_by_key(|bundle| ranking::bundle_rank(bundle, cluster.connected));
+    bundles.sort_by_key(|bundle| bundle.severity());
     for bundle in bundles {
         text.push('\n');
         write_state(&mut text, bundle, display);
@@ -90,19 +96,21 @@ pub fn text(
                 proto_model::printable::line(note)
             );
         }
-        if let Some(line) = super::status::kept_objects(bundle) {
-            push_line(&mut text, &format!("  {line}"));
+        if !bundle.kept_objects.is_empty() {
+            let approve = format!("review and delete with `drover rollout approve {} --deletions`", bundle.bundle);
+            push_line(&mut text, &format!("  no longer declared: {}; {approve}", some_names(&bundle.kept_objects, 1)));
         }
         for note in notes.iter().filter(|note| note.bundle == bundle.bundle) {
             let message = format!("{}: {}", Tone::Faint.paint("note", display.has_colour), note.message);
             let _ = writeln!(text, "  {}", defect_line(&note.file, non_zero(note.line), &message));
         }
     }
+    let mut text = wrap(&text, display.width);
     if let Some(variables) = variables {
         text.push('\n');
         text.push_str(&variables_table(variables).text(display));
         let has_variables = |bundle: &&DeploymentDetails| variables.iter().any(|one| one.bundle == bundle.bundle);
-        for behind in cluster.deployments.iter().filter(has_variables).filter(|one| one.variant != one.goal_variant) {
+        for behind in cluster.deployments.iter().filter(has_variables).filter(|one| !one.up_to_date) {
             let note = "is not up to date, so its Helm values and generators may not have these values";
             push_line(&mut text, &format!("{} {note}", behind.bundle));
         }
@@ -132,8 +140,13 @@ fn write_state(text: &mut String, bundle: &DeploymentDetails, display: DisplayOp
     text.push('\n');
     if let Some(failing) = &bundle.failing {
         push_line(text, &format!("  {}", failing.message));
+    } else if let Some(headline) = bundle.headline().filter(|_| bundle.severity() == Severity::Degraded)
+        && !hold_message(bundle).starts_with(&headline.cause)
+        && bundle.problems.first().is_some_and(|first| bundle.hold.is_some() || problem_line(first) != headline.cause)
+    {
+        push_line(text, &format!("  {}", headline.cause));
     }
-    if bundle.variant != bundle.goal_variant {
+    if !bundle.up_to_date {
         let cause = match (&*bundle.variant, &*bundle.goal_variant) {
             (_, "") => "Git no longer has this bundle for this cluster",
             ("", _) => "the bundle has not been rolled out to this cluster yet",
@@ -152,7 +165,9 @@ fn write_state(text: &mut String, bundle: &DeploymentDetails, display: DisplayOp
     }
     if let Some(hold) = &bundle.hold {
         let since = non_zero(millis(hold.start_time)).map(|since| format!(" for {}", age(since)));
-        push_line(text, &format!("  held{} ({}): {}", since.unwrap_or_default(), hold.kind().name(), hold.message));
+        // This kind also keeps a release out after a rollback, which nobody aborted.
+        let kind = if hold.kind() == HoldKind::Aborted { "withdrawn".into() } else { hold.kind().name() };
+        push_line(text, &format!("  held{} ({kind}): {}", since.unwrap_or_default(), hold.message));
         for object in &hold.objects {
             push_line(text, &format!("    would delete: {object}"));
         }

@@ -73,8 +73,12 @@ async fn note_missing_values(client: &mut Client, filter: &Filter, name: &str) -
 }
 
 async fn list(client: &mut Client, filter: &Filter, output: Output) -> Result<()> {
-    let request =
-        |page_token| ListBundleDeploymentsRequest { filter: Some(filter.clone()), page_size: i32::MAX, page_token };
+    let request = |page_token| ListBundleDeploymentsRequest {
+        filter: Some(filter.clone()),
+        page_size: i32::MAX,
+        page_token,
+        ..Default::default()
+    };
     let pages = client.status_pages(async |mut hub, token| hub.list_bundle_deployments(request(token)).await).await?;
     let mut found: Vec<BundleDeployment> = pages.into_iter().flat_map(|page| page.deployments).collect();
     ensure!(found.iter().all(|deployment| !deployment.fields.is_empty()), OLD_HUB);

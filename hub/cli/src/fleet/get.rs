@@ -9,18 +9,19 @@ use hub_desired::source::selector::Selector;
 use proto_model::profile;
 use proto_wire::millis;
 use proto_wire::status::{
-    Backend, BundleDetails, ClusterDetails, DeploymentDetails, FleetStatus, GetAuditLogRequest, GetFleetStatusRequest,
-    Health, ListBundleDetailsRequest, SourceDetails, SyncState,
+    Backend, BundleDetails, ClusterDetails, Connection, DeploymentDetails, FleetStatus, GetAuditLogRequest,
+    GetFleetStatusRequest, Health, ListBundleDetailsRequest, SourceDetails, SyncState,
 };
 
 use super::selection::Selection;
 use super::{events, fields, images, objects, records, short, stages, tone, versions};
 use crate::client::Client;
 use crate::fleet::shown_commit;
+use crate::output::assessment::ClusterAssessment;
 use crate::output::list::ListOutput;
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{self, Format, Output, document, ranking, record};
+use crate::output::{self, Format, Output, document, record};
 
 #[derive(Subcommand)]
 pub enum Resource {
@@ -234,7 +235,7 @@ const FACT_COLUMNS: [(&str, &str); 4] = [
 #[must_use]
 pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> Table {
     let mut clusters: Vec<&ClusterDetails> = clusters.iter().collect();
-    clusters.sort_by_key(|cluster| ranking::cluster_rank(cluster));
+    clusters.sort_by_key(|cluster| cluster.severity());
     let mut heading = vec!["CLUSTER", "CONNECTED", "HEALTH", "SEEN"];
     let has_hosts = clusters.iter().any(|cluster| cluster.backend() == Backend::Ansible);
     heading.extend(has_hosts.then_some("BACKEND"));
@@ -244,18 +245,23 @@ pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> T
     let has_facts = display.is_wide && clusters.iter().any(|cluster| !cluster.facts.is_empty());
     let facts = if has_facts { &FACT_COLUMNS[..] } else { &[] };
     heading.extend(facts.iter().map(|(name, _)| *name));
-    heading.extend(["LABELS", "REASON"]);
+    heading.push("LABELS");
+    heading.extend(ClusterAssessment::COLUMNS);
     let mut table = Table::new(&heading);
     for cluster in clusters {
-        let health = ranking::cluster_health(cluster);
+        let health = cluster.health().name();
         let health = Cell::new(health, tone(health));
-        let (connected, tone) = if cluster.connected { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
+        let (connected, tone) = match cluster.connection() {
+            _ if cluster.connected => ("yes", Tone::Good),
+            Connection::Unknown => ("unknown", Tone::Busy),
+            _ => ("no", Tone::Bad),
+        };
         let seen = Cell::age(millis(cluster.last_seen_time), display);
         let mut row = vec![Cell::from(&cluster.name), Cell::new(connected, tone), health, seen];
         row.extend(has_hosts.then(|| Cell::from(cluster.backend().name())));
         if display.is_wide {
             row.push(Cell::or_dash(
-                ranking::is_delivered(cluster).map(|is_delivered| if is_delivered { "yes" } else { "no" }),
+                super::is_delivered(cluster).map(|is_delivered| if is_delivered { "yes" } else { "no" }),
             ));
             row.push(Cell::from(format!("{} B", cluster.sent_delta_bytes)));
             row.push(Cell::or_dash(Some(&cluster.spoke_version)));
@@ -264,7 +270,7 @@ pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> T
         row.extend(facts.iter().map(|(_, key)| Cell::or_dash(cluster.facts.get(*key).map(String::as_str))));
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         row.push(Cell::or_dash(Some(&labels.join(","))));
-        row.push(Cell::from(ranking::cluster_reason(cluster)));
+        row.extend(ClusterAssessment::cells(cluster));
         table.push(row);
     }
     table

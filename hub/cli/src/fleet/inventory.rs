@@ -9,7 +9,7 @@ use proto_wire::status::{ClusterDetails, GetFleetStatusRequest};
 use serde_json::{Map, Value as Json, json};
 
 use crate::client::Client;
-use crate::output::{self, ranking};
+use crate::output::{self};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -69,7 +69,7 @@ pub fn inventory(clusters: &[ClusterDetails], address_label: &str) -> Json {
         let states = [
             format!("backend_{}", cluster.backend().name()),
             format!("spoke_{}", if cluster.connected { "connected" } else { "offline" }),
-            format!("health_{}", ranking::cluster_health(cluster).to_lowercase()),
+            format!("health_{}", cluster.health().name().to_lowercase()),
         ];
         let labels = cluster.labels.iter().map(|(key, value)| label_group(key, value));
         for group in states.into_iter().chain(labels) {
@@ -117,8 +117,8 @@ fn host_vars(cluster: &ClusterDetails, address_label: &str) -> Json {
     let mut vars = json!({
         "drover_backend": cluster.backend().name(),
         "drover_connected": cluster.connected,
-        "drover_health": ranking::cluster_health(cluster),
-        "drover_reason": untrusted(&ranking::cluster_reason(cluster)),
+        "drover_health": cluster.health().name(),
+        "drover_reason": untrusted(cluster.reason()),
         "drover_spoke_version": untrusted(&cluster.spoke_version),
         "drover_labels": labels,
         "drover_bundles": bundles.collect::<Map<String, Json>>(),

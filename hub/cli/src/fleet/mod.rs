@@ -19,6 +19,8 @@ pub mod summary;
 pub mod suspend;
 pub mod versions;
 
+use proto_wire::status::{ClusterDetails, DeploymentDetails, Health, SyncState};
+
 pub use crate::names::qualify_bundle;
 use crate::output::table::Tone;
 
@@ -47,4 +49,14 @@ pub fn short_or_none(id: &str) -> &str {
 /// The commit that tables show: the last one that changed the content, or else the newest that has it.
 pub(crate) fn shown_commit<'a>(change_commit: &'a str, commit: &'a str) -> &'a str {
     if change_commit.is_empty() { commit } else { change_commit }
+}
+
+/// `--unhealthy` selects the others.
+pub(crate) fn is_healthy(bundle: &DeploymentDetails) -> bool {
+    bundle.sync() == SyncState::Applied && bundle.health() == Health::Healthy
+}
+
+/// Whether the spoke has stored its latest assignments; `None` if it has not connected since the hub started.
+fn is_delivered(cluster: &ClusterDetails) -> Option<bool> {
+    (cluster.connected || cluster.acked_generation > 0).then_some(cluster.acked_generation >= cluster.generation)
 }

@@ -3,7 +3,7 @@
 use hub_desired::source::selector::{Selector, with_facts};
 use proto_wire::status::{ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest};
 
-use crate::output::ranking::is_healthy;
+use super::is_healthy;
 
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct Selection {

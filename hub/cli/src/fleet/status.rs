@@ -8,7 +8,7 @@ use anyhow::Result;
 use hub_desired::source::catalog::DefectReason;
 use proto_model::time::utc;
 use proto_wire::millis;
-use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, SourceDetails};
+use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, Severity, SourceDetails};
 
 use super::selection::Selection;
 use super::summary::{self, GroupBy};
@@ -17,9 +17,9 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::shown_commit;
 use crate::names::{self, Kind};
-use crate::output::ranking::{self, Rank};
+use crate::output::assessment::DeploymentAssessment;
 use crate::output::screen::Screen;
-use crate::output::table::{Cell, DisplayOptions, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table};
 use crate::output::{self, Format, Output, describe_defect, document};
 
 #[derive(clap::Args)]
@@ -162,20 +162,16 @@ pub fn tables(status: &FleetStatus, display: DisplayOptions) -> String {
         );
         return text;
     }
-    let table = table(status, display).text(display);
-    let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
-    let failing = deployments.filter_map(|deployment| deployment.failing.clone()).map(Into::into);
-    text + &table + &output::failing::cut_from(&table, failing)
+    text + &table(status, display).text(display)
 }
 
 fn table(status: &FleetStatus, display: DisplayOptions) -> Table {
-    let mut rows: Vec<(Rank, &ClusterDetails, Option<&DeploymentDetails>)> = Vec::new();
+    let mut rows: Vec<(Severity, &ClusterDetails, Option<&DeploymentDetails>)> = Vec::new();
     for cluster in &status.clusters {
         if cluster.deployments.is_empty() {
-            rows.push((ranking::cluster_rank(cluster), cluster, None));
+            rows.push((cluster.severity(), cluster, None));
         }
-        let ranked = |bundle| (ranking::bundle_rank(bundle, cluster.connected), cluster, Some(bundle));
-        rows.extend(cluster.deployments.iter().map(ranked));
+        rows.extend(cluster.deployments.iter().map(|bundle| (bundle.severity(), cluster, Some(bundle))));
     }
     // The sort is stable, so rows of equal rank stay sorted by name.
     rows.sort_by_key(|(rank, ..)| *rank);
@@ -183,18 +179,18 @@ fn table(status: &FleetStatus, display: DisplayOptions) -> Table {
     if display.is_wide {
         heading.extend(["UP-TO-DATE", "OBJECTS"]);
     }
-    heading.push("REASON");
+    heading.extend(DeploymentAssessment::COLUMNS);
     let mut table = Table::new(&heading);
-    for (rank, cluster, bundle) in rows {
+    for (_, cluster, bundle) in rows {
         table.push(match bundle {
-            Some(bundle) => bundle_row(rank, cluster, bundle, display),
+            Some(bundle) => bundle_row(cluster, bundle, display),
             None => empty_cluster_row(cluster, display),
         });
     }
     table
 }
 
-fn bundle_row(rank: Rank, cluster: &ClusterDetails, bundle: &DeploymentDetails, display: DisplayOptions) -> Vec<Cell> {
+fn bundle_row(cluster: &ClusterDetails, bundle: &DeploymentDetails, display: DisplayOptions) -> Vec<Cell> {
     let mut row = vec![
         Cell::from(&cluster.name),
         Cell::from(&bundle.bundle),
@@ -207,20 +203,8 @@ fn bundle_row(rank: Rank, cluster: &ClusterDetails, bundle: &DeploymentDetails, 
         row.push(Cell::from(if bundle.up_to_date { "yes" } else { "no" }));
         row.push(Cell::from(bundle.objects.to_string()));
     }
-    let reason_tone = if matches!(rank, Rank::Failing | Rank::Held) { Tone::Bad } else { Tone::Plain };
-    let reason = Some(ranking::main_reason(bundle)).filter(|reason| !reason.is_empty());
-    row.push(Cell::new(reason.or_else(|| kept_objects(bundle)).unwrap_or_default(), reason_tone));
+    row.extend(DeploymentAssessment::cells(bundle.assessment.as_ref()));
     row
-}
-
-/// Names what a rollback or a restore has left, with the next step.
-pub(super) fn kept_objects(bundle: &DeploymentDetails) -> Option<String> {
-    let (first, others) = bundle.kept_objects.split_first()?;
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    Some(format!(
-        "no longer declared: {first}{more}; review and delete with `drover rollout approve {} --deletions`",
-        bundle.bundle
-    ))
 }
 
 fn empty_cluster_row(cluster: &ClusterDetails, display: DisplayOptions) -> Vec<Cell> {
@@ -231,7 +215,8 @@ fn empty_cluster_row(cluster: &ClusterDetails, display: DisplayOptions) -> Vec<C
     if display.is_wide {
         row.extend(dashes(2));
     }
-    row.push(Cell::from(cluster.hold.as_ref().map_or("no bundle targets this cluster", |hold| &hold.message)));
+    row.extend(dashes(DeploymentAssessment::COLUMNS.len() - 1));
+    row.push(Cell::from(cluster.headline().map_or("no bundle targets this cluster", |headline| &headline.text)));
     row
 }
 

@@ -10,8 +10,8 @@ use hub_desired::source::selector::check_label;
 use proto_model::limits;
 use proto_wire::status::get_summary_request::GroupBy as WireGroupBy;
 use proto_wire::status::{
-    BundleDeployment, Filter, GetSummaryRequest, GetSummaryResponse, Health, ListBundleDeploymentsRequest,
-    ListRolloutsRequest, SourceDetails, SyncState,
+    BundleDeployment, Filter, GetSummaryRequest, GetSummaryResponse, ListBundleDeploymentsRequest, ListRolloutsRequest,
+    Severity, SourceDetails,
 };
 
 use super::status::source_warnings;
@@ -76,7 +76,7 @@ pub(super) async fn show_overview(client: &mut Client, filter: &Filter, output: 
     let request = ListBundleDeploymentsRequest {
         filter: Some(filter.clone()),
         page_size: WORST_DEPLOYMENTS_SHOWN,
-        page_token: String::new(),
+        ..Default::default()
     };
     let worst = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await?;
     let summary = Summary::new(pages, &sources);
@@ -145,7 +145,8 @@ pub fn overview(
     display: DisplayOptions,
 ) -> String {
     let mut text = text(summary, sources, None, display);
-    let worst: Vec<&BundleDeployment> = worst.iter().filter(|deployment| needs_attention(deployment)).collect();
+    let worst: Vec<&BundleDeployment> =
+        worst.iter().filter(|deployment| deployment.severity() != Severity::Settled).collect();
     let total = summary.total.deployments;
     if worst.is_empty() {
         return text + &format!("\nAdd --all to list the {total} deployments, or --group-by LABEL to count them.\n");
@@ -159,7 +160,7 @@ pub fn overview(
             Cell::new(sync, tone(sync)),
             Cell::new(health, tone(health)),
             Cell::age(deployment.change_time.as_ref().map_or(0, proto_wire::unix_millis), display),
-            Cell::from(reason(deployment)),
+            Cell::message(deployment.reason(), Tone::Plain),
         ]);
     }
     text += &format!("\n{}", table.text(display));
@@ -170,28 +171,16 @@ pub fn overview(
     )
 }
 
-fn needs_attention(deployment: &BundleDeployment) -> bool {
-    let is_healthy = deployment.sync() == SyncState::Applied && deployment.health() == Health::Healthy;
-    !(is_healthy && deployment.up_to_date && reason(deployment).is_empty())
-}
-
-/// A failure's own problem comes before the hold, which is often only the rollout that the failure stopped.
-fn reason(deployment: &BundleDeployment) -> &str {
-    let is_failing = deployment.sync() == SyncState::Failed || deployment.health() == Health::Degraded;
-    let has_problem = !deployment.problem.is_empty();
-    match &deployment.hold {
-        Some(hold) if !(is_failing && has_problem) => &hold.message,
-        _ if has_problem => &deployment.problem,
-        _ if deployment.suspended => "suspended",
-        _ if deployment.drifted => "drifted: an object was changed outside Drover",
-        _ => "",
-    }
-}
-
 fn totals(total: &Counts) -> String {
     let connections = BTreeMap::from([
         ("connected", total.connected_clusters),
         ("offline", total.offline_clusters),
+        (
+            "expected to reconnect",
+            total
+                .clusters
+                .saturating_sub(total.connected_clusters + total.offline_clusters + total.not_joined_clusters),
+        ),
         ("not joined", total.not_joined_clusters),
     ]);
     let Counts { clusters, unhealthy_clusters, deployments, up_to_date, drifted, .. } = total;
@@ -215,7 +204,7 @@ fn totals(total: &Counts) -> String {
 fn hold_phrase(kind: &str) -> &str {
     match kind {
         "failed" => "behind a failed wave",
-        "aborted" => "behind an aborted rollout",
+        "aborted" => "behind a withdrawn release",
         "paused" => "behind a paused rollout",
         "wave" => "in a later wave",
         "slot" => "at the concurrency limit",

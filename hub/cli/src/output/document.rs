@@ -7,11 +7,12 @@ use proto_wire::{millis, status as wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::assessment::{ClusterAssessment, DeploymentAssessment};
 use super::detail::{Suspension, Variable};
 use super::failing::Failing;
 use super::record::Recovery;
 use super::time::rfc3339;
-use super::{non_empty, non_zero, ranking};
+use super::{non_empty, non_zero};
 
 /// Output of `drover status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -76,6 +77,9 @@ pub struct StatusCluster {
     pub facts: std::collections::BTreeMap<String, String>,
     /// The system that the spoke manages: kubernetes or ansible.
     pub backend: String,
+    /// The hub's judgement.
+    #[serde(flatten)]
+    pub assessment: ClusterAssessment,
 }
 
 /// Status of a bundle in one cluster.
@@ -108,6 +112,9 @@ pub struct StatusBundle {
     /// Present while the release is failing in this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
+    /// The hub's judgement.
+    #[serde(flatten)]
+    pub assessment: DeploymentAssessment,
 }
 
 /// The reason why a bundle is blocked from reaching its goal in a cluster.
@@ -186,6 +193,9 @@ pub struct Cluster {
     pub reason: Option<String>,
     /// The system that the spoke manages: kubernetes or ansible.
     pub backend: String,
+    /// The hub's judgement.
+    #[serde(flatten)]
+    pub assessment: ClusterAssessment,
 }
 
 /// Output of `drover get bundles`.
@@ -415,7 +425,8 @@ impl From<&wire::ClusterDetails> for StatusCluster {
             generation: cluster.generation,
             bundles: cluster.deployments.iter().map(StatusBundle::from).collect(),
             backend: cluster.backend().name().to_owned(),
-            hold: non_empty(ranking::cluster_hold(cluster)),
+            assessment: ClusterAssessment::new(cluster),
+            hold: non_empty(cluster.hold_message()),
             labels: cluster.labels.clone(),
             facts: cluster.facts.clone(),
         }
@@ -437,6 +448,7 @@ impl From<&wire::DeploymentDetails> for StatusBundle {
             hold: bundle.hold.as_ref().map(Hold::from),
             objects: bundle.objects.into(),
             since: rfc3339(millis(bundle.change_time)),
+            assessment: DeploymentAssessment::new(bundle),
             failing: bundle.failing.clone().map(Into::into),
         }
     }
@@ -476,11 +488,12 @@ impl From<&wire::ClusterDetails> for Cluster {
             acked_generation: cluster.acked_generation,
             incarnation: cluster.incarnation,
             sent_delta_bytes: cluster.sent_delta_bytes,
-            hold: non_empty(ranking::cluster_hold(cluster)),
+            hold: non_empty(cluster.hold_message()),
             leaving: cluster.leaving,
-            health: ranking::cluster_health(cluster).to_owned(),
-            reason: non_empty(&ranking::cluster_reason(cluster)),
+            health: cluster.health().name().to_owned(),
+            reason: non_empty(cluster.reason()),
             backend: cluster.backend().name().to_owned(),
+            assessment: ClusterAssessment::new(cluster),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The clusters in which a release is failing, as several commands show them.
 
-use proto_model::printable;
 use proto_wire::status;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -32,41 +31,10 @@ impl Failing {
     }
 }
 
-/// A narrow terminal cuts the countdown off a table's row. This paragraph repeats it for each bundle; it is empty if
-/// nothing was cut.
-pub(crate) fn cut_from(table: &str, all: impl Iterator<Item = Failing>) -> String {
-    let mut all = Vec::from_iter(all);
-    all.sort_by_cached_key(|failing| (failing.bundle.clone(), failing.remaining_secs.unwrap_or(u64::MAX)));
-    all.dedup_by(|next, first| next.bundle == first.bundle);
-    all.retain(|failing| failing.remaining_secs.is_some() && !table.contains(&*printable::line(&failing.message)));
-    let mut text = String::from(if all.is_empty() { "" } else { "\n" });
-    for failing in all {
-        super::push_line(&mut text, &format!("{}: {}", failing.bundle, failing.message));
-    }
-    text
-}
-
 impl From<status::Failing> for Failing {
     fn from(failing: status::Failing) -> Self {
         let status::Failing { bundle, cluster, clusters, cause, action, remaining_millis, message } = failing;
         let remaining_secs = remaining_millis.map(|millis| millis.div_ceil(1_000));
         Self { bundle, cluster, clusters, cause, action, remaining_secs, message }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_countdown_that_was_cut_is_repeated() {
-        let failing = |secs| Failing {
-            bundle: "db".into(),
-            message: format!("in {secs}s"),
-            remaining_secs: Some(secs),
-            ..Failing::default()
-        };
-        assert_eq!(cut_from("in…", [9, 5].into_iter().map(failing)), "\ndb: in 5s\n");
-        assert_eq!(cut_from("in 9s, in 5s", [9, 5].into_iter().map(failing)), "");
     }
 }

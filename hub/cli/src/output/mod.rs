@@ -4,6 +4,7 @@
 //! it includes text from clusters and repositories. JSON and YAML keep the original values.
 
 pub mod access;
+pub mod assessment;
 pub mod comparison;
 pub mod detail;
 pub mod document;
@@ -19,7 +20,6 @@ pub mod live_plan;
 pub mod objects;
 pub mod plan;
 pub mod preview;
-pub mod ranking;
 pub mod record;
 pub mod rollout;
 pub mod scaffold;
@@ -29,6 +29,7 @@ pub mod summary;
 pub mod table;
 pub mod time;
 pub mod versions;
+pub mod wrap;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;

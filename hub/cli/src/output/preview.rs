@@ -31,7 +31,7 @@ pub struct Preview {
     pub commits_undone: bool,
     /// Whether commits may be missing.
     pub commits_incomplete: bool,
-    /// Up to 10 groups of clusters with the same changes.
+    /// Up to 100 groups of clusters with the same changes.
     pub changes: Vec<ChangeSet>,
     /// Number of clusters whose changes are not listed.
     pub clusters_more: u32,
@@ -69,6 +69,8 @@ pub struct ChangeSet {
     pub clusters: u32,
     /// The names of up to 3 of them.
     pub example_clusters: Vec<String>,
+    /// The names of all of them.
+    pub cluster_names: Vec<String>,
     /// The cluster whose variables the objects show, if those of the others differ; otherwise null.
     pub values_from_cluster: Option<String>,
     /// Up to 100 objects.
@@ -118,6 +120,8 @@ pub struct VariableChange {
     pub clusters: u32,
     /// The names of up to 3 of them.
     pub example_clusters: Vec<String>,
+    /// The names of all of them.
+    pub cluster_names: Vec<String>,
 }
 
 /// A cluster that would not be updated now.
@@ -138,7 +142,8 @@ impl Preview {
         let variables = response.variables.into_iter().map(|variable| VariableChange {
             change: variable.change.unwrap_or_default().into(),
             clusters: variable.clusters,
-            example_clusters: variable.example_clusters,
+            example_clusters: examples(&variable.example_clusters),
+            cluster_names: variable.example_clusters,
         });
         let unreached = |wire::UnreachedCluster { cluster, reason, message }| Unreached { cluster, reason, message };
         Self {
@@ -173,7 +178,8 @@ impl From<wire::ChangeSet> for ChangeSet {
     fn from(set: wire::ChangeSet) -> Self {
         Self {
             clusters: set.clusters,
-            example_clusters: set.example_clusters,
+            example_clusters: examples(&set.example_clusters),
+            cluster_names: set.example_clusters,
             values_from_cluster: non_empty(&set.values_from_cluster),
             objects: set.objects.into_iter().map(Into::into).collect(),
             objects_more: set.objects_omitted,
@@ -201,4 +207,8 @@ impl From<wire::FieldChange> for FieldChange {
     fn from(wire::FieldChange { path, before, after }: wire::FieldChange) -> Self {
         Self { path, before, after }
     }
+}
+
+fn examples(names: &[String]) -> Vec<String> {
+    names.iter().take(proto_model::limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).cloned().collect()
 }

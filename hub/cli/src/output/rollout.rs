@@ -4,6 +4,7 @@ use proto_wire::{millis, status};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::assessment::{Headline, RolloutAssessment};
 use super::failing::Failing;
 use super::non_empty;
 use super::time::rfc3339;
@@ -36,6 +37,9 @@ pub struct Rollout {
     pub status: Option<String>,
     /// The cause of `status`; null if there is none.
     pub message: Option<String>,
+    /// The hub's judgement.
+    #[serde(flatten)]
+    pub assessment: RolloutAssessment,
     /// Present while updated clusters are failing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
@@ -154,6 +158,8 @@ pub struct Wave {
     pub began: Option<String>,
     /// Who approved the wave, and why; otherwise null.
     pub approved: Option<Attribution>,
+    /// Whether the wave lacks an approval that its policy asks for, also before its turn.
+    pub needs_approval: bool,
     /// Number of signed-in people who must approve the wave; absent if its policy asks for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approvals_required: Option<u32>,
@@ -292,6 +298,8 @@ pub struct CommitStatus {
     pub state: String,
     /// The cause of a failure, or what the commit is waiting for.
     pub message: String,
+    /// The same with its parts.
+    pub headline: Option<Headline>,
     /// Number of selected deployments. A deployment is one bundle in one cluster.
     pub deployments: u32,
     /// Number of those that run the commit or a later one, and are Applied and Healthy.
@@ -351,6 +359,11 @@ impl Rollout {
         self.status.as_deref().unwrap_or(&self.state)
     }
 
+    /// The commit that tables show.
+    pub(crate) fn shown_commit(&self) -> Option<&str> {
+        self.assessment.change_commit.as_deref().or(self.commit.as_deref())
+    }
+
     /// The state for people. Programs keep seeing `running` while clusters are failing.
     pub(crate) fn shown_state(&self) -> &str {
         match self.status_or_state() {
@@ -373,6 +386,7 @@ impl From<status::GetCommitStatusResponse> for CommitStatus {
             source: non_empty(&response.source),
             state: state.into(),
             message: response.message,
+            headline: response.headline.as_ref().map(Into::into),
             deployments: response.deployments,
             deployments_ready: response.deployments_ready,
             offline: response.offline,
@@ -427,6 +441,7 @@ impl From<status::Wave> for Wave {
             held: wave.held.into(),
             began: rfc3339(millis(wave.start_time)),
             approved: wave.approved_by.map(Into::into),
+            needs_approval: wave.needs_approval,
             approvals_required: Some(wave.approvals_required).filter(|count| *count > 0),
             approvers: wave.approvers.into_iter().map(Into::into).collect(),
             troubles: issues.clone(),
@@ -445,6 +460,7 @@ impl From<status::RolloutDetails> for Rollout {
             status: STATUSES.iter().find(|(state, _)| *state == rollout.state()).map(|(_, name)| (*name).into()),
             message: non_empty(&rollout.message),
             bundle: rollout.bundle,
+            assessment: rollout.assessment.unwrap_or_default().into(),
             number: rollout.number,
             release: rollout.release,
             commit: non_empty(&rollout.commit),

@@ -1,15 +1,22 @@
 //! Lays out text tables. Colours and truncation are used only on a terminal.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use proto_model::printable;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+use super::wrap::wrap;
 
 const GAP: &str = "  ";
 /// Marks truncated text.
 pub const ELLIPSIS: char = '…';
 /// Columns are never truncated below this many characters.
 const COLUMN_WIDTH_MIN: usize = 6;
+/// These columns are never truncated.
+const STATE_COLUMNS: [&str; 3] = ["STATE", "SYNC", "HEALTH"];
+/// Rows that are named for one message; the rest are counted.
+const ROWS_NAMED_MAX: usize = 3;
 
 /// The terminal's capabilities and the current time. Passing them in keeps formatting functions pure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,13 +98,20 @@ impl Tone {
 pub struct Cell {
     text: String,
     tone: Tone,
+    /// Whether it is repeated below the table if it is cut.
+    is_message: bool,
 }
 
 impl Cell {
     /// Replaces control characters with spaces, because the text may come from a cluster or repository.
     #[must_use]
     pub fn new(text: impl AsRef<str>, tone: Tone) -> Self {
-        Self { text: printable::line(text.as_ref()), tone }
+        Self { text: printable::line(text.as_ref()), tone, is_message: text.as_ref().contains("`drover ") }
+    }
+
+    #[must_use]
+    pub fn message(text: impl AsRef<str>, tone: Tone) -> Self {
+        Self { is_message: true, ..Self::new(text, tone) }
     }
 
     /// Shows a dash for missing or empty text.
@@ -149,7 +163,27 @@ impl Table {
 
     #[must_use]
     pub fn text(&self, display: DisplayOptions) -> String {
-        self.lines(display).into_iter().map(|line| line + "\n").collect()
+        self.lines(display).into_iter().map(|line| line + "\n").chain(self.cut_messages(display)).collect()
+    }
+
+    /// Each message that was cut, in full and once for all rows that have it.
+    fn cut_messages(&self, display: DisplayOptions) -> Vec<String> {
+        let widths = self.widths(display.width);
+        let mut found: BTreeMap<&str, (usize, Vec<&str>)> = BTreeMap::new();
+        for (number, row) in self.rows.iter().enumerate() {
+            for (cell, _) in
+                row.iter().zip(&widths).filter(|(cell, width)| cell.is_message && cell.text.width() > **width)
+            {
+                found.entry(&cell.text).or_insert((number, Vec::new())).1.extend(row.first().map(|name| &*name.text));
+            }
+        }
+        let mut found = Vec::from_iter(found);
+        found.sort_by_key(|(_, (first, _))| *first);
+        let paragraphs = found.into_iter().map(|(text, (_, mut names))| {
+            names.dedup();
+            wrap(&format!("\n{}: {text}", some_names(&names, ROWS_NAMED_MAX)), display.width)
+        });
+        paragraphs.collect()
     }
 
     /// Like [`Self::text`], without the heading.
@@ -175,7 +209,9 @@ impl Table {
         let Some(width_max) = width_max else { return widths };
         let gaps = GAP.len() * widths.len().saturating_sub(1);
         while widths.iter().sum::<usize>() + gaps > width_max {
-            match widths.iter_mut().max() {
+            let columns =
+                widths.iter_mut().zip(&self.heading).filter(|(_, name)| !STATE_COLUMNS.contains(&&*name.text));
+            match columns.map(|(width, _)| width).max() {
                 Some(widest) if *widest > COLUMN_WIDTH_MIN => *widest -= 1,
                 _ => break,
             }
@@ -218,6 +254,15 @@ pub fn truncate(text: &str, width_max: usize) -> String {
     }
     kept.push(ELLIPSIS);
     kept
+}
+
+/// Such as `a, b and 3 more`.
+pub(crate) fn some_names(names: &[impl AsRef<str>], max: usize) -> String {
+    let named = names.iter().take(max).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(max) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }
 
 #[cfg(test)]

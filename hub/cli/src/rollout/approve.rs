@@ -8,14 +8,15 @@ use anyhow::Result;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
 use proto_wire::control::{ApproveDeletions, PromoteCommit, SteerRollout};
-use proto_wire::status::{FleetStatus, GetFleetStatusRequest, HoldKind};
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest, GetRolloutChangesRequest, HoldKind};
 
-use super::{actions, promote, show};
+use super::{actions, diff, promote, show};
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
-use crate::output::rollout::Wave;
-use crate::output::{self, Output};
+use crate::output::rollout::{Rollout, Wave};
+use crate::output::table::some_names;
+use crate::output::{self, Format, Output};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -52,8 +53,16 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             Some(0) => return Err(Error::Refused("--wave: waves are numbered from 1".into()).into()),
             number => number.map(|number| number - 1),
         };
-        let request = PromoteCommit { bundle, commit, wave, ..<_>::default() };
-        return promote::send(client, request, &arguments.reason, arguments.output).await;
+        let request = PromoteCommit { bundle: bundle.clone(), commit, wave, ..<_>::default() };
+        let before = show::rollout(&mut client, &bundle).await.unwrap_or_default();
+        let response = client.execute(Command::PromoteCommit(request), &arguments.reason).await?;
+        // The waves of a candidate exist only once it has started. The command has taken effect even if this read fails.
+        if let Ok(after) = show::rollout(&mut client, &bundle).await
+            && let Some(wave) = newly_approved(&before, &after)
+        {
+            let _ = announce(&mut client, &after, wave, arguments.output).await;
+        }
+        return promote::show_result(client, &bundle, response, arguments.output).await;
     }
     if arguments.deletions { deletions(client, arguments).await } else { wave(client, arguments).await }
 }
@@ -62,7 +71,9 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let Arguments { bundle, reason, output, commit, wave: requested, .. } = arguments;
     let rollout = show::rollout(&mut client, &bundle).await?;
     let deployed = rollout.commit.as_deref().unwrap_or_default();
-    if let Some(commit) = commit.filter(|commit| commit.is_empty() || !deployed.starts_with(&**commit)) {
+    let is_deployed =
+        |commit: &str| [deployed, rollout.shown_commit().unwrap_or_default()].iter().any(|id| id.starts_with(commit));
+    if let Some(commit) = commit.filter(|commit| commit.is_empty() || !is_deployed(commit)) {
         let message = format!(
             "the rollout of {} is deploying commit {}, not {commit}; review it with `drover rollout diff`",
             rollout.bundle,
@@ -74,12 +85,12 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         Some(number) => wave.wave == number && wave.status != "done",
         None => wave.status == "awaiting_approval",
     };
-    let selected: Vec<&Wave> = rollout.waves.iter().filter(is_selected).collect();
+
     let pause = rollout.stopped_by.as_ref().filter(|_| rollout.state == "paused").map(|by| {
         let (bundle, by) = (&rollout.bundle, show::attribution(by));
         format!("the rollout of {bundle} is paused {by}; no wave starts before `drover rollout resume {bundle}`")
     });
-    let Some(first) = selected.first() else {
+    let Some(first) = rollout.waves.iter().find(is_selected) else {
         if let Some(pause) = pause.filter(|_| requested.is_none()) {
             return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave N")).into());
         }
@@ -91,21 +102,48 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         );
         return Err(Error::Refused(message).into());
     };
-    for wave in &selected {
-        let clusters = output::count(wave.clusters, "cluster");
-        output::write_stderr(&format!(
-            "{}: approving commit {} for {clusters} in wave {:?}",
-            rollout.bundle,
-            short(deployed),
-            wave.title
-        ));
-    }
+    announce(&mut client, &rollout, first, output).await?;
     if let Some(pause) = pause {
         output::write_stderr(&format!("warning: {pause}"));
     }
     let (goal, wave) = (rollout.goal.into(), first.wave - 1);
     let request = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };
     actions::send(client, actions::Arguments::new(bundle, reason, output), request).await
+}
+
+fn newly_approved<'a>(before: &Rollout, after: &'a Rollout) -> Option<&'a Wave> {
+    let was_approved = |wave: &Wave| {
+        before.goal == after.goal && before.waves.iter().any(|old| old.wave == wave.wave && old.approved.is_some())
+    };
+    after.waves.iter().find(|wave| wave.approved.is_some() && !was_approved(wave))
+}
+
+/// Names the clusters that the approval of a wave releases, and the hub's warnings.
+async fn announce(client: &mut Client, rollout: &Rollout, wave: &Wave, output: Output) -> Result<(), Error> {
+    let bundle = &rollout.bundle;
+    let request =
+        GetRolloutChangesRequest { bundle: bundle.clone(), approve_wave: Some(wave.wave - 1), ..<_>::default() };
+    let found = client.status_call(async |mut hub| hub.get_rollout_changes(request.clone()).await).await?;
+    let commit = short(rollout.shown_commit().unwrap_or_default());
+    let names_max = if output.format == Format::Wide { usize::MAX } else { diff::CLUSTERS_NAMED_MAX };
+    let mut text = String::new();
+    for released in &found.released_waves {
+        let clusters = output::count(released.clusters.len() as u64, "cluster");
+        let names = some_names(&released.clusters, names_max);
+        output::push_line(
+            &mut text,
+            &format!("{bundle}: approving commit {commit} for {clusters} in {}: {names}", released.label),
+        );
+    }
+    if text.is_empty() {
+        output::push_line(
+            &mut text,
+            &format!("{bundle}: approving commit {commit}, which changes no cluster before the next approval"),
+        );
+    }
+    found.notes.iter().for_each(|note| output::push_line(&mut text, &format!("{bundle}: {note}")));
+    output::write_stderr(text.trim_end());
+    Ok(())
 }
 
 /// Lists the blocked deletions and approves them, after confirmation on a terminal.

@@ -30,10 +30,11 @@ pub struct Arguments {
 
 pub async fn run(client: Client, Arguments { bundle, queued, commit, output }: Arguments) -> Result<ExitCode> {
     let (bundle, candidate_commit) = (qualify_bundle(&bundle), commit.unwrap_or_default());
-    show(client, GetRolloutChangesRequest { bundle, rollback_to: None, queued, candidate_commit }, output).await
+    show(client, GetRolloutChangesRequest { bundle, queued, candidate_commit, ..<_>::default() }, output).await
 }
 
 pub(super) async fn show(mut client: Client, request: GetRolloutChangesRequest, output: Output) -> Result<ExitCode> {
+    let request = GetRolloutChangesRequest { all_clusters: true, ..request };
     let response = client.status_call(async |mut hub| hub.get_rollout_changes(request.clone()).await).await?;
     if response.commit_range.is_none() {
         let message = "the hub replica is too old to list commits and restarts; upgrade it, or use `drover plan`";
@@ -53,7 +54,7 @@ pub(super) async fn show(mut client: Client, request: GetRolloutChangesRequest, 
 
 #[must_use]
 pub fn text(preview: &Preview, display: DisplayOptions) -> String {
-    let mut out = Lines { text: String::new(), has_colour: display.has_colour };
+    let mut out = Lines { text: String::new(), display };
     let action = if preview.is_rollback { "rollback to" } else { "rollout of" };
     let target = match &preview.commit {
         Some(commit) => format!("commit {}", short(commit)),
@@ -71,7 +72,7 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
         out.heading("Variables:");
     }
     for variable in &preview.variables {
-        out.line(2, Tone::Plain, &format!("in {}", clusters(variable.clusters, &variable.example_clusters)));
+        out.line(2, Tone::Plain, &format!("in {}", clusters(variable.clusters, &variable.cluster_names, display)));
         out.field(&variable.change);
     }
     out.more(2, preview.variables_more, "more change");
@@ -81,7 +82,7 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
     sets.into_iter().for_each(|set| out.change_set(set));
     if preview.clusters_more > 0 {
         let more = count(preview.clusters_more.into(), "more cluster");
-        out.heading(&format!("{more} with other changes; see them with `drover plan`."));
+        out.heading(&format!("{more} whose changes are not listed; see them with `drover plan`."));
     }
     if preview.is_rollback
         && preview.changes.iter().flat_map(|set| &set.objects).any(|object| object.change == "removed")
@@ -98,7 +99,11 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
     out.text
 }
 
-fn clusters(total: u32, examples: &[String]) -> String {
+/// Without `-o wide`, further clusters are only counted.
+pub(super) const CLUSTERS_NAMED_MAX: usize = 50;
+
+fn clusters(total: u32, names: &[String], display: DisplayOptions) -> String {
+    let examples = names.get(..CLUSTERS_NAMED_MAX).filter(|_| !display.is_wide).unwrap_or(names);
     let named = format!("{}: {}", count(total.into(), "cluster"), examples.join(", "));
     match u64::from(total).saturating_sub(examples.len() as u64) {
         0 => named,
@@ -109,12 +114,12 @@ fn clusters(total: u32, examples: &[String]) -> String {
 /// Every line is sanitized, because most have text from Git.
 struct Lines {
     text: String,
-    has_colour: bool,
+    display: DisplayOptions,
 }
 
 impl Lines {
     fn line(&mut self, indent: usize, tone: Tone, line: &str) {
-        self.text += &format!("{}{}\n", " ".repeat(indent), tone.paint(line, self.has_colour));
+        self.text += &format!("{}{}\n", " ".repeat(indent), tone.paint(line, self.display.has_colour));
     }
 
     fn heading(&mut self, line: &str) {
@@ -146,7 +151,7 @@ impl Lines {
     }
 
     fn change_set(&mut self, set: &ChangeSet) {
-        self.heading(&format!("In {}", clusters(set.clusters, &set.example_clusters)));
+        self.heading(&format!("In {}", clusters(set.clusters, &set.cluster_names, self.display)));
         if set.incomplete {
             self.line(2, Tone::Busy, "The hub cannot compare this content. Use `drover plan` on a checkout.");
         }

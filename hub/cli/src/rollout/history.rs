@@ -141,9 +141,7 @@ fn reason(past: &PastRollout) -> String {
         return format!("{verb} by {}{}", action.actor, reason_suffix(action.reason.as_deref()));
     }
     match (&past.stopped_by, past.failed.first()) {
-        (Some(action), _) if action.actor == HUB_OPERATOR => {
-            "blocked: this release failed or was aborted earlier".into()
-        }
+        (Some(action), _) if action.actor == HUB_OPERATOR => "blocked: this release is withdrawn".into(),
         (Some(action), _) => format!("{} by {}{}", past.state, action.actor, reason_suffix(action.reason.as_deref())),
         (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
         (None, None) if past.is_rollback => "rollback".into(),

@@ -50,7 +50,7 @@ pub enum Action {
     /// This includes every commit before it; see `drover rollout diff --commit`. The stage's own waves, approvals,
     /// windows and freezes still apply.
     Hotfix(promote::HotfixArguments),
-    /// Give failed clusters a new deadline, or restart an aborted rollout
+    /// Give failed clusters a new deadline, or deploy an aborted or rolled-back release again
     ///
     /// Sites that reverted the release because it cut them off apply it again.
     Retry(actions::RetryArguments),

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use proto_wire::control::PromoteCommit;
 use proto_wire::control::execute_request::Command;
+use proto_wire::control::{ExecuteResponse, PromoteCommit};
 use proto_wire::status::{ListStagesRequest, Stage};
 
 use super::{poll, show};
@@ -27,10 +27,12 @@ pub struct HotfixArguments {
     output: Output,
 }
 
-pub async fn hotfix(client: Client, arguments: HotfixArguments) -> Result<ExitCode> {
+pub async fn hotfix(mut client: Client, arguments: HotfixArguments) -> Result<ExitCode> {
     let HotfixArguments { bundle, commit, reason, output } = arguments;
-    let request = PromoteCommit { bundle: qualify_bundle(&bundle), commit, hotfix: true, ..<_>::default() };
-    send(client, request, &reason, output).await
+    let bundle = qualify_bundle(&bundle);
+    let request = PromoteCommit { bundle: bundle.clone(), commit, hotfix: true, ..<_>::default() };
+    let response = client.execute(Command::PromoteCommit(request), &reason).await?;
+    show_result(client, &bundle, response, output).await
 }
 
 /// `None` unless the bundle has `promotedFrom`.
@@ -45,11 +47,15 @@ pub(super) async fn later_stage(client: &mut Client, bundle: &str) -> Result<Opt
     }
 }
 
-pub(super) async fn send(mut client: Client, request: PromoteCommit, reason: &str, output: Output) -> Result<ExitCode> {
-    let bundle = request.bundle.clone();
-    let code = output.show_result(client.execute(Command::PromoteCommit(request), reason).await?)?;
+pub(super) async fn show_result(
+    mut client: Client,
+    bundle: &str,
+    response: ExecuteResponse,
+    output: Output,
+) -> Result<ExitCode> {
+    let code = output.show_result(response)?;
     // The command has taken effect, whether or not this read succeeds.
-    if let Ok(rollout) = show::rollout(&mut client, &bundle).await
+    if let Ok(rollout) = show::rollout(&mut client, bundle).await
         && matches!(rollout.status_or_state(), "awaiting_approval" | "paused" | "blocked")
         && let Some(message) = &rollout.message
     {

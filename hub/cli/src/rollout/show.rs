@@ -11,8 +11,9 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::get::BundleArguments;
 use crate::fleet::{qualify_bundle, short};
-use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, STATUSES, Wave};
-use crate::output::table::{Cell, DisplayOptions, Table, Tone};
+use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, Wave};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
+use crate::output::wrap::wrap;
 use crate::output::{self, Output};
 
 #[derive(clap::Args)]
@@ -46,14 +47,7 @@ pub async fn list(mut client: Client, arguments: BundleArguments) -> Result<Exit
     let response = client.rollouts_where(ListRolloutDetailsRequest { bundles, selector, ..Default::default() }).await?;
     let rollouts = response.rollouts.into_iter().map(Into::into).collect();
     let document = Rollouts { applied_index: response.applied_index, rollouts };
-    let mut countdowns = String::new();
-    arguments.output.show(&document, |display| {
-        let table = list_table(&document.rollouts);
-        let failing = document.rollouts.iter().filter_map(|rollout| rollout.failing.clone());
-        countdowns = output::failing::cut_from(&table.text(display), failing);
-        table
-    })?;
-    output::write(&countdowns)?;
+    arguments.output.show(&document, |_| list_table(&document.rollouts))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -76,11 +70,9 @@ fn tone(state: &str) -> Tone {
 #[must_use]
 pub fn list_table(rollouts: &[Rollout]) -> Table {
     let mut table = Table::new(&["BUNDLE", "STATE", "UPDATED", "FAILED", "COMMIT", "WAVE", "REASON"]);
-    let rank = |rollout: &&Rollout| {
-        STATUSES.iter().position(|(_, name)| *name == rollout.status_or_state()).unwrap_or(STATUSES.len())
-    };
+
     let mut sorted: Vec<&Rollout> = rollouts.iter().collect();
-    sorted.sort_by_key(|rollout| (rollout.failing.is_none(), rank(rollout)));
+    sorted.sort_by_key(|rollout| rollout.assessment.rank);
     for rollout in sorted {
         // The waves also count clusters that have recovered since.
         let failed = rollout.waves.iter().map(|wave| wave.failed).filter(|_| rollout.status_or_state() != "succeeded");
@@ -91,9 +83,9 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
             Cell::new(rollout.shown_state().replace('_', " "), tone(rollout.shown_state())),
             Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
-            Cell::or_dash(rollout.commit.as_deref().map(short)),
+            Cell::or_dash(rollout.shown_commit().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
-            Cell::from(reason(rollout)),
+            Cell::message(reason(rollout), Tone::Plain),
         ]);
     }
     table
@@ -104,8 +96,7 @@ fn reason(rollout: &Rollout) -> String {
     // Any note of a rollback may be the reason why the service is still down.
     let is_rollback = rollout.is_rollback || rollout.status_or_state() == "rolled_back";
     let notes = further_notes(rollout).take(if is_rollback { usize::MAX } else { 1 }).map(label);
-    let failing = rollout.failing.iter().map(|failing| &failing.message);
-    failing.chain(&rollout.message).cloned().chain(notes).collect::<Vec<_>>().join("; ")
+    rollout.assessment.headline.iter().map(|headline| headline.text.clone()).chain(notes).collect::<Vec<_>>().join("; ")
 }
 
 /// The notes that the hub's message does not quote. Most begin with their cluster.
@@ -134,13 +125,14 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     {
         return format!("{}  {state}  {}\n", rollout.bundle, proto_model::printable::line(message));
     }
-    let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
+    let commit = rollout.shown_commit().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
     let target = if rollout.is_rollback { "rollback to release" } else { "release" };
-    let mut text = format!(
-        "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
-        rollout.bundle, rollout.healthy, rollout.clusters
-    );
+    let subject = format!("{target} {release}{commit}");
+    let progress = format!("{} of {} clusters updated and healthy", rollout.healthy, rollout.clusters);
+    let length = [&*rollout.bundle, rollout.shown_state(), &subject, &progress].join("  ").len();
+    let gap = if display.width.is_some_and(|width| length > width) { "\n" } else { "  " };
+    let mut text = format!("{}  {state}  {subject}{gap}{progress}\n", rollout.bundle);
     let failing = rollout.failing.iter().map(|failing| sentence(&failing.message));
     for note in failing.chain(cause_note(rollout)).chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
@@ -153,6 +145,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     if rollout.unrendered_clusters > 0 && !text.contains(&progress) {
         let _ = writeln!(text, "Rendering: {progress}.");
     }
+    let mut text = wrap(&text, display.width);
     // After a rollback, the waves are those of a next attempt that the hub has blocked.
     if rollout.status_or_state() == "rolled_back" && !rollout.is_rollback && rollout.state == "aborted" {
         let _ = writeln!(text, "`drover history {} -o wide` shows the waves of the failed rollout.", rollout.bundle);
@@ -160,12 +153,9 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     }
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "UPDATED", "UPDATING", "FAILED", "OFFLINE", ""]);
-    rollout.waves.iter().for_each(|wave| table.push(row(wave)));
+    rollout.waves.iter().for_each(|wave| table.push(row(wave, display)));
     text.push_str(&table.text(display));
-    let mut issues = Table::new(&["CLUSTER", "STATE", "REASON"]);
-    for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
-        issues.push(vec![Cell::from(&issue.cluster), issue_state(issue), Cell::from(&issue.message)]);
-    }
+    let issues = issues_table(rollout);
     if rollout.waves.iter().any(|wave| !wave.issues.is_empty()) {
         let _ = write!(text, "\n{}", issues.text(display));
         let more: u64 = rollout.waves.iter().map(|wave| wave.issues_more).sum();
@@ -176,7 +166,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     if !rollout.not_rolled_back.is_empty() {
         let mut table = Table::new(&["NOT ROLLED BACK", "REASON"]);
         for one in &rollout.not_rolled_back {
-            table.push(vec![Cell::from(&one.cluster), Cell::from(&one.message)]);
+            table.push(vec![Cell::from(&one.cluster), Cell::message(&one.message, Tone::Plain)]);
         }
         let _ = write!(text, "\n{}", table.text(display));
         if rollout.not_rolled_back_more > 0 {
@@ -184,6 +174,29 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         }
     }
     text
+}
+
+/// Clusters with the same state and reason share a row.
+fn issues_table(rollout: &Rollout) -> Table {
+    let mut groups: Vec<(&ClusterIssue, Vec<&str>)> = Vec::new();
+    for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
+        match groups
+            .iter_mut()
+            .find(|(first, _)| first.message == issue.message && issue_state(first) == issue_state(issue))
+        {
+            Some((_, clusters)) => clusters.push(&issue.cluster),
+            None => groups.push((issue, vec![&issue.cluster])),
+        }
+    }
+    let mut table = Table::new(&["CLUSTER", "STATE", "REASON"]);
+    for (issue, clusters) in groups {
+        table.push(vec![
+            Cell::from(some_names(&clusters, 3)),
+            issue_state(issue),
+            Cell::message(&issue.message, Tone::Plain),
+        ]);
+    }
+    table
 }
 
 fn issue_state(issue: &ClusterIssue) -> Cell {
@@ -214,7 +227,7 @@ fn cause_note(rollout: &Rollout) -> Option<String> {
     let message = rollout.message.as_deref()?;
     let label = match rollout.status.as_deref()? {
         // The message of a rollback says how far it is, so it needs no label.
-        "rolled_back" | "rolling_back" if rollout.pinned.is_none() => return Some(sentence(message)),
+        "rolled_back" | "rolling_back" if rollout.pinned.is_none() => return Some(format!("{message}.")),
         "failed" => "Failed",
         "blocked" if rollout.blocked_by_defect || rollout.waves.iter().all(|wave| wave.held == 0) => "Blocked",
         "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR) => "Blocked",
@@ -312,17 +325,20 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
 
 /// Width of a progress bar, in characters.
 const BAR_WIDTH: u64 = 16;
+/// A narrower terminal needs the room for the next step.
+const WIDE_COLUMNS: usize = 120;
 
-fn bar(wave: &Wave) -> String {
-    let healthy = wave.healthy * BAR_WIDTH / wave.clusters.max(1);
+fn bar(wave: &Wave, display: DisplayOptions) -> String {
+    let width = if display.width.is_some_and(|width| width < WIDE_COLUMNS) { BAR_WIDTH / 4 } else { BAR_WIDTH };
+    let healthy = wave.healthy * width / wave.clusters.max(1);
     let busy = wave.updating + wave.failed;
     // Round up, so that a few busy clusters in a large wave are still visible.
-    let busy = (busy * BAR_WIDTH).div_ceil(wave.clusters.max(1)).min(BAR_WIDTH - healthy);
+    let busy = (busy * width).div_ceil(wave.clusters.max(1)).min(width - healthy);
     let repeat = |symbol: &str, count: u64| symbol.repeat(usize::try_from(count).unwrap_or_default());
-    repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", BAR_WIDTH - healthy - busy)
+    repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", width - healthy - busy)
 }
 
-fn row(wave: &Wave) -> Vec<Cell> {
+fn row(wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let approvals = || format!("approved {}", wave.approvers.iter().map(attribution).collect::<Vec<_>>().join(" and "));
     let note = match &*wave.status {
@@ -338,12 +354,13 @@ fn row(wave: &Wave) -> Vec<Cell> {
         "running" if wave.awaiting_window > 0 => format!("{} waiting for a maintenance window", wave.awaiting_window),
         "running" => format!("{} at a time", wave.slots),
         _ if !wave.approvers.is_empty() => approvals(),
+        "pending" if wave.needs_approval => "will need approval".into(),
         _ => wave.approved.as_ref().map(|action| format!("approved {}", attribution(action))).unwrap_or_default(),
     };
     vec![
         Cell::from(&wave.title),
         Cell::new(wave.status.replace('_', " "), tone(&wave.status)),
-        Cell::new(bar(wave), tone(&wave.status)),
+        Cell::new(bar(wave, display), tone(&wave.status)),
         Cell::from(format!("{}/{}", wave.healthy, wave.clusters)),
         number(wave.updating, Tone::Busy),
         number(wave.failed, Tone::Bad),

@@ -73,7 +73,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         (Poller::new(arguments.timeout), Screen::for_stdout(), Freshness::default());
     let (mut shown, mut reason, mut was_in_progress) = (None, None, false);
     loop {
-        if let Some(seen) = poller.ask(observe(&mut client, &bundle, arguments.commit.as_deref())).await? {
+        if let Some(seen) = poller.ask(Box::pin(observe(&mut client, &bundle, arguments.commit.as_deref()))).await? {
             let elapsed = poller.elapsed();
             let is_fresh = seen.source.as_ref().is_none_or(|one| freshness.update(millis(one.fetch_time), elapsed));
             let outcome = seen.has_succeeded();

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::fleet::short;
-use crate::output::{describe_defect, non_empty, ranking, time};
+use crate::output::{describe_defect, non_empty, time};
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -207,7 +207,7 @@ fn bundle_change(old: Option<&DeploymentDetails>, new: &DeploymentDetails, clust
         variant: non_empty(&new.variant),
         sync: Some(new.sync().name().to_owned()),
         health: Some(new.health().name().to_owned()),
-        message: non_empty(&ranking::main_reason(new)),
+        message: non_empty(new.reason()),
         // An offline cluster is reported once, not once per bundle.
         is_minor: is_same_content || new.hold.as_ref().is_some_and(|hold| hold.kind() == HoldKind::Offline),
         ..Event::new(Kind::BundleChanged, now).with_cluster(cluster)

@@ -3,11 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use anyhow::{Context, Result};
-use proto_wire::status::FleetStatus;
+use proto_wire::status::{FleetStatus, Severity};
 
 use super::event::Event;
 use super::table;
-use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
 use crate::output::table::{DisplayOptions, Tone, truncate};
 use crate::output::{self, Format};
@@ -128,10 +127,9 @@ pub fn frame(
 fn summary(status: &FleetStatus, clusters: &BTreeSet<String>) -> String {
     let started = || status.clusters.iter().filter(|cluster| clusters.contains(&cluster.name));
     let connected = started().filter(|cluster| cluster.connected).count();
-    let ranks: Vec<Rank> = started()
-        .flat_map(|cluster| cluster.deployments.iter().map(|bundle| ranking::bundle_rank(bundle, cluster.connected)))
-        .collect();
-    let healthy = ranks.iter().filter(|rank| **rank == Rank::Healthy).count();
+    let ranks: Vec<Severity> =
+        started().flat_map(|cluster| cluster.deployments.iter().map(|bundle| bundle.severity())).collect();
+    let healthy = ranks.iter().filter(|rank| **rank == Severity::Settled).count();
     format!(
         "{connected} of {} clusters connected, {healthy} of {} bundles Applied and Healthy",
         clusters.len(),

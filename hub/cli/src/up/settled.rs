@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use proto_wire::millis;
-use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, SourceDetails};
+use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Severity, SourceDetails};
 
-use crate::fleet::{short, short_or_none};
-use crate::output::{count, describe_defect, ranking};
+use crate::fleet::{is_healthy, short, short_or_none};
+use crate::output::{count, describe_defect};
 
 /// One reason why the fleet has not settled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,16 +75,16 @@ fn source_reason(source: &SourceDetails, fetched_after_millis: u64) -> Option<St
 }
 
 fn cluster_reason(cluster: &ClusterDetails, sources: &[SourceDetails]) -> Option<String> {
-    match (cluster.connected, ranking::cluster_hold(cluster)) {
+    match (cluster.connected, cluster.hold_message()) {
         (false, "") => return Some("not connected".to_owned()),
         (false, hold) => return Some(format!("not connected: {hold}")),
         (true, "") => {}
         (true, hold) => return Some(hold.to_owned()),
     }
-    let mut unsettled: Vec<(ranking::Rank, &DeploymentDetails, String)> = cluster
+    let mut unsettled: Vec<(Severity, &DeploymentDetails, String)> = cluster
         .deployments
         .iter()
-        .filter_map(|bundle| Some((ranking::bundle_rank(bundle, true), bundle, bundle_reason(bundle, sources)?)))
+        .filter_map(|bundle| Some((bundle.severity(), bundle, bundle_reason(bundle, sources)?)))
         .collect();
     unsettled.sort_by_key(|(rank, ..)| *rank);
     if let Some((_, bundle, message)) = unsettled.first() {
@@ -99,15 +99,15 @@ fn cluster_reason(cluster: &ClusterDetails, sources: &[SourceDetails]) -> Option
 }
 
 fn bundle_reason(bundle: &DeploymentDetails, sources: &[SourceDetails]) -> Option<String> {
-    let reason = ranking::main_reason(bundle);
+    let reason = bundle.reason();
     let detail = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if bundle.hold.is_some() || bundle.suspended {
-        return Some(reason);
+        return Some(reason.to_owned());
     }
-    if bundle.variant != bundle.goal_variant {
+    if !bundle.up_to_date {
         return Some(format!("the content in Git is not assigned yet{detail}"));
     }
-    if !ranking::is_healthy(bundle) {
+    if !is_healthy(bundle) {
         return Some(format!("{}, {}{detail}", bundle.sync().name(), bundle.health().name()));
     }
     let name = bundle.bundle.split('/').next().unwrap_or_default();

@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_wire::millis;
-use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus};
+use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Severity};
 
 use crate::fleet::{short, shown_commit, tone};
-use crate::output::ranking::{self, Rank};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 
 /// A healthy bundle that changed this recently keeps its own row if there is room.
@@ -43,17 +42,16 @@ fn unfolded_bundles<'a>(
     height: usize,
     now_unix_millis: u64,
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let mut all: Vec<(Rank, &ClusterDetails, &DeploymentDetails)> = Vec::new();
+    let mut all: Vec<(Severity, &ClusterDetails, &DeploymentDetails)> = Vec::new();
     for cluster in clusters {
-        let ranked = |bundle| (ranking::bundle_rank(bundle, cluster.connected), *cluster, bundle);
-        all.extend(cluster.deployments.iter().map(ranked));
+        all.extend(cluster.deployments.iter().map(|bundle| (bundle.severity(), *cluster, bundle)));
     }
     let rows_needed = all.len() + clusters.iter().filter(|cluster| cluster.deployments.is_empty()).count();
     let mut free_rows = all.len();
     if rows_needed > height {
         free_rows = height.saturating_sub(clusters.len());
         let recent = now_unix_millis.saturating_sub(RECENT_MILLIS);
-        all.retain(|(rank, _, bundle)| *rank != Rank::Healthy || millis(bundle.change_time) >= recent);
+        all.retain(|(rank, _, bundle)| *rank != Severity::Settled || millis(bundle.change_time) >= recent);
     }
     all.sort_by_key(|(rank, _, bundle)| (*rank, std::cmp::Reverse(millis(bundle.change_time))));
     let mut unfolded: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -71,7 +69,7 @@ fn row(cluster: &ClusterDetails, bundle: &DeploymentDetails, display: DisplayOpt
         Cell::new(bundle.sync().name(), tone(bundle.sync().name())),
         Cell::new(bundle.health().name(), tone(bundle.health().name())),
         Cell::age(millis(bundle.change_time), display),
-        Cell::from(ranking::main_reason(bundle)),
+        Cell::from(bundle.reason()),
     ]
 }
 
@@ -82,10 +80,10 @@ fn folded_row(
     has_others: bool,
     display: DisplayOptions,
 ) -> Vec<Cell> {
-    let worst = folded.iter().min_by_key(|bundle| ranking::bundle_rank(bundle, cluster.connected));
+    let worst = folded.iter().min_by_key(|bundle| bundle.severity());
     let Some(worst) = worst else {
         let is_untargeted = cluster.hold.is_none() && cluster.connected;
-        let reason = if is_untargeted { "no bundle targets this cluster" } else { ranking::cluster_hold(cluster) };
+        let reason = if is_untargeted { "no bundle targets this cluster" } else { cluster.hold_message() };
         let dash = || Cell::or_dash(None);
         return vec![name(cluster), dash(), dash(), dash(), dash(), dash(), Cell::from(reason)];
     };
@@ -105,7 +103,7 @@ fn folded_row(
         Cell::new(worst.sync().name(), tone(worst.sync().name())),
         Cell::new(worst.health().name(), tone(worst.health().name())),
         Cell::age(newest, display),
-        Cell::from(ranking::main_reason(worst)),
+        Cell::from(worst.reason()),
     ]
 }
 

@@ -23,6 +23,9 @@ clusters:
     hold: null
     objects: 4
     since: "2023-11-14T22:08:20.000Z"
+    severity: settled
+    headline: null
+    up_to_date: true
   - bundle: main/storefront
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
     change_commit: null
@@ -35,11 +38,17 @@ clusters:
     hold: null
     objects: 4
     since: "2023-11-14T22:13:00.000Z"
+    severity: settled
+    headline: null
+    up_to_date: true
   hold: null
   labels:
     tier: store
   facts: {}
   backend: kubernetes
+  severity: settled
+  headline: null
+  connection: connected
 - cluster: store-b
   connected: true
   generation: 7
@@ -56,6 +65,9 @@ clusters:
     hold: null
     objects: 4
     since: "2023-11-14T22:08:20.000Z"
+    severity: settled
+    headline: null
+    up_to_date: true
   - bundle: main/storefront
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
     change_commit: null
@@ -68,9 +80,15 @@ clusters:
     hold: null
     objects: 4
     since: "2023-11-14T22:13:00.000Z"
+    severity: settled
+    headline: null
+    up_to_date: true
   hold: null
   labels:
     tier: store
   facts: {}
   backend: kubernetes
+  severity: settled
+  headline: null
+  connection: connected
 recovery: null

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use proto_wire::status::{GetRolloutChangesRequest, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState};
+use proto_wire::status::{
+    GetRolloutChangesRequest, ReleasedWave, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState,
+};
 
 use super::form::{short_field, with_reason};
 use super::{Action, changes, deletions, wave_name};
@@ -82,8 +84,16 @@ async fn review_rollout(
     let queued = matches!(action, Action::Supersede | Action::Unpin) && rollout.has_queued;
     let rollback_to = (action == Action::RollBack).then(|| at.get("release").to_owned());
     let shows_changes = queued || matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
+    let approve_wave = groups.first().filter(|_| action == Action::Approve).map(|wave| wave.index);
     // A preview is not cached, because it names the clusters that are offline or suspended now.
-    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to, queued, ..<_>::default() };
+    let request = GetRolloutChangesRequest {
+        bundle: rollout.bundle.clone(),
+        rollback_to,
+        queued,
+        approve_wave,
+        all_clusters: true,
+        ..<_>::default()
+    };
     let found = if shows_changes {
         Arc::new(client.get_rollout_changes(request).await?)
     } else {
@@ -111,13 +121,10 @@ async fn review_rollout(
         ],
     });
     if let Some(wave) = groups.first().filter(|wave| action == Action::Approve && wave.approvals_required > 0) {
-        facts.push((
-            "Approvals",
-            html! {
-                (wave.approvers.len()) " of " (wave.approvals_required) ". The wave starts with the last one."
-                @for by in &wave.approvers { br; "Approved " (view::attribution(by)) }
-            },
-        ));
+        facts.push(("Approvals", approvals(wave)));
+    }
+    if action == Action::Approve {
+        facts.push(("Releases", released(&found.released_waves)));
     }
     if queued {
         facts.push(("Queued", commit(&found.commit)));
@@ -126,6 +133,20 @@ async fn review_rollout(
         @if shows_changes { (view::changes::unreached(&found)) (view::changes::changes("What changes", &found)) }
     };
     Ok(Some(Review { facts, details, release: found.rollback_target.clone() }))
+}
+
+fn approvals(wave: &Wave) -> Markup {
+    html! {
+        (wave.approvers.len()) " of " (wave.approvals_required) ". The wave starts with the last one."
+        @for by in &wave.approvers { br; "Approved " (view::attribution(by)) }
+    }
+}
+
+fn released(waves: &[ReleasedWave]) -> Markup {
+    html! {
+        @for wave in waves { p { (count(wave.clusters.len(), "cluster")) " in " (wave.label) } }
+        @if waves.is_empty() { "No cluster changes before the next approval" }
+    }
 }
 
 fn question(action: Action) -> &'static str {
@@ -152,7 +173,7 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
             "The failed clusters are ignored, and the failing release goes to more clusters."
         }
         (Action::Resume, _) => "More clusters start to update.",
-        (Action::Retry, RolloutPhase::Aborted) => "The aborted rollout starts again.",
+        (Action::Retry, RolloutPhase::Aborted) => "The withdrawn release is deployed again.",
         (Action::Retry, RolloutPhase::Running | RolloutPhase::Done)
             if rollout.is_rollback && rollout.waves.iter().all(|wave| wave.failed == 0) =>
         {

@@ -18,7 +18,7 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
 use proto_wire::control::{ApproveDeletions, SteerRollout};
 use proto_wire::status::{
-    GetRolloutChangesRequest, GetRolloutChangesResponse, RolloutDetails, RolloutPhase, Wave, WaveState,
+    GetRolloutChangesRequest, GetRolloutChangesResponse, RolloutDetails, RolloutPhase, RolloutState, Wave, WaveState,
 };
 use tonic::Status;
 
@@ -126,6 +126,10 @@ impl Action {
     pub(crate) fn offered(rollout: &RolloutDetails) -> Vec<Self> {
         use Action::{Abort, Expedite, Pause, Resume, Retry, RollBack, Skip, Supersede, Unpin};
         let order: &[Self] = match rollout.phase() {
+            // The history has links to go further back.
+            _ if matches!(rollout.state(), RolloutState::RolledBack | RolloutState::RollingBack) => {
+                &[Unpin, Pause, Resume, Retry, Skip, Abort, Supersede, Expedite]
+            }
             RolloutPhase::Failed if rollout.is_rollback => {
                 &[Retry, Skip, Abort, RollBack, Unpin, Supersede, Resume, Expedite]
             }
@@ -175,7 +179,10 @@ pub(crate) async fn execute(client: &Client, form: &Location) -> Result<Location
     }
     let action = Action::of(form)?;
     form::send(client, form, command(action, form)?).await?;
-    Ok(action.origin(form.get("bundle")).with("done", action.words().0))
+    Ok(action
+        .origin(form.get("bundle"))
+        .with("done", action.words().0)
+        .keeping(form, if action == Action::Approve { &["goal"] } else { &[] }))
 }
 
 fn command(action: Action, form: &Location) -> Result<Command> {

@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use proto_wire::status::get_summary_request::GroupBy;
-use proto_wire::status::{Counts, Filter, GetSummaryRequest, HoldKind, ListBundleDeploymentsRequest, PastRollout};
+use proto_wire::status::{
+    Counts, Filter, GetSummaryRequest, HoldKind, ListBundleDeploymentsRequest, PastRollout, RolloutPhase, RolloutState,
+};
 
 use super::bundle_header::Overview;
 use super::{Grouping, live_fields};
@@ -73,19 +75,24 @@ async fn commits_by_group(client: &Client, at: &Location, overview: &Overview) -
 async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Result<Markup> {
     let holds = at.get("hold").parse().into_iter().collect();
     let filter = Filter { selector: at.get("selector").into(), holds, ..of_bundle(&overview.rollout.bundle) };
-    let request =
-        ListBundleDeploymentsRequest { filter: Some(filter), page_size: ROWS, page_token: at.get("page").into() };
+    let request = ListBundleDeploymentsRequest {
+        filter: Some(filter),
+        page_size: ROWS,
+        page_token: at.get("page").into(),
+        ..<_>::default()
+    };
     let found = client.list_bundle_deployments(request).await?;
     let rows = html! {
-        @for one in &found.deployments {
+        @for (at, one) in found.deployments.iter().enumerate() {
+            @let same = found.deployments.iter().take(at).find(|earlier| earlier.headline() == one.headline());
             tr data-key=(one.cluster) {
                 th scope="row" { (view::cluster_link(&one.cluster)) }
                 td { (state::deployment(one)) }
                 td { (view::commit_id(&one.commit)) }
                 td.text {
-                    @if !one.problem.is_empty() { p { (view::message(&one.problem)) } }
-                    @if let Some(hold) = &one.hold { (view::hold(hold)) }
-                    @if one.drifted { p { "Drifted" } }
+                    @if let Some(first) = same.filter(|_| one.headline().is_some_and(|headline| !headline.details.is_empty())) {
+                        span.muted { "As in " (first.cluster) }
+                    } @else { (view::headline(one.headline())) }
                 }
             }
         }
@@ -107,14 +114,18 @@ async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Res
 
 fn history(overview: &Overview) -> Markup {
     let rollout = &overview.rollout;
+    let current = rollout.history.iter().chain(&rollout.record).rfind(|past| !past.refused);
     let entry = |past: &PastRollout, is_current: bool| {
         let target =
             |past: &PastRollout| if past.revision.is_empty() { past.release.clone() } else { past.revision.clone() };
-        let can_return = rollout.record.as_ref().is_some_and(|current| target(past) != target(current))
-            && Action::RollBack.applies_to(rollout);
+        let is_restored = past.is_rollback && past.phase() == RolloutPhase::Done && past.not_rolled_back == 0;
+        let badge =
+            if is_restored { state::rollout(RolloutState::RolledBack) } else { state::past_rollout(past.phase()) };
+        let can_return =
+            current.is_some_and(|current| target(past) != target(current)) && Action::RollBack.applies_to(rollout);
         html! {
             li { div {
-                p.spread { (view::commit(&past.commit, &overview.commits)) (state::past_rollout(past.phase())) }
+                p.spread { (view::commit(&past.commit, &overview.commits)) (badge) }
                 p.muted {
                     @if is_current { strong { "Current" } " · " }
                     @if past.is_rollback { "Rollback · " }
@@ -137,8 +148,8 @@ fn history(overview: &Overview) -> Markup {
     let content = html! {
         @if rollout.record.is_none() && rollout.history.is_empty() { (view::empty("No releases yet", "")) } @else {
             ol.entries {
-                @if let Some(current) = &rollout.record { (entry(current, true)) }
-                @for past in rollout.history.iter().rev() { (entry(past, false)) }
+                @let started = rollout.history.iter().chain(&rollout.record).rev().filter(|past| !past.refused);
+                @for (at, past) in started.enumerate() { (entry(past, at == 0)) }
             }
         }
     };

@@ -28,10 +28,21 @@ impl Overview {
         let (rollout, may_operate) = tokio::try_join!(client.rollout(bundle), client.may_operate(bundle))?;
         let counts = counts.total.unwrap_or_default();
         let ids = rollout.history.iter().map(|past| &past.commit).chain(counts.commits.iter().map(|one| &one.commit));
-        let commits = client.commits(ids.chain([&rollout.commit]).map(|id| (bundle, &**id)).collect()).await?;
+        let commits = client
+            .commits(
+                ids.chain([&rollout.commit])
+                    .map(String::as_str)
+                    .chain([rollout.change_commit()])
+                    .map(|id| (bundle, id))
+                    .collect(),
+            )
+            .await?;
         let overview = Self { rollout, counts, commits, may_operate };
         page.add(Slot::Top, "header", overview.header(at));
-        if let Some(action) = Action::named(at.get("done")) {
+        // An approval says nothing about the next commit's rollout.
+        let is_current =
+            |action: &Action| *action != Action::Approve || at.get("goal") == view::hex(&overview.rollout.goal);
+        if let Some(action) = Action::named(at.get("done")).filter(is_current) {
             page.add(Slot::Top, "done", view::notice(Tone::Good, action.result(), html! {}));
         }
         Ok(overview)
@@ -58,7 +69,7 @@ impl Overview {
         let details = html! {
             span {
                 @if rollout.is_rollback { "Rollback to " }
-                (view::commit_in_full(&rollout.commit, commits))
+                (view::commit_in_full(rollout.change_commit(), commits))
             }
         };
         let controls = html! {

@@ -17,7 +17,12 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.follow(filter(at), &[ResourceKind::Cluster, ResourceKind::Rollout]);
     let fields = view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev");
     page.add(Slot::Top, "header", view::header("Bundles", "Worst first", view::filters(at, &[], fields)));
-    let request = ListBundlesRequest { filter: Some(filter(at)), page_size: ROWS, page_token: at.get("page").into() };
+    let request = ListBundlesRequest {
+        filter: Some(filter(at)),
+        page_size: ROWS,
+        page_token: at.get("page").into(),
+        ..Default::default()
+    };
     let found = client.list_bundles(request).await?;
     let bundles: Vec<_> = found.bundles.iter().filter_map(|one| Some((one, one.counts.as_ref()?))).collect();
     let ids =

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto_wire::status::{
     Backend, BundleDeployment, ClusterDetails, ClusterState, DeploymentDetails, Filter, GetClusterMapRequest,
-    GetClusterRequest, HoldKind, ListBundleDeploymentsRequest, ResourceKind, VariableOrigin,
+    GetClusterRequest, HoldKind, ListBundleDeploymentsRequest, ResourceKind, Severity, VariableOrigin,
 };
 use tonic::Status;
 
@@ -143,6 +143,9 @@ fn causes(deployment: &BundleDeployment, details: Option<&DeploymentDetails>) ->
     html! {
         @if let Some(failing) = details.and_then(|details| details.failing.as_ref()) {
             p { strong { (view::message(&failing.message)) } }
+        }
+        @else if let Some(headline) = deployment.headline().filter(|_| deployment.severity() == Severity::Degraded) {
+            p { strong { (view::message(&headline.cause)) } }
         }
         @for problem in problems {
             p { @if !problem.object.is_empty() { code { (problem.object) } " " } (view::message(&problem.message)) }

@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    Backend, BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind,
-    ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
+    Backend, BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, ListBundleDeploymentsRequest,
+    ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
 use super::{filter, mark_field, no_clusters};
@@ -115,15 +115,9 @@ fn row(cluster: &Cluster, member: &Member, worst: Option<&BundleDeployment>) -> 
     let healthy = cluster.deployments.saturating_sub(cluster.unhealthy_deployments);
     let details = match (&cluster.hold, worst) {
         (Some(hold), _) => view::hold(hold),
-        (None, None) => view::message(&cluster.message),
+        (None, None) => view::message(cluster.reason()),
         (None, Some(one)) => html! {
-            @if !one.problem.is_empty() { (one.bundle) ": " (view::message(&one.problem)) }
-            @else if let Some(hold) = &one.hold {
-                @if hold.kind() == HoldKind::Offline { (view::message(&hold.message)) }
-                @else { (one.bundle) " waits: " (state::hold(hold.kind()).to_lowercase()) }
-            }
-            @else if one.suspended { (one.bundle) " is suspended" }
-            @else if one.drifted { (one.bundle) " has drifted" }
+            @if let Some(headline) = one.headline() { (one.bundle) ": " (view::message(&view::cause(headline))) }
             @else if member.state != ClusterState::Healthy { (one.bundle) ": " (state::deployment(one).name) }
         },
     };

@@ -35,7 +35,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     })?;
     let bundle_count = rollouts.total_size.unsigned_abs();
     let (rollouts, bundles, sources) = (rollouts.rollouts, bundles.bundles, sources.sources);
-    let commits = client.commits(rollouts.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
+    let commits = client.commits(rollouts.iter().map(|one| (&*one.bundle, one.change_commit())).collect()).await?;
     let total = summary.total.clone().unwrap_or_default();
     let sizes = [(total.clusters, "cluster"), (bundle_count, "bundle"), (total.deployments, "deployment")];
     let sizes = sizes.map(|(number, noun)| count(number, noun)).join(" · ");
@@ -115,7 +115,7 @@ fn approvals(rollouts: &[Rollout], bundles: &[Bundle], sources: &[SourceDetails]
             ul.entries {
                 @for one in waves {
                     (entry(&one.bundle, Location::of("rollouts", &one.bundle).to_string(), html! {
-                        p { "Wave " strong { (one.wave) } } p { (view::commit_of(&one.bundle, &one.commit, commits)) }
+                        p { "Wave " strong { (one.wave) } } p { (view::commit_of(&one.bundle, one.change_commit(), commits)) }
                     }))
                 }
                 @for (bundle, clusters) in deletions {
@@ -175,6 +175,7 @@ fn unfinished(rollouts: &[Rollout]) -> Markup {
                         p.spread { (view::bundle_link("rollouts", &one.bundle)) (state::current_rollout(one.state(), one.failing.as_ref())) }
                         (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters))
                         @if let Some(failing) = &one.failing { p { (view::message(&failing.message)) } }
+                            @else if let Some(headline) = one.headline() { p { (view::message(&view::cause(headline))) } }
                     } }
                 }
             }

@@ -42,6 +42,7 @@ async fn clusters(client: &Client, at: &Location, filter: &Filter, counted: &str
         filter: Some(filter.clone()),
         page_size: ROWS,
         page_token: at.get("page").into(),
+        ..Default::default()
     };
     let found = client.list_bundle_deployments(request).await?;
     let without = format!("!{counted}");

@@ -110,6 +110,9 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
                 @if current.state() == WaveState::Running && current.max_concurrent < current.clusters {
                     (fact(Tone::Off, "absent", html! { (number(current.max_concurrent)) " at a time" }))
                 }
+                @if current.needs_approval && current.state() == WaveState::Pending {
+                    (fact(Tone::Wait, "user", html! { "Will need approval" }))
+                }
                 @if current.approvals_required > 0 {
                     @let tone = if current.approved_by.is_some() { Tone::Off } else { Tone::Wait };
                     (fact(tone, "user", html! { (current.approvers.len()) " of " (count(current.approvals_required, "approval")) }))

@@ -40,7 +40,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     page.add(Slot::Main, "issues", issues(&overview.rollout, overview.may_operate));
     let found = actions::changes(client, &overview.rollout).await?;
     page.add(Slot::Main, "changes", changes::changes("What changes", &found));
-    page.add(Slot::Side, "waiting", waiting_card(bundle, &waiting));
+    page.add(Slot::Side, "waiting", waiting_card(&overview.rollout, &waiting));
     let all = Location::of("audit", "").with("bundle", bundle).with("kind", "all");
     page.add(Slot::Side, "events", events::activity("Activity", &events.events, &all));
     Ok(())
@@ -57,17 +57,15 @@ fn notices(overview: &Overview) -> Markup {
     let is_manual = rollout.is_rollback && rollout.record.as_ref().is_some_and(|own| own.requested_by.is_some());
     let failure = rollout.history.last().filter(|_| is_manual).and_then(|undone| undone.failed.first());
     html! {
-        @if let Some(failing) = &rollout.failing {
-            (view::notice(Tone::Bad, &format!("Failing in {}", count(failing.clusters, "cluster")), view::message(&failing.message)))
+        @if rollout.failing.is_some() {
+            (cause_notice(rollout, Tone::Bad, state::FAILING.name))
         }
         @if guarded > 0 {
             (view::notice(Tone::Wait, &format!("The deletion guard is blocking {}", count(guarded, "cluster")), html! {
                 a href={ (Location::of("bundles", &rollout.bundle)) "#deletions" } { "Review the deletions" }
             }))
         }
-        @if is_stopped && !is_only_guarded {
-            (view::notice(badge.tone, badge.name, view::message(&rollout.message)))
-        }
+        @if is_stopped && !is_only_guarded && rollout.failing.is_none() { (cause_notice(rollout, badge.tone, badge.name)) }
         @if let Some(failure) = failure {
             (view::notice(Tone::Off, &format!("The previous rollout failed in {}", failure.cluster), view::message(&failure.message)))
         }
@@ -112,6 +110,14 @@ fn notices(overview: &Overview) -> Markup {
     }
 }
 
+/// A cause in some clusters is the title, because the header has the state.
+fn cause_notice(rollout: &RolloutDetails, tone: Tone, state: &str) -> Markup {
+    match rollout.headline().filter(|headline| !headline.place.is_empty()) {
+        Some(headline) => view::notice(Tone::Bad, &view::cause(headline), view::message(&headline.details)),
+        None => view::notice(tone, state, view::message(rollout.reason())),
+    }
+}
+
 fn not_rolled_back(rollout: &RolloutDetails) -> Markup {
     let rows = html! {
         @for one in &rollout.not_rolled_back {
@@ -136,7 +142,8 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
     let more =
         rollout.waves.iter().map(|wave| u64::from(wave.issues_omitted)).sum::<u64>() + (all.len() - shown) as u64;
     let rows = html! {
-        @for (wave, one) in all.iter().take(shown) {
+        @for (at, (wave, one)) in all.iter().take(shown).enumerate() {
+            @let same = all.iter().take(at).find(|(_, earlier)| (one.failed || one.failing) && earlier.message == one.message);
             tr data-key=(one.cluster) {
                 th scope="row" { (view::cluster_link(&one.cluster)) }
                 td {
@@ -148,7 +155,7 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
                 }
                 td.nowrap data-label="Wave" { (wave) }
                 td.text {
-                    (view::message(&one.message))
+                    @if let Some((_, first)) = same { span.muted { "As in " (first.cluster) } } @else { (view::message(&one.message)) }
                     @if may_operate && Action::Skip.applies_to(rollout) {
                         p { a href=(Action::Skip.link(rollout).with("cluster", &one.cluster)) { "Skip " (one.cluster) } }
                     }
@@ -179,7 +186,9 @@ async fn waiting(client: &Client, overview: &Overview) -> Result<Vec<Waiting>> {
     Ok(all)
 }
 
-fn waiting_card(bundle: &str, waiting: &[Waiting]) -> Markup {
+fn waiting_card(rollout: &RolloutDetails, waiting: &[Waiting]) -> Markup {
+    let bundle = &rollout.bundle;
+    let shown = rollout.headline().filter(|headline| !headline.place.is_empty()).map(view::cause);
     let content = html! {
         ul.entries {
             @for Waiting { clusters, example: (cluster, hold) } in waiting {
@@ -191,7 +200,9 @@ fn waiting_card(bundle: &str, waiting: &[Waiting]) -> Markup {
                             (count(*clusters, "cluster"))
                         }
                     }
-                    p.muted { (view::cluster_link(cluster)) ": " (view::message(&hold.message)) }
+                    @if shown.as_ref().is_none_or(|cause| !hold.message.starts_with(cause)) {
+                            p.muted { (view::cluster_link(cluster)) ": " (view::message(&hold.message)) }
+                        }
                 } }
             }
         }

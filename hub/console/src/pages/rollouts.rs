@@ -44,18 +44,16 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     };
     let found = client.list_rollouts(request).await?;
     page.has_countdown = found.rollouts.iter().any(|rollout| rollout.failing.is_some());
-    let commits = client.commits(found.rollouts.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
+    let commits =
+        client.commits(found.rollouts.iter().map(|one| (&*one.bundle, one.change_commit())).collect()).await?;
     let rows = html! {
         @for one in &found.rollouts {
             tr data-key=(one.bundle) {
                 th scope="row" { (view::bundle_link("rollouts", &one.bundle)) }
                 td { (state::current_rollout(one.state(), one.failing.as_ref())) }
                 td { (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters)) }
-                td { (view::commit_of(&one.bundle, &one.commit, &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
-                td.text {
-                    @if let Some(failing) = &one.failing { p { (view::message(&failing.message)) } }
-                    (view::message(&one.message))
-                }
+                td { (view::commit_of(&one.bundle, one.change_commit(), &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
+                td.text { (view::headline(one.headline())) }
             }
         }
     };

@@ -5,7 +5,11 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use proto_wire::status::{Candidate, Eligibility, ListStagesRequest, RolloutState, Stage};
+use proto_wire::status::{
+    Bundle, Candidate, Eligibility, Filter, ListBundlesRequest, ListStagesRequest, ListVersionsRequest, RolloutState,
+    Stage, VersionCell,
+};
+use proto_wire::version_text::short_image;
 
 use crate::actions::promotion;
 use crate::client::{Client, Commits, ROWS, Result, names};
@@ -14,8 +18,13 @@ use crate::page::{Page, Slot};
 use crate::view::state::{self, Badge, badge};
 use crate::view::{self, Tone};
 
+/// The Versions page has the rest.
+const IMAGES_SHOWN: usize = 6;
+
 struct Stages {
     commits: Commits,
+    bundles: Vec<Bundle>,
+    versions: Vec<VersionCell>,
     /// The bundles that the user may act on.
     operable: BTreeSet<String>,
 }
@@ -36,9 +45,17 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         ids.push((&*stage.bundle, &*stage.commit));
         ids.extend(stage.candidates.iter().map(|candidate| (&*stage.bundle, &*candidate.commit)));
     }
-    let bundles = found.stages.iter().map(|stage| stage.bundle.clone()).collect();
-    let (commits, operable) = tokio::try_join!(client.commits(ids), client.operable(bundles))?;
-    let stages = Stages { commits, operable };
+    let shown: Vec<String> = found.stages.iter().map(|stage| stage.bundle.clone()).collect();
+    let filter = Some(Filter { bundles: shown.clone(), ..Filter::default() });
+    let (commits, operable) = tokio::try_join!(client.commits(ids), client.operable(shown))?;
+    let mut stages = Stages { commits, operable, bundles: Vec::new(), versions: Vec::new() };
+    // No names would select every bundle.
+    if !found.stages.is_empty() {
+        let request = ListBundlesRequest { filter: filter.clone(), page_size: ROWS, ..<_>::default() };
+        stages.bundles = client.list_bundles(request).await?.bundles;
+        stages.versions =
+            client.list_versions(ListVersionsRequest { filter, page_size: ROWS, ..<_>::default() }).await?.cells;
+    }
     let hint = "With `promotedFrom`, a bundle deploys only the commits that another bundle has proven.";
     let content = html! {
         div.promotions {
@@ -79,17 +96,38 @@ impl Stages {
                         (view::commit_of(&stage.bundle, &stage.commit, &self.commits))
                         @if stage.proven { (badge(Tone::Good, "healthy", "Proven")) }
                     }
+                    (self.running(stage))
                     (view::progress(rollout.clusters, rollout.healthy_clusters, rollout.failed_clusters))
                     @if let Some(by) = &stage.hotfix { p { strong { "Hotfix " } (view::attribution(by)) } }
                     @if rollout.state() == RolloutState::AwaitingApproval {
                         p { a.button.primary href=(Location::of("rollouts", &stage.bundle)) { "Review the rollout" } }
-                    } @else if rollout.state() != RolloutState::Succeeded { p { (view::message(&rollout.message)) } }
+                    } @else if rollout.state() != RolloutState::Succeeded { (view::headline(rollout.headline())) }
                 } @else { p { "No release yet" } }
                 @if !stage.candidates.is_empty() {
                     ul.candidates aria-label={ "Candidates of " (stage.bundle) } {
                         @for candidate in &stage.candidates { (self.candidate(stage, candidate)) }
                     }
                 }
+            }
+        }
+    }
+
+    /// The images that a stage's clusters have applied, their health, and the age of its release.
+    fn running(&self, stage: &Stage) -> Markup {
+        let versions = self.versions.iter().filter(|cell| cell.bundle == stage.bundle).flat_map(|cell| &cell.versions);
+        let images: BTreeSet<&String> = versions.flat_map(|version| &version.images).collect();
+        let bundle = self.bundles.iter().find(|bundle| bundle.name == stage.bundle);
+        let start = stage.rollout.as_ref().and_then(|rollout| rollout.start_time.as_ref());
+        html! {
+            span.labels.images {
+                @for image in images.iter().take(IMAGES_SHOWN) { span.label title=(image) { (short_image(image)) } }
+                @if images.len() > IMAGES_SHOWN {
+                    a href=(Location::of("versions", "").with("bundle", &stage.bundle)) { "All images" }
+                }
+            }
+            div.spread.running {
+                span.muted { @if start.is_some() { "Started " (view::timestamp(start)) } }
+                @if let Some(bundle) = bundle { (state::health(bundle.health())) }
             }
         }
     }

@@ -26,7 +26,7 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
         } @else if let Some(range) = &changes.commit_range { (commits(range)) }
         @for (at, set) in sets.iter().enumerate() { (change_set(set, at == 0 || (at < SETS_OPEN && !only_adds(set)))) }
         @if changes.clusters_omitted > 0 {
-            p.more { (count(changes.clusters_omitted, "more cluster")) " with other changes. See them with "
+            p.more { (count(changes.clusters_omitted, "more cluster")) " whose changes are not listed. See them with "
                 code { "drover plan" } "." }
         }
         @if !changes.variables.is_empty() {

@@ -170,6 +170,7 @@ pub(crate) fn hold(kind: HoldKind) -> String {
         HoldKind::Wave => "Later wave".into(),
         HoldKind::Slot => "Concurrency limit".into(),
         HoldKind::Window => "Maintenance window".into(),
+        HoldKind::Aborted => "Withdrawn release".into(),
         HoldKind::Failed => "Behind a failed wave".into(),
         _ => {
             let words = kind.as_str_name().trim_start_matches("HOLD_KIND_").replace('_', " ");

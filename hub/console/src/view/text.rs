@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use maud::{Markup, html};
-use proto_wire::status::{Attribution, Commit};
+use proto_wire::status::{Attribution, Commit, Headline};
 use proto_wire::{Timestamp, unix_millis};
 
 use crate::client::Commits;
@@ -11,6 +11,8 @@ use crate::location::Location;
 
 /// The digits of a commit id that the CLI shows.
 const COMMIT_DIGITS: usize = 8;
+/// A longer list is plain text that scrolls.
+const CLUSTER_LINKS_MAX: usize = 20;
 
 pub(crate) fn now_millis() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
@@ -46,6 +48,21 @@ pub(crate) fn message(text: &str) -> Markup {
         @if is_balanced {
             @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } }
         } @else { (text) }
+    }
+}
+
+/// A headline's cause and place.
+pub(crate) fn cause(headline: &Headline) -> String {
+    if headline.place.is_empty() { headline.cause.clone() } else { format!("{} ({})", headline.cause, headline.place) }
+}
+
+/// The cause, with the details below it.
+pub(crate) fn headline(headline: Option<&Headline>) -> Markup {
+    html! {
+        @if let Some(headline) = headline {
+            p { (message(&cause(headline))) }
+            @if !headline.details.is_empty() { " " p.muted { (message(&headline.details)) } }
+        }
     }
 }
 
@@ -122,6 +139,9 @@ pub(crate) fn bundle_link(section: &str, name: &str) -> Markup {
 /// Such as "a, b and 12 more".
 pub(crate) fn some_clusters(examples: &[String], total: impl TryInto<usize>) -> Markup {
     let more = total.try_into().unwrap_or(0).saturating_sub(examples.len());
+    if examples.len() > CLUSTER_LINKS_MAX && more == 0 {
+        return html! { span.names tabindex="0" { (examples.join(", ")) } };
+    }
     html! {
         @for (at, name) in examples.iter().enumerate() { @if at > 0 { ", " } (cluster_link(name)) }
         @if more > 0 { " and " (number(more)) " more" }

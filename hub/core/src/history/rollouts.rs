@@ -118,7 +118,7 @@ impl EventList<'_> {
             State::Failed(group) => self.push(rollout, &format!("failed in {}", wave_name(rollout, group)), None),
             State::Paused(by) => self.push(rollout, "was paused", Some(by)),
             State::Aborted(_) if new.is_refused() => {
-                self.push(rollout, "was aborted because its content failed or was aborted before", None);
+                self.push(rollout, "does not start, because its release is withdrawn", None);
             }
             State::Aborted(by) => self.push(rollout, "was aborted", Some(by)),
             State::Done if unrestored > 0 => {

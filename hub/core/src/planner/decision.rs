@@ -316,7 +316,7 @@ impl Holds {
         self.union(|reason| reason.stops(route) && self.wave_effect(reason) == WaveEffect::Defers)
     }
 
-    pub(crate) fn deferred(&self) -> RoaringBitmap {
+    pub fn deferred(&self) -> RoaringBitmap {
         self.deferred_on(self.goal_route)
     }
 

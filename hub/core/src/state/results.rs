@@ -7,6 +7,9 @@
 
 use std::fmt::Display;
 
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::waves::{WaveGroup, wave_label};
+
 use super::template;
 
 /// The result of a command, as clients get it.
@@ -23,6 +26,23 @@ impl CommandResult {
         let (code, message) =
             template::translate(RESULTS.iter().copied(), stored).unwrap_or_else(|| ("", stored.into()));
         Self { code, message }
+    }
+
+    /// Calls an approved wave by its name. The stored form has only its position.
+    #[must_use]
+    pub fn with_wave_names(mut self, policy: &RolloutPolicySpec) -> Self {
+        if !matches!(self.code, "WaveApproved" | "ApprovalRecorded") {
+            return self;
+        }
+        if let Some((before, rest)) = self.message.split_once(" wave ") {
+            let after = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
+            let wave = rest.strip_suffix(after).and_then(|position| position.parse::<u32>().ok()?.checked_sub(1));
+            if let Some(wave) = wave.filter(|wave| (*wave as usize) < policy.waves.len()) {
+                self.message =
+                    format!("{before} {}{after}", wave_label(policy, &WaveGroup { wave, group: String::new() }));
+            }
+        }
+        self
     }
 }
 
@@ -105,7 +125,7 @@ results! {
     RolloutAborted: aborted(bundle) "{bundle}: ended where it was" => "{bundle}: aborted; clusters keep the release that they have";
     RolloutSuperseded: superseded(bundle) "{bundle}: superseded by the queued release";
     RolloutRestarted: retried_after_abort(bundle) "{bundle}: goes on with what was aborted"
-        => "{bundle}: restarted the aborted rollout";
+        => "{bundle}: restarted the rollout";
     RolloutRestarted: retried_after_rollback(bundle) "{bundle}: what Git wants is tried again now"
         => "{bundle}: retrying the release in Git";
     RetryQueued: retry_queued(bundle) "{bundle}: what Git wants is tried again once those that go back are there"
@@ -156,7 +176,7 @@ mod tests {
                 "main/web: paused; clusters that are already updating will finish, and no others will start",
             ),
             ("main/web: goes on", "RolloutResumed", "main/web: resumed"),
-            ("main/web: goes on with what was aborted", "RolloutRestarted", "main/web: restarted the aborted rollout"),
+            ("main/web: goes on with what was aborted", "RolloutRestarted", "main/web: restarted the rollout"),
             ("main/web: waits anew for 1 clusters", "ClustersRetried", "main/web: set a new deadline for 1 cluster"),
             ("main/web: waits anew for 21 clusters", "ClustersRetried", "main/web: set a new deadline for 21 clusters"),
             ("main/web: approved wave 1", "WaveApproved", "main/web: approved wave 1"),

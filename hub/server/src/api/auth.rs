@@ -154,7 +154,7 @@ impl Authenticator {
         }
         let Some(peer) = certificate(request) else {
             return Err(Status::unauthenticated(
-                "an operator's client certificate or a bearer token is required; specify a context file, and in CI \
+                "a bearer token is required, or over gRPC an operator's client certificate; specify a context file, and in CI \
                  set $DROVER_ID_TOKEN or $DROVER_API_TOKEN",
             ));
         };

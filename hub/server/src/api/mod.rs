@@ -4,6 +4,7 @@ mod access;
 pub(crate) mod auth;
 mod control;
 mod enroll;
+mod invalid;
 mod log_upload;
 pub(crate) mod metrics;
 mod peer;

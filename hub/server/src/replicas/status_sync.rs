@@ -50,6 +50,10 @@ impl StatusSync {
             changes.mark_unchanged();
             leader.mark_unchanged();
             let (clusters, counter) = self.status.changed_since(sent, request.accepts_amendments);
+            // A stopping replica drops its spokes, which is no outage of theirs.
+            if *stop.borrow() {
+                return;
+            }
             sent = counter;
             let (leads, applied_index) = (self.replicas.is_leader(), applied.borrow_and_update().index);
             let mut unsent = clusters.into_iter();

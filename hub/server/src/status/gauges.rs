@@ -65,10 +65,11 @@ impl Samples {
     }
 
     fn add_clusters(&mut self, index: &StatusIndex) {
-        let states: [(_, _, &[Severity]); 5] = [
+        let states: [(_, _, &[Severity]); 6] = [
             ("healthy", ConnectionState::Connected, &[Severity::Behind, Severity::Settled]),
             // A connected cluster's health is unknown until its first report on a new assignment.
             ("progressing", ConnectionState::Connected, &[Severity::Unknown, Severity::Progressing]),
+            ("progressing", ConnectionState::Unknown, &Severity::ALL),
             ("degraded", ConnectionState::Connected, &[Severity::Degraded]),
             ("offline", ConnectionState::Offline, &Severity::ALL),
             ("not_joined", ConnectionState::NotJoined, &Severity::ALL),

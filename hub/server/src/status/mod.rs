@@ -14,6 +14,7 @@ mod reports;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hub_core::planner::PlannerInputs;
 use hub_core::state::SessionId;
@@ -35,6 +36,9 @@ pub(crate) use gauges::FleetGauges;
 pub(crate) use indexer::{Indexer, SourceSummary};
 pub(crate) use remote::{ClusterSnapshot, ClusterUpdate, RemoteStatus, StateDigest};
 
+/// The time that spokes get to return after a restart or failover. Rollouts give them the same.
+const RECONNECT_GRACE: Duration = Duration::from_secs(hub_core::limits::SILENCE_GRACE_SECS);
+
 /// The unreplicated status of this replica, and a copy of the other replicas' status.
 pub(crate) struct StatusStore {
     bodies: Arc<BodyCache>,
@@ -43,6 +47,7 @@ pub(crate) struct StatusStore {
     changes: watch::Sender<u64>,
     remote: RemoteStatus,
     inputs: LatestInputs,
+    started: Instant,
     /// Shared with `remote`.
     change_log: Arc<ChangeLog>,
 }
@@ -83,6 +88,7 @@ impl StatusStore {
             change_log: remote.change_log(),
             remote,
             inputs: LatestInputs::default(),
+            started: Instant::now(),
         }
     }
 

@@ -13,7 +13,7 @@ use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
-use super::StatusStore;
+use super::{RECONNECT_GRACE, StatusStore};
 use crate::runtime::unix_millis;
 
 impl Facts for StatusStore {
@@ -73,6 +73,17 @@ impl StatusSource for StatusStore {
             connection.seen_unix_millis = unix_millis();
         }
         (connection != Connection::default()).then_some(connection)
+    }
+
+    fn awaits_reconnect(&self, cluster: &str) -> bool {
+        if self.is_remote(cluster) && self.remote.was_just_lost(cluster) {
+            return true;
+        }
+        // Another replica may remember only an earlier session than the one that ended with this replica's last run.
+        let uptime = self.started.elapsed();
+        let predates_start =
+            |last: Connection| u128::from(unix_millis().saturating_sub(last.seen_unix_millis)) > uptime.as_millis();
+        uptime < RECONNECT_GRACE && self.connection(cluster).is_none_or(predates_start)
     }
 
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {

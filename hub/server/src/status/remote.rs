@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use hub_core::state::SessionId;
 use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
 
-use super::{ChangeLog, SourceState};
+use super::{ChangeLog, RECONNECT_GRACE, SourceState};
 use crate::runtime::unix_millis;
 
 /// One replica's status for one cluster.
@@ -51,6 +52,8 @@ struct ReplicaStatus {
     clusters: HashMap<String, ClusterSnapshot>,
     /// How many of `clusters` are connected.
     streams: u64,
+    /// The clusters that were connected when the replica became unreachable, with that time.
+    lost: HashMap<String, Instant>,
     /// Set only for the leader.
     sources: Option<BTreeMap<String, SourceState>>,
     /// `None` while the replica is unreachable.
@@ -85,6 +88,7 @@ impl RemoteStatus {
         let status = all.entry(replica).or_default();
         let mut is_complete = true;
         for (name, update) in clusters {
+            status.lost.remove(&name);
             let mut old = status.clusters.remove(&name);
             status.streams -= stream_count(old.as_ref());
             let (mut new, mut reports) = match (update, &mut old) {
@@ -161,10 +165,18 @@ impl RemoteStatus {
             }
             for (name, one) in status.clusters.iter_mut().filter(|(_, one)| one.connection.connected) {
                 self.change_log.cluster(name);
+                status.lost.insert(name.clone(), Instant::now());
                 one.connection.connected = false;
                 one.connection.seen_unix_millis = unix_millis();
             }
         }
+    }
+
+    /// Whether the cluster's latest session has just ended together with its replica.
+    pub(super) fn was_just_lost(&self, cluster: &str) -> bool {
+        let Some(replica) = self.with_cluster(cluster, |replica, _| replica) else { return false };
+        let all = self.replicas.lock();
+        all.get(&replica).and_then(|status| status.lost.get(cluster)).is_some_and(|at| at.elapsed() < RECONNECT_GRACE)
     }
 
     /// Drops a replica that was removed from the hub.
@@ -176,6 +188,7 @@ impl RemoteStatus {
 
     pub(crate) fn forget_cluster(&self, cluster: &str) {
         for status in self.replicas.lock().values_mut() {
+            status.lost.remove(cluster);
             status.streams -= stream_count(status.clusters.remove(cluster).as_ref());
         }
     }

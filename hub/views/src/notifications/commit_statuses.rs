@@ -8,7 +8,7 @@ use hub_core::state::{Bundle, Fleet, Source};
 use super::subscriptions::Subscription;
 use super::{Scan, queue, rollouts};
 use crate::limits;
-use crate::status::{CommitQuery, CommitState, StatusSource, commit_status};
+use crate::status::{CommitQuery, CommitState, StatusSource, commit_status, rollout_records};
 
 const PENDING: &str = "deployment in progress";
 
@@ -79,6 +79,14 @@ fn advance<S: StatusSource>(
     let found = if is_final { None } else { outcome(head) };
     let (state, text) = found.unwrap_or_else(|| (before.unwrap_or(StatusState::Pending), PENDING.into()));
     if before != Some(state) {
+        // A rollback or a retry also changes the result of the earlier commits that share the head's release.
+        if before.is_some_and(|before| before != StatusState::Pending) {
+            for commit in sharing_release(scan.fleet, name, source, subscription) {
+                if let Some((_, text)) = outcome(commit).filter(|(own, _)| *own == state) {
+                    statuses.push(commit, state, &text);
+                }
+            }
+        }
         statuses.push(head, state, &text);
     }
     let next = ReportedStatuses { receiver: receiver.clone(), head: head.clone(), state, superseded };
@@ -102,8 +110,8 @@ fn outcome<S: StatusSource>(
     let query = CommitQuery { commit: commit.into(), bundles, max_offline, ..CommitQuery::default() };
     match commit_status(&fleet, scan.replica, scan.read_defects, &query) {
         Ok(status) => match status.state {
-            CommitState::Succeeded => Some((StatusState::Success, status.message)),
-            CommitState::Failed => Some((StatusState::Failure, status.message)),
+            CommitState::Succeeded => Some((StatusState::Success, status.message.into())),
+            CommitState::Failed => Some((StatusState::Failure, status.message.into())),
             CommitState::InProgress | CommitState::Unknown => None,
         },
         Err(error) => Some((StatusState::Failure, error.to_string())),
@@ -114,6 +122,28 @@ fn selected<'a>(fleet: &'a Fleet, source: &str, subscription: &Subscription) -> 
     let prefix = format!("{source}/");
     let own = fleet.bundles().range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
     own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(_, bundle)| &**bundle)
+}
+
+/// The commits before the head that have a bundle's newest release, if that has been rolled back.
+fn sharing_release<'a>(
+    fleet: &Fleet,
+    name: &str,
+    source: &'a Source,
+    subscription: &Subscription,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    let undone = selected(fleet, name, subscription).filter_map(|bundle| {
+        let mut records = rollout_records(fleet, bundle);
+        records.retain(|record| !record.state.is_refused());
+        let last = records.iter().rfind(|record| !record.is_rollback)?;
+        let first = records.iter().position(|record| {
+            !record.is_rollback && record.release == last.release && record.revision == last.revision
+        })?;
+        let commit = &records.get(first)?.commit;
+        let was_undone = records.iter().skip(first).any(|record| record.is_rollback);
+        source.heads.iter().rposition(|head| was_undone && head == commit)
+    });
+    let earlier = source.heads.len().saturating_sub(1);
+    source.heads.iter().take(earlier).skip(undone.min().unwrap_or(earlier))
 }
 
 /// How many commits before the head can stay pending, and for how long. A stage deploys such commits as a rule.

@@ -194,8 +194,8 @@ impl<S: StatusSource> BundleEvents<'_, S> {
             Phase::Aborted if is_refused && was_stopped => None,
             Phase::Aborted => stop_cause(fleet, self.name, records, at).map(|cause| (EventType::Aborted, cause)),
             Phase::Failed => {
-                let wave = record.waves.last().map(|wave| format!("{}: ", wave.title)).unwrap_or_default();
-                stop_cause(fleet, self.name, records, at).map(|cause| (EventType::Failed, wave + &cause))
+                let wave = record.waves.last().map(|wave| format!("; stopped at {}", wave.title)).unwrap_or_default();
+                stop_cause(fleet, self.name, records, at).map(|cause| (EventType::Failed, cause + &wave))
             }
             Phase::AwaitingApproval(_) => wait().map(|cause| (EventType::AwaitingApproval, cause)),
             Phase::DeletionsBlocked => wait().map(|cause| (EventType::DeletionsBlocked, cause)),

@@ -35,14 +35,14 @@ pub struct Transition {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     pub sets: Vec<ChangeSet>,
-    /// The number of clusters whose set is not listed.
+    /// The number of clusters whose changes were not compared or are not listed.
     pub clusters_omitted: usize,
     /// Each with its clusters. The path is the variable's name.
     pub variables: Vec<(FieldChange, Vec<u32>)>,
     pub variables_omitted: usize,
 }
 
-/// The changes in the clusters that go from the same variant to the same variant, with the same changes to variables.
+/// The changes that some clusters share.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChangeSet {
     pub clusters: Vec<u32>,
@@ -165,8 +165,7 @@ pub fn compare(transitions: &[Transition], event: Event, read: ReadBody<'_>) -> 
         by_pairs.entry(*both).or_default().push(*cluster);
     }
     let (read_bytes, text_bytes) = (limits::CHANGES_READ_BYTES_MAX, limits::CHANGES_TEXT_BYTES_MAX);
-    let mut comparer =
-        Comparer { read, event, read_bytes, text_bytes, counted: BTreeSet::new(), inert: BTreeSet::new() };
+    let mut comparer = Comparer { read, event, read_bytes, text_bytes, inert: BTreeSet::new() };
     let mut by_variable: BTreeMap<FieldChange, Vec<u32>> = BTreeMap::new();
     let mut by_edit: BTreeMap<Edit, Vec<u32>> = BTreeMap::new();
     for (both, clusters) in by_pairs {
@@ -178,25 +177,46 @@ pub fn compare(transitions: &[Transition], event: Event, read: ReadBody<'_>) -> 
     }
     let (variables, omitted) = largest(by_variable, limits::CHANGED_VARIABLES_MAX);
     let variables_omitted = omitted.len();
-    let (listed, omitted) = largest(by_edit, limits::CHANGE_SETS_MAX);
-    let sets = listed.into_iter().filter_map(|(edit, clusters)| {
-        let (example, both) = pairs.get_key_value(clusters.first()?)?;
+    let mut sets: Vec<ChangeSet> = Vec::new();
+    let mut places = BTreeMap::new();
+    let mut clusters_omitted = 0;
+    for (edit, clusters) in largest(by_edit, usize::MAX).0 {
+        let Some((example, both)) = clusters.first().and_then(|first| pairs.get_key_value(first)) else { continue };
         let is_uniform = clusters.iter().all(|cluster| pairs.get(cluster) == Some(both));
         let form = if edit.values.is_empty() { Form::Unbound } else { Form::Bound };
-        let set = comparer.contents(*both, form, is_uniform);
-        let set = set.unwrap_or(ChangeSet { is_incomplete: true, ..ChangeSet::default() });
+        let text_bytes = comparer.text_bytes;
+        let incomplete = || (ChangeSet { is_incomplete: true, ..ChangeSet::default() }, Digest::default());
+        let (set, digest) = comparer.contents(*both, form, is_uniform).unwrap_or_else(incomplete);
+        if edit.variants[0] == edit.variants[1] && set == ChangeSet::default() {
+            continue;
+        }
         let values_from = (form == Form::Bound && !is_uniform).then_some(*example);
-        let is_change = edit.variants[0] != edit.variants[1] || set != ChangeSet::default();
-        is_change.then_some(ChangeSet { clusters, values_from, ..set })
-    });
-    let clusters_omitted = omitted.iter().map(|(_, clusters)| clusters.len()).sum();
-    Changes { sets: sets.collect(), clusters_omitted, variables, variables_omitted }
+        let place = *places.entry((digest, values_from)).or_insert(sets.len());
+        if let Some(equal) = sets.get_mut(place) {
+            equal.clusters.extend(clusters);
+            comparer.text_bytes = text_bytes;
+        } else if place < limits::CHANGE_SETS_MAX {
+            sets.push(ChangeSet { clusters, values_from, ..set });
+        } else {
+            clusters_omitted += clusters.len();
+        }
+    }
+    sets.iter_mut().for_each(|set| set.clusters.sort_unstable());
+    sets.sort_by_key(|set| Reverse(set.clusters.len()));
+    Changes { sets, clusters_omitted, variables, variables_omitted }
+}
+
+/// Adds fields to the digest of a change.
+fn with_fields(digest: Digest, subject: &str, fields: &[difference::Field]) -> Digest {
+    let fields: Vec<_> =
+        fields.iter().map(|field| (&field.path, field.before.as_slice(), field.after.as_slice())).collect();
+    Digest::of_parts([&digest.0[..], subject.as_bytes(), &serde_json::to_vec(&fields).unwrap_or_default()])
 }
 
 /// Before and after.
 type Pairs = [Option<Pair>; 2];
 
-/// The part of a transition that the clusters of a [`ChangeSet`] share.
+/// Transitions with the same edit are compared once.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Edit {
     variants: [Option<Digest>; 2],
@@ -220,8 +240,6 @@ struct Comparer<'a> {
     event: Event,
     read_bytes: usize,
     text_bytes: usize,
-    /// Bodies count against the limit once.
-    counted: BTreeSet<Digest>,
     /// Manifests that have no variables and restart nothing, so they matter only where they change.
     inert: BTreeSet<Digest>,
 }
@@ -229,9 +247,7 @@ struct Comparer<'a> {
 impl Comparer<'_> {
     fn body(&mut self, digest: &Digest) -> Option<Arc<[u8]>> {
         let body = (self.read_bytes > 0).then(|| (self.read)(digest))??;
-        if self.counted.insert(*digest) {
-            self.read_bytes = self.read_bytes.saturating_sub(body.len());
-        }
+        self.read_bytes = self.read_bytes.saturating_sub(body.len());
         Some(body)
     }
 
@@ -256,16 +272,21 @@ impl Comparer<'_> {
     }
 
     /// `None` if content is missing. A part of it would show objects as added or removed that are not.
-    fn contents(&mut self, [before, after]: Pairs, form: Form, is_uniform: bool) -> Option<ChangeSet> {
+    ///
+    /// The digest also covers what the limits leave out, so that only equal changes are merged.
+    fn contents(&mut self, [before, after]: Pairs, form: Form, is_uniform: bool) -> Option<(ChangeSet, Digest)> {
         let mut variant = |pair: Option<Pair>| match pair {
             Some(pair) => Variant::decode(&self.body(&pair.variant)?).ok(),
             None => Some(Variant::default()),
         };
         let (old, new) = (variant(before)?, variant(after)?);
         let mut set = ChangeSet::default();
+        let mut digest = Digest::default();
         if before.is_some() && after.is_some() {
             let [was, now] = [&old, &new].map(|variant| serde_json::to_value(&variant.settings).unwrap_or_default());
-            set.settings = self.listed(difference::fields(&was, &now));
+            let fields = difference::fields(&was, &now);
+            digest = with_fields(digest, "settings", &fields);
+            set.settings = self.listed(fields);
         }
         let (old, new) = (self.content(&old, &new, before)?, self.content(&new, &old, after)?);
         let mut restarts = new.restarts(&old, Form::Bound);
@@ -273,6 +294,7 @@ impl Comparer<'_> {
             // An edit that one cluster's variables cancel out can still restart the others.
             restarts.extend(new.restarts(&old, Form::Unbound));
         }
+        digest = with_fields(digest, &format!("{restarts:?}"), &[]);
         set.restarts_omitted = restarts.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
         set.restarts = restarts.into_iter().take(limits::CHANGED_OBJECTS_MAX).collect();
         let (old, new) = (old.objects(form)?, new.objects(form)?);
@@ -287,16 +309,20 @@ impl Comparer<'_> {
             differing.filter(|object| !(is_rollback && new.get(*object).is_some_and(|one| is_idle_in_rollback(one))));
         let objects: BTreeSet<_> = differing.map(|object| (kind(object), object)).collect();
         set.objects_omitted = objects.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
-        for (kind, object) in objects.into_iter().take(limits::CHANGED_OBJECTS_MAX) {
+        for (kind, object) in objects {
             let replaced = || old.iter().find(|(was, _)| is_regenerated(was, object) && !new.contains_key(*was));
             let both = old.get(object).or_else(|| Some(replaced()?.1)).zip(new.get(object));
             let all = both.map(|(old, new)| decrypted::fields(old, new)).unwrap_or_default();
             let all = if object.kind.is("", "Secret") { difference::masked(all) } else { all };
+            digest = with_fields(digest, &format!("{kind:?} {object}"), &all);
+            if set.objects.len() == limits::CHANGED_OBJECTS_MAX {
+                continue;
+            }
             let (total, fields) = (all.len(), self.listed(all));
             let fields_omitted = total - fields.len();
             set.objects.push(ObjectChange { object: object.clone(), kind, fields, fields_omitted });
         }
-        Some(set)
+        Some((set, digest))
     }
 
     /// Leaves out the inert manifests that `other` has too.
@@ -458,6 +484,22 @@ mod tests {
         assert_eq!(listed, expected);
         assert_eq!(installed.objects.len(), 4);
         assert_eq!(changes.variables, [(field("size", "s", "l"), vec![4])]);
+    }
+
+    #[test]
+    fn equal_changes_are_merged_and_each_different_one_is_shown() {
+        let mut store = Store::default();
+        let mut change = |site: usize, image: &str| {
+            let host = site.to_string();
+            let [before, after] =
+                ["1", image].map(|image| store.pair(&[("Service", "host", &host), ("Pod", "web", image)], "s"));
+            (before, after)
+        };
+        let mut transitions: Vec<_> = (0..12).map(|site| change(site, "2")).collect();
+        // These differ only in a part that is cut off.
+        transitions.extend((12..24).map(|site| change(site, &format!("{}{site}", "x".repeat(5_000)))));
+        let changes = store.compare(&transitions);
+        assert_eq!((changes.sets.len(), changes.sets[0].clusters.len(), changes.clusters_omitted), (13, 12, 0));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use roaring::RoaringBitmap;
 
 use super::commit_bundle::{BundleOutcome, Position, Scope};
 use super::rollout_progress::{Availability, count_clusters};
-use super::{Failing, StatusSource};
+use super::{Failing, Message, StatusSource};
 
 /// The maximum number of offline clusters that are named; the rest are only counted.
 const OFFLINE_NAMED_MAX: usize = 20;
@@ -52,7 +52,7 @@ pub enum CommitState {
 pub struct CommitStatus {
     pub state: CommitState,
     /// The cause of a failure, or what the commit is waiting for.
-    pub message: String,
+    pub message: Message,
     /// The first source that has the commit; empty if none has.
     pub source: String,
     /// The full id; empty if the commit is unknown.
@@ -96,7 +96,7 @@ pub(super) fn commit_status_of_parts(
     partial: &BTreeMap<String, RoaringBitmap>,
 ) -> Result<CommitStatus, CommitQueryError> {
     let Some(Found { origin, asked, commit }) = find_commit(fleet, &query.commit)? else {
-        return Ok(CommitStatus { message: describe_unknown(fleet, replica), ..CommitStatus::default() });
+        return Ok(CommitStatus { message: describe_unknown(fleet, replica).into(), ..CommitStatus::default() });
     };
     let scope = Scope::new(fleet, replica, availability(fleet, replica), select_clusters(fleet, &query.selector));
     let mut findings = Findings::default();
@@ -217,7 +217,7 @@ fn select_clusters(fleet: &Fleet, selector: &Selector) -> RoaringBitmap {
 #[derive(Default)]
 struct Findings<'a> {
     /// Defects that fail the commit.
-    failures: Vec<String>,
+    failures: Vec<Message>,
     /// Reasons why the commit's goals are not all known yet.
     waits: Vec<String>,
     bundles: Vec<BundleOutcome<'a>>,
@@ -250,7 +250,7 @@ impl<'a> Findings<'a> {
                 Some(bundle) if defect.reason == Some(DefectReason::Rendering) => {
                     self.waits.push(format!("{bundle} {STILL_RENDERING}"));
                 }
-                _ => self.failures.push(describe_defect(defect, &head.commit, position.commit)),
+                _ => self.failures.push(describe_defect(defect, &head.commit, position.commit).into()),
             }
         }
         // A bundle that is held without a defect waits for a rendering that has not started.
@@ -289,14 +289,16 @@ impl<'a> Findings<'a> {
         let failure = self.failures.first().or_else(|| self.bundles.iter().find_map(|bundle| bundle.failure.as_ref()));
         let (state, message) = if let Some(failure) = failure {
             (CommitState::Failed, failure.clone())
-        } else if let Some(wait) = self.waits.first().cloned().or_else(|| scope.describe_wait(&self.bundles)) {
+        } else if let Some(wait) =
+            self.waits.first().map(Message::advising).or_else(|| scope.describe_wait(&self.bundles))
+        {
             (CommitState::InProgress, wait)
         } else if deployments == 0 {
             let message = "no deployment matches: the selected bundles target none of the selected clusters";
             (CommitState::Failed, message.into())
         } else if offline.len() > max_offline {
             let offline = count_clusters(offline.len());
-            (CommitState::InProgress, format!("{offline} offline or not joined; {max_offline} tolerated"))
+            (CommitState::InProgress, format!("{offline} offline or not joined; {max_offline} tolerated").into())
         } else if deployments_ready == 0 {
             (CommitState::InProgress, "all selected clusters are offline or not joined".into())
         } else {

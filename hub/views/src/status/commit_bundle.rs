@@ -1,22 +1,21 @@
 //! Decides how far one bundle is with a commit, and whether the commit failed in it.
 
-use hub_core::planner::RevertFinder;
+use hub_core::planner::WaveProgress;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::failing::{Failing, FailingClusters, fleet_time};
 use super::rollout_progress::{
     Availability, Progress, compare, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
-    is_wave_assigned,
 };
 use super::rollout_stop::{
     active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content, with_more,
 };
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
+use super::{ConnectionState, Message, StatusSource, commit_reverts};
 
 /// A commit's place among the accepted heads of a source.
 pub(super) struct Position<'a> {
@@ -27,12 +26,17 @@ pub(super) struct Position<'a> {
 }
 
 impl Position<'_> {
+    /// The first head that includes the commit.
+    pub(super) fn head(&self) -> &str {
+        self.source.heads.get(self.at).map_or(self.commit, String::as_str)
+    }
+
     /// Whether `other` is this commit or a later one.
-    fn is_included_in(&self, other: &str) -> bool {
+    pub(super) fn is_included_in(&self, other: &str) -> bool {
         self.source.heads.iter().skip(self.at).any(|head| head == other)
     }
 
-    fn is_before(&self, other: &str) -> bool {
+    pub(super) fn is_before(&self, other: &str) -> bool {
         self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
     }
 
@@ -120,7 +124,7 @@ pub(super) struct BundleOutcome<'a> {
     soak: Option<String>,
     /// Set while the commit awaits promotion to this bundle.
     promotion: Option<String>,
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<Message>,
     /// Whether the bundle has clusters that the caller must not learn of.
     is_partial: bool,
 }
@@ -131,6 +135,8 @@ pub(super) struct Scope<'a, S> {
     replica: &'a S,
     availability: Availability,
     selected: RoaringBitmap,
+    /// The disconnected clusters that are not known to be offline.
+    reconnecting: RoaringBitmap,
     /// Fleet time.
     now_millis: u64,
 }
@@ -138,13 +144,18 @@ pub(super) struct Scope<'a, S> {
 impl<'a, S: StatusSource> Scope<'a, S> {
     pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
         let now_millis = fleet_time(fleet, replica);
-        Self { fleet, replica, availability, selected, now_millis }
+        let is_unknown = |number: &u32| {
+            fleet
+                .by_number(*number)
+                .is_some_and(|(name, record)| ConnectionState::read(replica, name, record) == ConnectionState::Unknown)
+        };
+        let reconnecting = availability.disconnected.iter().filter(is_unknown).collect();
+        Self { fleet, replica, availability, selected, reconnecting, now_millis }
     }
 
     pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
         let outcome = self.outcome_of_goal(position, name, bundle);
-        let head = position.source.heads.get(position.at).map_or(position.commit, String::as_str);
-        let waiting = unpromoted(self.fleet, (name, bundle), head, |other| position.is_included_in(other));
+        let waiting = unpromoted(self.fleet, (name, bundle), position.head(), |other| position.is_included_in(other));
         let Some(waiting) = waiting.filter(|waiting| !waiting.clusters.is_disjoint(&self.selected)) else {
             return outcome;
         };
@@ -154,7 +165,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             ready: (progress.ready - &pending).intersection_len(&self.selected),
             pending,
             soak: None,
-            failure: waiting.has_failed.then(|| format!("{name}: {}", waiting.message)),
+            failure: waiting.has_failed.then(|| Message::advising(&waiting.message).labelled(name)),
             promotion: Some(waiting.message),
             ..outcome
         }
@@ -172,7 +183,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         }
         let all = all & &self.selected;
         ready &= &all;
-        let offline = &all & &self.availability.disconnected;
+        let offline = (&all & &self.availability.disconnected) - &self.reconnecting;
         let pending = (&all - &ready) - &offline;
         let failed = (failed & &all) - &ready;
         let rollout = active_rollout(bundle);
@@ -185,28 +196,32 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let is_affected = !is_replaced || !pending.is_empty();
             let stop = self.blocking_stop(name, bundle).filter(|_| is_affected).map(|message| {
                 let is_behind_pin = bundle.pinned.is_some() && position.is_only_queued_in(bundle);
-                if is_behind_pin { format!("not deployed, because an earlier release was {message}") } else { message }
+                if is_behind_pin { message.after("not deployed, because an earlier release was ") } else { message }
             });
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
-            Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
+            Some(if is_replaced { cause.labelled("with a newer commit") } else { cause })
         };
         let mut reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
         if is_replaced {
-            reverted |= self.reached_after_revert(position, bundle, &ready).unwrap_or_default();
+            reverted |= commit_reverts::reached_after_revert(self.fleet, self.replica, position, bundle, &ready);
         }
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names().get(&reverted.min()?)?;
-            Some(with_more(
-                format!("a later commit reverted the change before it reached {cluster}"),
-                reverted.len() - 1,
-            ))
+            Some(
+                with_more(
+                    format!("a later commit reverted the change before it reached {cluster}"),
+                    reverted.len() - 1,
+                )
+                .into(),
+            )
         };
         let failure = recorded
             .or_else(current)
+            .or_else(|| self.rollback_in_earlier_stage(position, bundle))
             .or_else(never_deployed)
             .filter(|_| !all.is_empty())
-            .map(|cause| format!("{name}: {cause}"));
+            .map(|cause| cause.labelled(name));
         let soak = rollout
             .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
             .and_then(|rollout| {
@@ -227,37 +242,25 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         }
     }
 
-    /// Those of `clusters` that the commit's rollout never reached, and whose next release lacks one of its changes. Other
-    /// commits lie between it and its revert, so only the objects show that.
-    fn reached_after_revert(
-        &self,
-        position: &Position<'_>,
-        bundle: &Bundle,
-        clusters: &RoaringBitmap,
-    ) -> Option<RoaringBitmap> {
-        let mut attempts = records(self.fleet, bundle);
-        attempts.retain(|record| !record.is_rollback && position.is_included_in(&record.commit));
-        let own =
-            attempts.first().filter(|own| !position.is_before(&own.commit) && own.state != State::Done)?.revision?;
-        let earlier = bundle.revisions.iter().take_while(|revision| revision.id != own).last()?.id;
-        let pairs_of = |id| self.fleet.delivery().retained_pairs(bundle, GoalId::Revision(id));
-        let before = pairs_of(earlier);
-        let changed = pairs_of(own);
-        let mut finder = RevertFinder::default();
-        let mut unreached = clusters.clone();
-        let mut found = RoaringBitmap::new();
-        for record in &attempts {
-            let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
-            unreached -= &reached;
-            let Some(next) = record.revision.filter(|id| *id != own && !reached.is_empty()).map(pairs_of) else {
-                continue;
-            };
-            let pairs = |cluster: &u32| Some([*before.get(cluster)?, *changed.get(cluster)?, *next.get(cluster)?]);
-            found.extend(
-                reached.iter().filter(|cluster| pairs(cluster).is_some_and(|pairs| finder.undoes(self.replica, pairs))),
-            );
-        }
-        Some(found)
+    /// The rollback that kept a commit's change from a later stage. That stage soon drops the commit's candidate.
+    fn rollback_in_earlier_stage(&self, position: &Position<'_>, bundle: &Bundle) -> Option<Message> {
+        bundle.promoted_from()?;
+        bundle.changes.was_taken_back(position.head())?;
+        let own = records(self.fleet, bundle);
+        let first = own
+            .iter()
+            .find(|record| position.is_included_in(&record.commit))
+            .filter(|first| position.is_before(&first.commit))?;
+        self.fleet.delivery().earlier_stages(bundle).find_map(|name| {
+            let records = records(self.fleet, self.fleet.bundles().get(name)?);
+            let is_attempt = |record: &RolloutRecord| !record.is_rollback && !record.state.is_refused();
+            let at = records.iter().rposition(|record| is_attempt(record) && record.commit == position.head())?;
+            let stop = recorded_stop(self.fleet, name, &records, at).filter(|stop| stop.rollback_cause.is_some())?;
+            Some(
+                stop.message
+                    .detail(&format!("that was in {name}, and commit {:.8} was promoted instead", first.commit)),
+            )
+        })
     }
 
     /// Like [`Self::outcome`], for a caller who may see only the `covered` clusters of the bundle.
@@ -267,18 +270,23 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         (name, bundle): (&'a str, &'a Bundle),
         covered: &RoaringBitmap,
     ) -> BundleOutcome<'a> {
-        let narrowed = Self { availability: self.availability.clone(), selected: &self.selected & covered, ..*self };
+        let narrowed = Self {
+            availability: self.availability.clone(),
+            reconnecting: self.reconnecting.clone(),
+            selected: &self.selected & covered,
+            ..*self
+        };
         let outcome = narrowed.outcome(position, name, bundle);
         let failure = outcome.failure.as_ref().map(|_| {
             let failed = Progress::of(bundle, &self.availability).failed & &narrowed.selected;
             let cause = describe_clusters(self.fleet, self.replica, (name, bundle), &failed);
-            format!("{name}: {}", cause.as_deref().unwrap_or(super::scoped::STOPPED))
+            cause.unwrap_or_else(|| super::scoped::STOPPED.into()).labelled(name)
         });
         BundleOutcome { failure, is_partial: true, ..outcome }
     }
 
     /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
-    fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<String> {
+    fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<Message> {
         let leader = bundle.followed_rollback().and_then(|leader| self.fleet.bundles().get(leader));
         let leader: &Bundle = leader.map_or(bundle, |leader| &**leader);
         let has_fix = leader.pinned.is_none() && leader.is_rolling_back() && !wants_rejected_content(leader);
@@ -291,7 +299,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         position: &Position<'_>,
         (name, bundle): (&str, &Bundle),
         is_replaced: bool,
-    ) -> Option<String> {
+    ) -> Option<Message> {
         let records = records(self.fleet, bundle);
         let is_attempt = |record: &RolloutRecord| {
             let never_started = record.state.is_refused();
@@ -322,13 +330,13 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let is_selected = |failed: &&FailedCluster| {
                 self.fleet.clusters().get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
             };
-            let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".to_owned());
-            record.failed.iter().find(is_selected).map(describe_failure).or_else(unnamed)
+            let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".into());
+            record.failed.iter().find(is_selected).and_then(describe_failure).or_else(unnamed)
         })
     }
 
     /// What the bundles wait for, preferring one that needs an operator; `None` if all are finished.
-    pub(super) fn describe_wait(&self, bundles: &[BundleOutcome<'_>]) -> Option<String> {
+    pub(super) fn describe_wait(&self, bundles: &[BundleOutcome<'_>]) -> Option<Message> {
         let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
         let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
         let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
@@ -337,19 +345,20 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
             let earlier_wave = || super::freeze_wait(self.fleet, one.name, one.bundle);
             let has_waves = active_rollout(one.bundle).is_some_and(|rollout| rollout.state == State::Running);
-            Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?))
+            Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?.into()))
         });
         let is_frozen = frozen.is_some();
-        let (name, reason) = operator
-            .or(frozen)
-            .unwrap_or_else(|| (first.name, first.promotion.clone().unwrap_or_else(|| self.describe_pending(first))));
+        let (name, reason) = operator.or(frozen).unwrap_or_else(|| {
+            (first.name, first.promotion.as_ref().map(Message::new).unwrap_or_else(|| self.describe_pending(first)))
+        });
         let is_partial = !is_frozen && waiting.iter().any(|one| one.name == name && one.is_partial);
         let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
-        Some(match waiting.len() - 1 {
-            0 => format!("{name}: {reason}"),
-            1 => format!("{name}: {reason}; 1 more bundle is in progress"),
-            more => format!("{name}: {reason}; {more} more bundles are in progress"),
-        })
+        let others = match waiting.len() - 1 {
+            0 => String::new(),
+            1 => "1 more bundle is in progress".into(),
+            more => format!("{more} more bundles are in progress"),
+        };
+        Some(reason.labelled(name).detail(&others))
     }
 
     /// The most urgent failure among the clusters that the commit waits for.
@@ -362,14 +371,14 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         failing.min_by_key(|failing| failing.outlook.urgency())
     }
 
-    fn describe_pending(&self, BundleOutcome { name, bundle, pending, soak, .. }: &BundleOutcome<'_>) -> String {
+    fn describe_pending(&self, BundleOutcome { name, bundle, pending, soak, .. }: &BundleOutcome<'_>) -> Message {
         if let Some(soak) = soak.as_ref().filter(|_| pending.is_empty()) {
-            return soak.clone();
+            return Message::new(soak);
         }
         let rollout = active_rollout(bundle);
-        let soaking = rollout.filter(|rollout| is_wave_assigned(bundle, rollout));
+        let soaking = rollout.filter(|rollout| WaveProgress::of(bundle, rollout).is_assigned());
         if let Some(soak) = soaking.and_then(|rollout| describe_soak(bundle, rollout, self.now_millis)) {
-            return soak;
+            return soak.into();
         }
         // Explain one cluster: preferably one that is updating, then one of the current wave.
         let candidates = rollout.into_iter().flat_map(|rollout| [&rollout.moved.0, &rollout.members.0]);

@@ -45,7 +45,7 @@ pub fn commit_status_within(
     };
     let status = commit_status_of_parts(&own, replica, read_own, query, &partial)?;
     let failing = status.failing.map(|failing| failing.masked(fleet, visible));
-    Ok(CommitStatus { message: visible.mask(fleet, &status.message), failing, ..status })
+    Ok(CommitStatus { message: status.message.masked(|text| visible.mask(fleet, text)), failing, ..status })
 }
 
 fn restrict(fleet: &Fleet, visible: &Visible, defect: Defect) -> Defect {

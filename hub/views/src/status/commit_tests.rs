@@ -8,6 +8,7 @@ mod decision_tests;
 mod failing_tests;
 mod freeze_tests;
 mod guarantee_tests;
+mod model_tests;
 mod notification_tests;
 mod observer_tests;
 mod pending_tests;
@@ -26,7 +27,7 @@ use hub_core::state::command::{
 use hub_desired::goal::{Bits, Pair, UnrenderedGap};
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::{self, Guard};
-use proto_model::{GroupKind, Identity, ObjectProblem};
+use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync};
 
 use super::CommitState::{Failed, InProgress, Succeeded, Unknown};
 use super::*;
@@ -56,6 +57,7 @@ struct Hub {
 #[derive(Default)]
 struct Replica {
     offline: Vec<&'static str>,
+    has_just_started: bool,
     reports: BTreeMap<(String, String), Arc<Report>>,
     inputs: PlannerInputs,
     defects: BTreeMap<String, Defect>,
@@ -82,6 +84,23 @@ impl Facts for Replica {
             return Some(Arc::new(content.objects?.iter().copied().map(identity).collect()));
         }
         Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
+    }
+
+    /// The content `ab` has the versions `a` and `b` of two objects.
+    fn contents(&self, of: &Pair) -> Option<hub_desired::desired::Contents> {
+        let versions = ["00", "10", "11", "01"].into_iter().find(|content| pair(content) == *of)?;
+        let identity = |name: &str| Identity {
+            kind: GroupKind::of("v1", "ConfigMap"),
+            namespace: "shop".into(),
+            name: name.into(),
+        };
+        Some(
+            ["web", "proxy"]
+                .into_iter()
+                .map(identity)
+                .zip(versions.bytes().map(|version| Digest::of(&[version])))
+                .collect(),
+        )
     }
 
     fn object_set(&self, variant: &Digest) -> Option<hub_core::planner::guard::ObjectSet> {
@@ -112,6 +131,10 @@ impl Facts for Replica {
 }
 
 impl StatusSource for Replica {
+    fn awaits_reconnect(&self, _: &str) -> bool {
+        self.has_just_started
+    }
+
     fn connection(&self, cluster: &str) -> Option<Connection> {
         Some(Connection { connected: !self.offline.contains(&cluster), ..Connection::default() })
     }
@@ -445,7 +468,7 @@ fn commit_waits_with_a_reason_until_everything_is_healthy() {
         (
             |hub| hub.waves("", "", "").commit(2, "two").report("a", WEB, Sync::Applied, Health::Degraded),
             InProgress,
-            "a is Degraded: bad image",
+            "bad image (a)",
         ),
         (|hub| hub.offline(&["c"]).commit(2, "two").settle(), InProgress, "1 cluster offline or not joined"),
         (|hub| hub.rewind(2), InProgress, "rewrites the history"),
@@ -517,7 +540,10 @@ fn wave_names_the_absent_cluster_that_it_waits_for() {
     hub.waves(SOAK, "", "").offline(&["a"]).commit(2, "two");
     let cause = "wave \"canary\" is waiting for a, which is offline; reconnect it, or run `drover rollout skip main/web \
                  --cluster a`";
-    assert_eq!((summary(&hub).message, summary(&hub).awaited_clusters), (cause.into(), vec!["a".to_owned()]));
+    assert_eq!(
+        (summary(&hub).message.to_string(), summary(&hub).awaited_clusters),
+        (cause.into(), vec!["a".to_owned()])
+    );
     assert!(hub.status(2).message.contains(cause), "{}", hub.status(2).message);
     // Once a cluster has tried the release, an offline one delays nothing.
     hub.offline(&["b"]).settle().advance(10);
@@ -529,14 +555,18 @@ fn commit_fails_with_the_cause() {
     check(&[
         (|hub| hub.defect(2, Some(WEB), "invalid YAML"), Failed, "error in Git: web.yaml:3: invalid YAML"),
         (|hub| hub.defect(2, None, "invalid YAML"), Failed, "invalid YAML"),
-        (|hub| hub.commit(2, "bad").degrade("b"), Failed, "main/web: b is Degraded: bad image"),
-        (|hub| hub.commit(2, "bad").report("b", WEB, Sync::Failed, Health::Unknown), Failed, "b is Failed: bad image"),
-        (|hub| hub.degrade("b").publish(2), Failed, "b is Degraded"),
-        (|hub| hub.on_failure("pause").commit(2, "bad").degrade("a"), Failed, "\"canary\" failed: a was Degraded: bad"),
-        (|hub| hub.on_failure("continue").commit(2, "bad").degrade("a").healthy("b").healthy("c"), Failed, "a is Deg"),
+        (|hub| hub.commit(2, "bad").degrade("b"), Failed, "main/web: bad image (b)"),
+        (|hub| hub.commit(2, "bad").report("b", WEB, Sync::Failed, Health::Unknown), Failed, "bad image (b)"),
+        (|hub| hub.degrade("b").publish(2), Failed, "bad image (b)"),
+        (|hub| hub.on_failure("pause").commit(2, "bad").degrade("a"), Failed, "bad image (a); wave \"canary\" failed"),
+        (
+            |hub| hub.on_failure("continue").commit(2, "bad").degrade("a").healthy("b").healthy("c"),
+            Failed,
+            "bad image (a)",
+        ),
         (|hub| hub.on_failure("continue").commit(2, "bad").degrade("a").settle(), Succeeded, "healthy"),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), Failed, "rolled back: a was Degraded: bad"),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(), Failed, "rolled back: a was Deg"),
+        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), Failed, "bad image (a); being rolled back"),
+        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(), Failed, "bad image (a); rolled back"),
         (|hub| hub.waves("", "", "").commit(2, "two").act(RolloutAction::Abort), Failed, "aborted by ann: why"),
         (
             |hub| hub.waves("", "", "").commit(2, "two").settle().roll_back().settle(),
@@ -594,10 +624,7 @@ fn later_commits_neither_hide_a_failure_nor_delay_a_success() {
             }
             hub.commit(3, fix).settle();
             let (case, broken) = (format!("{on_failure} {broken} {fix}"), hub.status(2));
-            assert!(
-                broken.state == Failed && broken.message.contains("a was Degraded: bad image"),
-                "{case}: {broken:?}"
-            );
+            assert!(broken.state == Failed && broken.message.contains("bad image (a)"), "{case}: {broken:?}");
             assert_eq!(hub.status(3).state, Succeeded, "{case}: {:?}", hub.status(3));
             assert_eq!(rollout_summaries(&hub.fleet, &hub.replica)[0].state, RolloutState::Succeeded, "{case}");
             assert_ne!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]), Some("failed"), "{case}");
@@ -666,7 +693,7 @@ fn summary_tells_trouble_from_success() {
     let cases: [(Scenario, &str, &str, Option<&str>); 12] = [
         (|hub| hub, "succeeded", "", None),
         (|hub| hub.commit(2, "two"), "running", "a is Pending", None),
-        (|hub| hub.commit(2, "bad").degrade("a"), "failed", "a is Degraded: bad image", None),
+        (|hub| hub.commit(2, "bad").degrade("a"), "failed", "bad image (a)", None),
         (|hub| hub.defect(2, Some(WEB), "invalid YAML"), "blocked", "invalid YAML", None),
         (
             |hub| hub.waves("", "", "").offline(&["c"]).commit(2, "two").settle(),
@@ -683,17 +710,22 @@ fn summary_tells_trouble_from_success() {
             "ann",
             Some("done"),
         ),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), "rolling_back", "a was Deg", Some("failed")),
+        (
+            |hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"),
+            "rolling_back",
+            "bad image (a)",
+            Some("failed"),
+        ),
         (
             |hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(),
             "rolled_back",
-            "rolled back: a was Degraded: bad image",
+            "bad image (a); rolled back",
             Some("failed"),
         ),
         (
             |hub| hub.on_failure("continue").commit(2, "bad").degrade("a").degrade("b").degrade("c"),
             "failed",
-            "a is Degraded: bad image (and 2 more clusters)",
+            "bad image (a and 2 more)",
             Some("done"),
         ),
     ];

@@ -12,12 +12,11 @@ use hub_core::planner::{self, Connectivity};
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::source::catalog::spec::OnFailure;
-use proto_model::printable::truncate;
 use proto_model::time::format_duration;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::rollout_stop::active_rollout;
+use super::{Message, StatusSource, problem};
 use crate::limits;
 
 /// The next action unless the clusters recover, most drastic first.
@@ -78,30 +77,28 @@ pub struct Failing {
     pub cluster: String,
     /// Including `cluster`.
     pub clusters: u64,
-    pub cause: String,
+    pub cause: Message,
     pub outlook: Outlook,
 }
 
 impl Failing {
     /// `now_millis` is fleet time.
     #[must_use]
-    pub fn message(&self, now_millis: u64) -> String {
-        let (place, recovery) = match self.clusters.saturating_sub(1) {
-            0 => (self.cluster.clone(), "it recovers"),
-            others => (format!("{} and {others} more", self.cluster), "they recover"),
-        };
+    pub fn message(&self, now_millis: u64) -> Message {
+        let place = problem::place(&self.cluster, self.clusters.saturating_sub(1));
+        let recovery = if self.clusters > 1 { "they recover" } else { "it recovers" };
         let action = self.outlook.action.phrase();
         let next = match self.outlook.remaining_millis(now_millis) {
             None => "the deadline is on hold".to_owned(),
             Some(0) => format!("{action} now"),
             Some(millis) => format!("{action} in {} unless {recovery}", format_duration(millis.div_ceil(1_000))),
         };
-        format!("failing: {} ({place}); {next}", self.cause)
+        Message::at(self.cause.cause(), &place).detail(&next).detail(self.cause.details()).labelled("failing")
     }
 
     /// Hides the names that are outside a caller's scope.
     pub(super) fn masked(self, fleet: &Fleet, visible: &Visible) -> Self {
-        Self { cause: visible.mask(fleet, &self.cause), ..self }
+        Self { cause: self.cause.masked(|text| visible.mask(fleet, text)), ..self }
     }
 }
 
@@ -112,27 +109,22 @@ pub fn fleet_time(fleet: &Fleet, replica: &impl StatusSource) -> u64 {
 }
 
 /// Why a bundle is failing in a cluster.
-pub(super) fn cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> String {
+pub(super) fn cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
     match bundle.harmed_dependent(number).and_then(|other| fleet.bundles().get_key_value(other)) {
         Some((other, dependent)) => {
-            format!("dependent {other}: {}", own_cause(fleet, replica, other, dependent, number))
+            own_cause(fleet, replica, other, dependent, number).after(&format!("dependent {other}: "))
         }
         None => own_cause(fleet, replica, name, bundle, number),
     }
 }
 
-fn own_cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> String {
+fn own_cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
     let report = fleet.names().get(&number).and_then(|cluster| replica.report(cluster, name));
     let report = report.filter(|report| !bundle.is_stale_report(number, report.generation));
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
         return "the spoke has reported no cause yet".into();
     };
-    // Some messages already name the object.
-    let text = match problem.object.as_ref().map(ToString::to_string) {
-        Some(object) if !problem.message.contains(&object) => format!("{object}: {}", problem.message),
-        _ => problem.message.clone(),
-    };
-    truncate(text, limits::STATUS_TEXT_BYTES_MAX)
+    problem::cause_first(&problem::with_object(problem)).truncated(limits::STATUS_TEXT_BYTES_MAX)
 }
 
 /// The action taken when a wave exceeds its failure budget.

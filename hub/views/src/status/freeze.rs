@@ -1,6 +1,7 @@
 //! Lists freezes, and explains the waits that they cause.
 
 use hub_core::access::Visible;
+use hub_core::planner::WaveProgress;
 use hub_core::state::command::FreezePhase;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, Freeze};
@@ -8,7 +9,7 @@ use hub_desired::goal::Bits;
 use proto_model::time;
 use roaring::RoaringBitmap;
 
-use super::hold::{Hold, HoldKind, hold};
+use super::hold::{Hold, HoldKind, hold_with};
 use super::rollout_stop::{active_rollout, with_more};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +50,11 @@ pub(super) fn hold_in(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u
     waits.then(|| {
         let end = until_unix_millis.map_or_else(|| "it is removed from Git".into(), time::utc);
         let message = format!("held by freeze {} until {end}: {}", freeze.name, freeze.spec.reason);
-        Hold { until_unix_millis, by: freeze.actor.clone(), ..hold(HoldKind::Frozen, Some(since_unix_millis), message) }
+        Hold {
+            until_unix_millis,
+            by: freeze.actor.clone(),
+            ..hold_with(HoldKind::Frozen, Some(since_unix_millis), message.into())
+        }
     })
 }
 
@@ -67,7 +72,7 @@ pub(super) fn describe(fleet: &Fleet, (name, bundle): (&str, &Bundle), clusters:
 pub fn freeze_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let due = match active_rollout(bundle) {
         None => bundle.frozen.clusters.0.clone(),
-        Some(rollout) if rollout.state == State::Running => &rollout.members.0 - &rollout.skipped.0,
+        Some(rollout) if rollout.state == State::Running => WaveProgress::of(bundle, rollout).due(),
         Some(rollout) if rollout.state == State::Done => &bundle.frozen.clusters.0 - &rollout.skipped.0,
         Some(_) => return None,
     };

@@ -6,6 +6,7 @@
 use hub_core::planner::decision::Reason;
 use hub_core::planner::guard::{self, PossibleTransfer};
 use hub_core::planner::holds::Decision;
+use hub_core::planner::waits::{self, IncomingWait, OutgoingWait};
 use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_desired::feature::Feature;
@@ -17,13 +18,13 @@ use proto_model::report::{ObjectProblem, ProblemReason};
 use proto_model::{Health, Sync, time};
 
 use super::rollout_holds::{RolloutHolds, pinned_hold};
-use super::{BundleView, ClusterBundle, Connection, Defect, Nack, StatusSource, host_holds};
+use super::{BundleView, ClusterBundle, Connection, ConnectionState, Defect, Message, Nack, StatusSource, host_holds};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hold {
     pub kind: HoldKind,
     /// The explanation for operators, with the next step.
-    pub message: String,
+    pub message: Message,
     pub since_unix_millis: Option<u64>,
     /// Set for holds that end on their own: soaks, windows and suspensions.
     pub until_unix_millis: Option<u64>,
@@ -149,10 +150,15 @@ impl HoldKind {
     }
 }
 
-pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String>) -> Hold {
+/// For the hub's own words; see [`Message::advising`].
+pub(super) fn hold(kind: HoldKind, since: Option<u64>, text: impl Into<String>) -> Hold {
+    hold_with(kind, since, Message::advising(text))
+}
+
+pub(super) fn hold_with(kind: HoldKind, since: Option<u64>, message: Message) -> Hold {
     Hold {
         kind,
-        message: message.into(),
+        message,
         since_unix_millis: since,
         until_unix_millis: None,
         by: None,
@@ -166,7 +172,7 @@ pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String
     }
 }
 
-pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
+pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: ConnectionState) -> Option<Hold> {
     if cluster.revoked {
         return Some(hold(
             HoldKind::Revoked,
@@ -207,7 +213,7 @@ pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> 
             "the cluster has not joined yet; create a token with `drover cluster join-token`",
         ));
     }
-    if !connection.is_some_and(|one| one.connected) {
+    if state == ConnectionState::Offline {
         let since = connection.map(|one| one.seen_unix_millis).filter(|at| *at > 0);
         if let Some(expired) = cluster.expired_unix_millis {
             let message = format!(
@@ -281,7 +287,7 @@ fn describe(
     match reason {
         Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
         Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
-        Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target),
+        Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target, view),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
         Reason::SpokeTooOld => of_old_spoke(fleet, replica, target),
         Reason::Undeclared
@@ -300,7 +306,8 @@ fn describe(
         Reason::FailedHere => Some(hold(HoldKind::Failed, None, failed_here_message(target))),
         Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
         Reason::ForbiddenPolicy => Some(hold(HoldKind::ForbiddenPolicy, None, FORBIDDEN_POLICY)),
-        Reason::Frozen => of_freeze(fleet, target),
+        Reason::Frozen => of_freeze(fleet, target, view),
+        Reason::Offline if may_be_connected(holds, view, number) => None,
         // The hold of a later wave names the approval that the current one waits for.
         Reason::Approval | Reason::Approvers if decision.holds.has(Reason::Wave, number) => None,
         Reason::Skipped
@@ -336,6 +343,12 @@ fn describe(
     }
 }
 
+/// The leader's sample of connections lags behind a restart or a reconnect.
+fn may_be_connected(holds: &RolloutHolds<'_>, view: &BundleView, cluster: u32) -> bool {
+    view.connection == ConnectionState::Unknown
+        || view.connection == ConnectionState::Connected && !holds.inputs().connectivity.offline.contains(cluster)
+}
+
 /// `None` if the rollout has stopped, because the release then passes no further wave.
 fn of_unproven(decision: &Decision, cluster: u32) -> Option<Hold> {
     let stops = [Reason::Withdrawn, Reason::Stopped, Reason::Paused];
@@ -366,7 +379,7 @@ fn when_admitted(
     found
         .or_else(|| of_incoming_transfer(fleet, replica, holds, target))
         .or_else(|| holds.first_install_hold(replica, target))
-        .or_else(|| pinned_hold(target).filter(|_| !view.is_at_goal))
+        .or_else(|| pinned_hold(target).filter(|_| !view.is_up_to_date))
 }
 
 /// The cluster is assigned the goal in force or a head start, so it can wait only for its spoke or for a newer goal.
@@ -377,9 +390,9 @@ fn at_goal(
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
-    let recovery = (!view.is_at_goal || target.bundle.stale).then(|| of_recovery(fleet, target)).flatten();
+    let recovery = (!view.is_up_to_date || target.bundle.stale).then(|| of_recovery(fleet, target)).flatten();
     let unusable = recovery
-        .or_else(|| of_withheld(fleet, replica, target))
+        .or_else(|| of_withheld(fleet, replica, target, view))
         .or_else(|| host_holds::of_backend(fleet, replica, target));
     if unusable.is_some() {
         return unusable;
@@ -387,14 +400,16 @@ fn at_goal(
     if let Some(hold) = super::stages::promotion_hold(target) {
         return of_state(target, view).or_else(|| of_defect(target)).or_else(|| pinned_hold(target)).or(Some(hold));
     }
-    of_freeze(fleet, target)
+    of_freeze(fleet, target, view)
         .or_else(|| of_state(target, view))
-        .or_else(|| (!view.is_at_goal).then(|| holds.queued_goal_hold(target)).flatten())
+        .or_else(|| (!view.is_up_to_date).then(|| holds.queued_goal_hold(target)).flatten())
 }
 
-fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     let hold = super::freeze::hold_in(fleet, (target.name, target.bundle), target.record.number)?;
-    of_cluster(target.record, target.connection).filter(|own| own.kind != HoldKind::Offline).or(Some(hold))
+    of_cluster(target.record, target.connection, view.connection)
+        .filter(|own| own.kind != HoldKind::Offline)
+        .or(Some(hold))
 }
 
 /// The message names no other cluster, because the caller may be allowed to see only this one.
@@ -451,13 +466,19 @@ pub(super) fn gone_back_message(bundle: &str) -> String {
 fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
     let Defect { message, reason, since_unix_millis } = target.defect?;
     let message = format!("{message} (the cluster keeps its current release until this is fixed)");
-    Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
+    Some(Hold { defect: *reason, ..hold_with(HoldKind::Defect, *since_unix_millis, message.into()) })
 }
 
-fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_withheld(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
     let number = target.record.number;
-    let lacks_value =
-        |reason: &str| hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs"));
+    let lacks_value = |reason: &str| {
+        hold_with(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs").into())
+    };
     let found = match fleet.delivery().goal_in(target.bundle.latest_goal(), number) {
         Goal::Pending { .. } => {
             let message =
@@ -473,14 +494,16 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
             lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
         }
         Goal::Run(_) | Goal::Remove if fleet.delivery().is_withheld(target.bundle.goal.get(&number)) => {
-            lacks_value(&format!(
-                "the current rollout began without this cluster's values, and its update is queued; {}",
-                queued_update_step(target)
-            ))
+            let cause = "the current rollout began without this cluster's values, and its update is queued";
+            hold(
+                HoldKind::ClusterValue,
+                None,
+                format!("{cause}; {}. The cluster keeps what it runs", queued_update_step(target)),
+            )
         }
         Goal::Run(_) | Goal::Remove => return None,
     };
-    of_cluster(target.record, target.connection).or(Some(found))
+    of_cluster(target.record, target.connection, view.connection).or(Some(found))
 }
 
 /// How to start an update that is queued or not promoted.
@@ -558,30 +581,30 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
     if view.is_settled() && target.bundle.has_goal(target.record.number) && !lacks_evidence {
         return finding();
     }
-    let of_cluster = || of_cluster(target.record, target.connection);
+    let of_cluster = || of_cluster(target.record, target.connection, view.connection);
     let suspended = || view.suspensions.first().map(super::suspension::hold_of);
     // Off the goal, a suspension is what blocks the update. At the goal, a cluster hold better explains the unknown
     // health.
-    let found = if view.is_at_goal { of_cluster().or_else(suspended) } else { suspended().or_else(of_cluster) };
+    let found = if view.is_up_to_date { of_cluster().or_else(suspended) } else { suspended().or_else(of_cluster) };
     if found.is_some() {
         return found;
     }
     if let Some(Nack { message, is_spoke_too_old }) = target.connection.and_then(|one| one.nack.as_ref()) {
         let kind = if *is_spoke_too_old { HoldKind::SpokeTooOld } else { HoldKind::Refused };
-        return Some(hold(kind, None, format!("the spoke rejected the update: {message}")));
+        return Some(hold_with(kind, None, format!("the spoke rejected the update: {message}").into()));
     }
     if target.record.observing {
         // Off the goal, the rollout has the cause.
-        let is_current = view.is_at_goal || view.sync == Sync::Removing;
+        let is_current = view.is_up_to_date || view.sync == Sync::Removing;
         let message = if view.sync == Sync::Removing { OBSERVING_REMOVAL } else { OBSERVING };
         return is_current.then(|| hold(HoldKind::Observing, None, message));
     }
     let number = target.record.number;
     if lacks_evidence && target.bundle.has_goal(number) && target.bundle.rollout.is_some() {
-        return Some(hold(
+        return Some(hold_with(
             HoldKind::NoEvidence,
-            view.since_unix_millis,
-            super::verdicts::no_evidence(view.report.as_deref()),
+            view.since_unix_millis(),
+            super::verdicts::no_evidence(view.report.as_deref()).into(),
         ));
     }
     of_report(view).or_else(finding)
@@ -594,7 +617,7 @@ fn of_report(view: &BundleView) -> Option<Hold> {
     if report.sync == Sync::Waiting && first.object.is_none() {
         return Some(Hold {
             bundle: first.other_bundle.clone(),
-            ..hold(HoldKind::Dependency, since, first.message.clone())
+            ..hold_with(HoldKind::Dependency, since, Message::new(&first.message))
         });
     }
     let foreign = report.sync == Sync::Failed && report.health != Health::Healthy;
@@ -604,16 +627,13 @@ fn of_report(view: &BundleView) -> Option<Hold> {
     if !foreign || !is_owned(&first) {
         return None;
     }
-    // Some messages already name the object.
-    let object = first.object.as_ref().map(ToString::to_string).filter(|object| !first.message.contains(object));
-    let object = object.map(|object| format!("{object}: ")).unwrap_or_default();
     let more = match report.problems.iter().filter(is_owned).count() - 1 {
         0 => String::new(),
         more => format!(" (and {})", counted(more, "more object")),
     };
     Some(Hold {
         bundle: first.other_bundle.clone(),
-        ..hold(HoldKind::Owner, since, format!("{object}{}{more}", first.message))
+        ..hold_with(HoldKind::Owner, since, Message::new(super::problem::with_object(first) + &more))
     })
 }
 
@@ -624,26 +644,23 @@ fn of_outgoing_transfer(
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
 ) -> Option<Hold> {
-    let (bundle, number) = (target.bundle, target.record.number);
-    if bundle.has_goal(number) || guard::keeps_assignment(target.record, bundle) {
-        return None;
-    }
-
-    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
-    if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
-        let awaited =
-            match fleet.bundles().get(other).map(|other| fleet.delivery().goal_in(other.latest_goal(), number)) {
-                Some(Goal::Unchecked { .. }) => "check of the late values",
-                _ => "generated values",
-            };
-        let message = format!(
-            "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
-        );
-        return Some(Hold { bundle: Some(other.to_owned()), ..hold(HoldKind::Rendering, None, message) });
-    }
-    let new_owner = removals.pending_owners.first()?;
-    let objects = removals.transferred.get(new_owner).map_or(0, Vec::len);
-    let more = match removals.pending_owners.len() - 1 {
+    let number = target.record.number;
+    let wait = waits::to_give(fleet, replica, target.name, target.bundle, number)?;
+    let (new_owner, objects, other_owners) = match &wait {
+        OutgoingWait::NewOwner { bundle, objects, other_owners } => (bundle, *objects, *other_owners),
+        OutgoingWait::Rendering(other) => {
+            let awaited =
+                match fleet.bundles().get(other).map(|other| fleet.delivery().goal_in(other.latest_goal(), number)) {
+                    Some(Goal::Unchecked { .. }) => "check of the late values",
+                    _ => "generated values",
+                };
+            let message = format!(
+                "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
+            );
+            return Some(Hold { bundle: Some(other.to_owned()), ..hold(HoldKind::Rendering, None, message) });
+        }
+    };
+    let more = match other_owners {
         0 => String::new(),
         more => format!(" (and {more} more)"),
     };
@@ -664,22 +681,17 @@ fn of_incoming_transfer(
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
 ) -> Option<Hold> {
-    let number = target.record.number;
-    let gives = |(name, bundle): &(&String, &std::sync::Arc<Bundle>)| {
-        let is_off = !bundle.has_goal(number);
-        is_off
-            && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)
-                .is_some_and(|removals| removals.pending_owners.contains(target.name))
+    let old_owner = match waits::to_take(fleet, replica, target.name, target.bundle, target.record.number)? {
+        IncomingWait::OldOwner(owner) => owner,
+        IncomingWait::NewerGoal => {
+            return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
+        }
     };
-    let (old_owner, old) = fleet.bundles().iter().find(gives)?;
-    if hub_core::planner::is_step_back(fleet, old, target.name, target.bundle, number) {
-        return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
-    }
     let message = format!(
         "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
         holds.next_step(replica, target, old_owner)
     );
-    Some(Hold { bundle: Some(old_owner.clone()), ..hold(HoldKind::Owner, None, message) })
+    Some(Hold { bundle: Some(old_owner.to_owned()), ..hold(HoldKind::Owner, None, message) })
 }
 
 fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
@@ -711,18 +723,20 @@ fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'
         .map(|transfer| format!("{}. Otherwise, ", describe_possible_transfer(target, transfer, them)))
         .unwrap_or_default();
     let approved = if guard::is_approved(bundle, number) { " (approved)" } else { "" };
+    let cause = format!(
+        "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}"
+    );
+    let review = format!("review {them}, then run `drover rollout approve {} --deletions`", target.name);
+    // Objects that may still be wanted get no suggestion to delete them.
+    let message = if transfer.is_empty() {
+        Message::new(cause).advise(&review)
+    } else {
+        Message::new(cause).detail(&(transfer + &review))
+    };
     Hold {
         objects: removals.objects.iter().take(OBJECTS_SHOWN).map(ToString::to_string).collect(),
         objects_total: total,
-        ..hold(
-            HoldKind::Guard,
-            Some(since),
-            format!(
-                "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}; \
-                     {transfer}review {them}, then run `drover rollout approve {} --deletions`",
-                target.name
-            ),
-        )
+        ..hold_with(HoldKind::Guard, Some(since), message)
     }
 }
 

@@ -26,13 +26,13 @@ use std::sync::Arc;
 use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::{FleetWaves, PlannerInputs};
 use hub_core::state::Fleet;
-use proto_model::printable::truncate;
 
+pub use super::{ConnectionState, Deployment, Problem, Severity};
 pub use cluster_map::{ClusterState, LabelKey, MapEntry};
 pub use field_condition::FieldCondition;
 pub use field_groups::FieldGroup;
-pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
-pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
+pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Order, Selection};
+pub use rows::ClusterRow;
 pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
@@ -126,6 +126,12 @@ impl StatusIndex {
         let inputs_before = mem::replace(&mut self.inputs, replica.planner_inputs());
         self.waves.update(fleet);
         let mut found = FleetChanges::between((&before, &inputs_before), (fleet, &self.inputs), changes);
+        if changes.recheck {
+            // The time to reconnect ends without an event.
+            let is_overdue =
+                |number: &u32| fleet.names().get(number).is_some_and(|name| !replica.awaits_reconnect(name));
+            found.clusters.extend(self.clusters.by_connection.get(&ConnectionState::Unknown).iter().filter(is_overdue));
+        }
         if changes.recheck || !before.sources().ptr_eq(fleet.sources()) {
             let defects_before = mem::replace(&mut self.defects, defects(fleet, replica));
             found.compare_defects(&defects_before, &self.defects);
@@ -186,7 +192,7 @@ impl StatusIndex {
         let mut batch = Batch::default();
         for mut summary in summaries {
             let Some(bundle) = self.bundles.get_mut(summary.bundle.as_str()) else { continue };
-            summary.message = truncate(summary.message, limits::STATUS_TEXT_BYTES_MAX);
+            summary.message = summary.message.truncated(limits::STATUS_TEXT_BYTES_MAX);
             bundle.tracker.is_rollout_stale = false;
             if bundle.rollout.as_ref() != Some(&summary) {
                 batch.keys.insert(Table::Rollout(summary.bundle.as_str().into()), 0);

@@ -35,13 +35,13 @@ pub(super) fn describe(progress: &Progress) -> String {
 pub(super) fn add_to_hold(rollout: &Rollout, cluster: u32, hold: &mut Hold) {
     let Some(progress) = rollout.prepulls.progress.get(&cluster) else { return };
     match hold.kind {
-        HoldKind::Images if !progress.is_complete() => hold.message = describe(progress),
+        HoldKind::Images if !progress.is_complete() => hold.message = describe(progress).into(),
         HoldKind::Wave | HoldKind::Window if progress.problem.is_some() => {
-            (hold.kind, hold.message) = (HoldKind::Images, describe(progress));
+            (hold.kind, hold.message) = (HoldKind::Images, describe(progress).into());
             (hold.until_unix_millis, hold.blocking_wave) = (None, None);
         }
         HoldKind::Wave | HoldKind::Window | HoldKind::Approval if *progress != Progress::default() => {
-            hold.message = format!("{}; {}", hold.message, describe(progress));
+            hold.message = hold.message.clone().detail(&describe(progress));
         }
         _ => {}
     }

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use hub_core::planner::{WaveProgress, wave_groups};
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use hub_desired::waves::{WaveGroup, by_wave, wave_label};
 use proto_model::Digest;
+use roaring::RoaringBitmap;
 
 use super::StatusSource;
 use super::changes::{self, Transition};
@@ -136,4 +139,25 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
          {name}{flag}` shows its changes, and `drover explain {cluster} {name}` why it waits."
     );
     Some(Waiting { commit: commit.into(), is_queued, message })
+}
+
+/// One wave that an approval releases, over all its groups.
+#[derive(Debug)]
+pub struct ReleasedWave {
+    pub label: String,
+    pub clusters: RoaringBitmap,
+}
+
+/// The approved wave, and those that follow it without another approval.
+#[must_use]
+pub fn released_waves(fleet: &Fleet, bundle: &Bundle, approved: u32) -> Vec<ReleasedWave> {
+    let Some(rollout) = &bundle.rollout else { return Vec::new() };
+    let released = WaveProgress::of(bundle, rollout).released_by(approved);
+    let waves =
+        by_wave(&wave_groups(fleet, bundle, &rollout.policy)).into_iter().filter(|(wave, _)| released.contains(wave));
+    let describe = |(wave, members): (u32, RoaringBitmap)| ReleasedWave {
+        label: wave_label(&rollout.policy, &WaveGroup { wave, group: String::new() }),
+        clusters: members - &rollout.skipped.0,
+    };
+    waves.map(describe).collect()
 }

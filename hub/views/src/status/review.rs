@@ -197,3 +197,18 @@ pub fn review_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
     let untested = untested_note(fleet, name, bundle).map(str::to_owned);
     approval_warning(fleet, name, bundle).into_iter().chain(relapse_note(fleet, bundle)).chain(untested).collect()
 }
+
+/// Names a newer commit that an approver could release instead. The warning about a revert names it already.
+#[must_use]
+pub fn newer_commit_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
+    if approval_warning(fleet, name, bundle).is_some() {
+        return None;
+    }
+    Some(match fleet.delivery().next_candidate(bundle) {
+        Some(next) => format!("commit {:.8} is eligible too; {}", next.commit(), deploy_instead(name, next)),
+        None => {
+            format!("the newer commit {:.8} is queued, and is not part of this rollout", bundle.queued.as_ref()?.commit)
+        }
+    })
+}

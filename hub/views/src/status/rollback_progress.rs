@@ -375,7 +375,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
                     format!("its dependent {dependent} has yet to recover")
                 }
                 Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
-                    .map_or_else(|| obstacle.text().into(), |hold| hold.message),
+                    .map_or_else(|| obstacle.text().into(), |hold| hold.message.into()),
                 Obstacle::FailedHere => format!("keeps its release: {}", failed_here(self.name, cluster)),
                 Obstacle::NotCleared => format!("{}; {}", obstacle.text(), deploy_uncleared(self.name)),
                 other => other.text().into(),

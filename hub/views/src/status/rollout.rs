@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hub_core::planner::WaveProgress;
 use hub_core::planner::decision::Reason;
 use hub_core::planner::rollout::{self, RolloutInputs, WaveState};
 use hub_core::state::rollout::{Attribution, Rollout, State};
@@ -60,6 +61,8 @@ pub struct WaveView {
     /// 0 if the wave has not started.
     pub began_unix_millis: u64,
     pub approved: Option<Attribution>,
+    /// Whether it lacks an approval that its policy asks for, also before its turn.
+    pub needs_approval: bool,
     /// The number of signed-in people who must approve; 0 if the policy asks for none.
     pub approvals_required: u32,
     /// Those who have.
@@ -215,6 +218,8 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             },
             held: (&members & inputs.off_goal).intersection_len(&inputs.holds.of(Reason::Guard)),
             began_unix_millis: began.map_or(0, |(_, at)| *at),
+            needs_approval: state == WaveState::Approval
+                || state == WaveState::Later && WaveProgress::of(self.bundle, rollout).lacks_approval(group.wave),
             approved: rollout.approval_of(group.wave).cloned(),
             approvals_required: rollout.approvers_of(group.wave).map_or(0, |(required, _)| required.count),
             approvers: rollout.approvers_of(group.wave).map(|(_, given)| given.to_vec()).unwrap_or_default(),
@@ -249,7 +254,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             is_awaited: awaited.contains(cluster),
             is_pulling: self.unfinished_pull(cluster).is_some(),
             message: match failing.contains(cluster) && !self.rollout.blocked.contains(cluster) {
-                true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster),
+                true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster).into(),
                 false => self.problem_message(name, cluster, inputs),
             },
         })
@@ -271,7 +276,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             || inputs.holds.reasons(cluster).next().is_some()
             || self.bundle.finding(cluster).is_some_and(|finding| !finding.effect.counts_against_release());
         if is_held && let Some(hold) = super::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
-            return hold.message;
+            return hold.message.into();
         }
         if let Some(progress) = self.unfinished_pull(cluster) {
             return super::prepull::describe(progress);
@@ -281,7 +286,11 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             let by_gate = stored.filter(|message| stored_text::is_failure_by_metric_gate(message));
             return by_gate.cloned().unwrap_or_else(|| "healthy again".into());
         }
-        self.fleet.delivery().status_message(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle))
+        let status = self
+            .fleet
+            .delivery()
+            .status_message(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle));
+        super::cause_of_status(status)
     }
 }
 

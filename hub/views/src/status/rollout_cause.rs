@@ -1,19 +1,21 @@
 //! The causes and outcomes that notifications quote, in the words of the other status views.
 
+use hub_core::planner::guard::QueuedTransfers;
+use hub_core::planner::holds::Decider;
 use hub_core::state::{Bundle, Fleet, RolloutRecord};
 use proto_model::printable::truncate;
 
 use super::StatusSource;
 use super::rollback_progress::{RollbackCheck, unrestored_count};
-use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters};
-use super::rollout_stop::{attributed_to, describe_failure, recorded_stop, with_more};
+use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters, describe_hold};
+use super::rollout_stop::{attributed_to, describe_failures, recorded_stop, with_more};
 use super::rollout_summary::operator_wait;
 use super::verdicts::rollback_notes;
 use crate::limits;
 
 /// Why `records[at]` failed, was aborted or, if a rollback follows it in `records`, was rolled back.
 pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<String> {
-    recorded_stop(fleet, name, records, at).map(|stop| stop.message)
+    recorded_stop(fleet, name, records, at).map(|stop| stop.message.into())
 }
 
 /// The outcome of the last rollback in `records`, ending "the rollout was …". `current` is set if it is the bundle's
@@ -59,7 +61,7 @@ pub(crate) fn with_rollback_notes(fleet: &Fleet, replica: &impl StatusSource, na
 
 /// The operator action that a bundle waits for, if any.
 pub(crate) fn wait_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    operator_wait(fleet, name, bundle).map(|(_, message)| message)
+    operator_wait(fleet, name, bundle).map(|(_, message)| message.into())
 }
 
 /// How a rollout ended after its last wave.
@@ -69,9 +71,8 @@ pub(crate) enum Outcome {
 }
 
 pub(crate) fn recorded_outcome(record: &RolloutRecord) -> Outcome {
-    let others = record.failed.len().saturating_sub(1) as u64 + record.failed_more;
-    match record.failed.first() {
-        Some(first) => Outcome::Failed(with_more(describe_failure(first), others)),
+    match describe_failures(record) {
+        Some(cause) => Outcome::Failed(cause.into()),
         None => Outcome::Succeeded(format!("{} updated", count_clusters(record.moved))),
     }
 }
@@ -83,28 +84,46 @@ pub(crate) fn current_outcome(
     name: &str,
     bundle: &Bundle,
 ) -> Option<Outcome> {
-    let availability = Availability::new(fleet, replica.planner_inputs().connectivity.disconnected);
+    let connectivity = replica.planner_inputs().connectivity;
+    let availability = Availability::sampled(fleet, replica, &connectivity);
     let Progress { all, ready, failed, .. } = Progress::of(bundle, &availability);
     if let Some(cause) = describe_clusters(fleet, replica, (name, bundle), &failed) {
-        return Some(Outcome::Failed(cause));
+        return Some(Outcome::Failed(cause.into()));
     }
     let remaining = &all - &ready;
     let mut updating = (&remaining - &availability.disconnected) - &bundle.suspended.0;
     if let Some(rollout) = &bundle.rollout {
         updating -= &rollout.skipped.0 | &rollout.deferred.0 | bundle.without_evidence();
     }
+    // A cluster that is assigned its goal is still updating, which spares the planner's decision in most scans.
+    if updating.iter().any(|cluster| bundle.has_goal(cluster)) {
+        return None;
+    }
+    let decision =
+        Decider::new(fleet, QueuedTransfers::default()).decide(replica, name, bundle, &updating, &connectivity.offline);
+    updating -= decision.holds.deferred();
     match (ready.len(), remaining.len()) {
         _ if !updating.is_empty() => None,
         (0, 0) => Some(Outcome::Succeeded("no cluster runs the bundle".into())),
         (0, _) => None,
         (ready, 0) => Some(Outcome::Succeeded(format!("{} healthy", count_clusters(ready)))),
         (ready, rest) => {
-            let causes = if bundle.without_evidence().is_empty() {
-                "offline, suspended or skipped"
-            } else {
-                "without evidence, offline, suspended or skipped"
-            };
-            Some(Outcome::Succeeded(format!("{} healthy; {rest} {causes}", count_clusters(ready))))
+            let is_observing = |number: &u32| fleet.by_number(*number).is_some_and(|(_, cluster)| cluster.observing);
+            let held: Vec<u32> = remaining
+                .iter()
+                .filter(|number| !availability.disconnected.contains(*number) || is_observing(number))
+                .collect();
+            let offline = rest - held.len() as u64;
+            let mut parts = vec![format!("{} healthy", count_clusters(ready))];
+            parts.extend((offline > 0).then(|| format!("{offline} offline or not joined")));
+            parts.extend(held.first().and_then(|first| {
+                let state = || describe_clusters(fleet, replica, (name, bundle), &[*first].into());
+                Some(with_more(
+                    describe_hold(fleet, replica, name, *first).or_else(state)?.into(),
+                    held.len() as u64 - 1,
+                ))
+            }));
+            Some(Outcome::Succeeded(parts.join("; ")))
         }
     }
 }

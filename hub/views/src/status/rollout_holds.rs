@@ -9,7 +9,8 @@ use hub_core::planner::decision::Reason;
 use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::holds::{Decider, Decision};
 use hub_core::planner::rollout::{self, GateInputs};
-use hub_core::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
+use hub_core::planner::waits::{self, QueueWait};
+use hub_core::planner::{self, PendingTransfers, PlannerInputs, WaveProgress, pending_transfers};
 use hub_core::state::rollout::{Attribution, Rollout, State};
 use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
 use hub_desired::source::window::Gate;
@@ -17,10 +18,10 @@ use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
 use proto_model::time;
 use roaring::RoaringBitmap;
 
-use super::hold::{Hold, HoldKind, hold};
+use super::hold::{Hold, HoldKind, hold, hold_with};
 use super::rollout_progress::describe_awaited;
 use super::rollout_stop::{attributed_to, end_of_rollback, pinned_name, waits_for_fix};
-use super::{ClusterBundle, StatusSource};
+use super::{ClusterBundle, Message, StatusSource};
 
 /// Caches wave groups and cross-bundle waits for the duration of one status request.
 pub(super) struct RolloutHolds<'a> {
@@ -37,8 +38,8 @@ pub(super) struct RolloutHolds<'a> {
     scope: RefCell<RoaringBitmap>,
     decisions: RefCell<BTreeMap<String, Rc<Decision>>>,
     has_gates: bool,
-    awaited_clusters: RefCell<BTreeMap<String, Option<String>>>,
-    rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
+    awaited_clusters: RefCell<BTreeMap<String, Option<Message>>>,
+    stop_causes: RefCell<BTreeMap<String, Option<Message>>>,
     /// By the name of a dependency.
     waits_for_fix: RefCell<BTreeMap<String, bool>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
@@ -62,7 +63,7 @@ impl<'a> RolloutHolds<'a> {
             decisions: RefCell::default(),
             has_gates: true,
             awaited_clusters: RefCell::default(),
-            rollback_causes: RefCell::default(),
+            stop_causes: RefCell::default(),
             waits_for_fix: RefCell::default(),
             is_steady: false,
         }
@@ -166,14 +167,16 @@ impl<'a> RolloutHolds<'a> {
                     "an operator skipped this cluster in the current rollout; `drover rollout retry {name} --cluster {cluster}` includes it again"
                 ),
             ),
-            Reason::Reverted => hold(
-                HoldKind::Approval,
-                None,
-                format!(
-                    "the head has reverted this change, so the cluster keeps what it runs; to deploy it anyway, run `drover rollout approve {name} --commit {}`",
-                    rollout.commit.get(..12).unwrap_or(&rollout.commit)
-                ),
-            ),
+            Reason::Reverted => {
+                // A force-push may have dropped the commit from a stage's candidates.
+                let anyway = if bundle.promoted_from().is_none() || bundle.can_approve_by_commit(&rollout.commit) {
+                    format!("to deploy it anyway, run `drover rollout approve {name} --commit {:.12}`", rollout.commit)
+                } else {
+                    format!("see `drover rollout describe {name}`")
+                };
+                let message = Message::new("the head has reverted this change, so the cluster keeps what it runs");
+                hold_with(HoldKind::Approval, None, message.detail(&anyway))
+            }
             Reason::Withdrawn | Reason::Stopped | Reason::Paused => stopped_hold(
                 (name, bundle),
                 &with_readable_state(bundle, rollout),
@@ -181,11 +184,8 @@ impl<'a> RolloutHolds<'a> {
             )?,
             Reason::Approval | Reason::Approvers => {
                 let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
-                hold(
-                    HoldKind::Approval,
-                    None,
-                    format!("{wave} {}", approval_hint_for(target, rollout, own.map(|own| own.wave))),
-                )
+                let hint = approval_hint_for(target, rollout, own.map(|own| own.wave));
+                hold_with(HoldKind::Approval, None, hint.after(&(wave + " ")))
             }
             Reason::Impaired => {
                 let cause =
@@ -210,7 +210,7 @@ impl<'a> RolloutHolds<'a> {
         };
         found.wave = own.map(|own| title(policy, own));
         super::prepull::add_to_hold(rollout, number, &mut found);
-        Some(self.with_rollback_cause(target, found))
+        Some(self.with_stop_cause(target, found))
     }
 
     /// Also says what the current wave is doing.
@@ -226,22 +226,24 @@ impl<'a> RolloutHolds<'a> {
         if self.is_steady && !rollout.is_awaiting_approval() {
             return hold(HoldKind::Wave, None, waiting);
         }
-        let soak_left = soak_left_millis(rollout, self.inputs.now_millis);
+        let soak_left = WaveProgress::of(target.bundle, rollout).soak_left_millis(self.inputs.now_millis);
         let progress = if rollout.is_awaiting_approval() {
             approval_hint(target, rollout)
         } else if let Some(cause) = self.describe_awaited(replica, target) {
             cause
         } else if let Some(millis) = soak_left {
-            format!("is soaking for another {}", time::format_duration(millis.div_ceil(1_000)))
+            format!("is soaking for another {}", time::format_duration(millis.div_ceil(1_000))).into()
         } else {
-            rollout.gate_without_data().map_or_else(|| "is running".into(), |cause| format!("is held because {cause}"))
+            rollout
+                .gate_without_data()
+                .map_or_else(|| "is running".into(), |cause| format!("is held because {cause}").into())
         };
         let current =
             rollout.current.as_ref().map_or_else(|| "the first wave".into(), |group| wave_label(policy, group));
         Hold {
             blocking_wave: rollout.current.as_ref().map(|group| title(policy, group)),
             until_unix_millis: soak_left.map(|millis| self.unix_millis() + millis),
-            ..hold(HoldKind::Wave, None, format!("{waiting}; {current} {progress}"))
+            ..hold_with(HoldKind::Wave, None, Message::new(waiting).and(&progress.after(&(current + " "))))
         }
     }
 
@@ -263,7 +265,7 @@ impl<'a> RolloutHolds<'a> {
         let groups = self.groups(target.name, target.bundle, rollout);
         let (group, members) = groups.iter().find(|(_, members)| members.contains(target.record.number))?;
         let slots = rollout::slots(&rollout.policy, group, members.len());
-        (rollout.in_flight() >= slots && !rollout.deferred.contains(target.record.number)).then(|| Hold {
+        WaveProgress::of(target.bundle, rollout).lacks_slot(target.record.number, slots).then(|| Hold {
             slots: Some(slots),
             wave: Some(title(&rollout.policy, group)),
             ..hold(HoldKind::Slot, None, slot_message(slots))
@@ -273,40 +275,55 @@ impl<'a> RolloutHolds<'a> {
     /// The hold of a cluster whose goal from Git is queued.
     pub(super) fn queued_goal_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let name = target.name;
-        let rollout = target.bundle.rollout.as_ref().filter(|_| target.bundle.queued.is_some())?;
-        if target.bundle.pinned.is_some() {
-            return pinned_hold(target);
-        }
-        if let Some(leader) = target.bundle.followed_rollback() {
-            let message = format!(
-                "this bundle follows the rollback of {leader}, because {}; {}",
-                super::application::link_cause(target.bundle),
-                end_of_rollback(self.fleet, leader)
-            );
-            let is_dependent = target.bundle.turns().is_some_and(|turns| turns.shared_commit.is_some());
-            let kind = if is_dependent { HoldKind::Dependency } else { HoldKind::Owner };
-            return Some(Hold { bundle: Some(leader.to_owned()), ..hold(kind, None, message) });
-        }
-        if rollout.is_rollback {
-            let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
+        match waits::in_queue(target.bundle)? {
+            QueueWait::Pin => pinned_hold(target),
+            QueueWait::FollowedRollback(leader) => {
+                let message = format!(
+                    "this bundle follows the rollback of {leader}, because {}; {}",
+                    super::application::link_cause(target.bundle),
+                    end_of_rollback(self.fleet, leader)
+                );
+                let is_dependent = target.bundle.turns().is_some_and(|turns| turns.shared_commit.is_some());
+                let kind = if is_dependent { HoldKind::Dependency } else { HoldKind::Owner };
+                Some(Hold { bundle: Some(leader.to_owned()), ..hold(kind, None, message) })
+            }
+            QueueWait::Rollback => {
+                let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
                            has finished or is stuck";
-            return Some(self.with_rollback_cause(target, hold(HoldKind::Failed, None, message)));
+                Some(self.with_stop_cause(target, hold(HoldKind::Failed, None, message)))
+            }
+            QueueWait::Rollout => {
+                let next_step = format!("run `drover rollout supersede {name}` to start it now");
+                Some(hold(
+                    HoldKind::Wave,
+                    None,
+                    format!("a newer release is queued behind the current rollout; {next_step}"),
+                ))
+            }
         }
-        let next_step = format!("run `drover rollout supersede {name}` to start it now");
-        Some(hold(HoldKind::Wave, None, format!("a newer release is queued behind the current rollout; {next_step}")))
     }
 
-    fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<String> {
+    fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Message> {
         let find =
             || describe_awaited(self.fleet, replica, target.name, target.bundle, &self.inputs.connectivity.offline);
         self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
     }
 
-    /// After a rollback, explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.
-    fn with_rollback_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
+    /// The failure that has stopped a wave.
+    fn failure_of(&self, target: &ClusterBundle<'_>) -> Option<Message> {
+        let rollout = target.bundle.rollout.as_ref()?;
+        let State::Failed(group) = &rollout.state else { return None };
+        let failure = super::rollout_stop::describe_failures(&self.fleet.rollout_record(target.bundle, rollout, 0))?;
+        let failure = failure.leading_to(&format!("{} failed", wave_label(&rollout.policy, group)));
+        Some(failure.and(&failure_advice(target.name, target.bundle)))
+    }
+
+    /// Explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.
+    fn with_stop_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
         if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) && target.bundle.followed_rollback().is_none() {
-            let mut causes = self.rollback_causes.borrow_mut();
-            let find = || super::rollback_cause(self.fleet, target.name, target.bundle);
+            let mut causes = self.stop_causes.borrow_mut();
+            let find =
+                || super::rollback_cause(self.fleet, target.name, target.bundle).or_else(|| self.failure_of(target));
             if let Some(cause) = causes.entry(target.name.to_owned()).or_insert_with(find) {
                 hold.message.clone_from(cause);
             }
@@ -521,12 +538,13 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
 pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
     let (release, attribution) = target.bundle.pinned.as_ref()?;
     let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
-    let message = format!("pinned to {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
-    Some(Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) })
+    let message = Message::new(format!("pinned to {release} {by}"))
+        .advise(&format!("run `drover rollback {bundle} --unpin` to follow Git again"));
+    Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
 }
 
 /// Includes the commit if it is known, so that the command cannot approve a newer release.
-pub(super) fn approval_hint(target: &ClusterBundle<'_>, rollout: &Rollout) -> String {
+pub(super) fn approval_hint(target: &ClusterBundle<'_>, rollout: &Rollout) -> Message {
     approval_hint_for(target, rollout, rollout.current.as_ref().map(|group| group.wave))
 }
 
@@ -540,35 +558,22 @@ pub(super) fn awaited_approval(rollout: &Rollout, wave: Option<u32>) -> String {
     format!("is waiting for approval by {required}{so_far}")
 }
 
-fn approval_hint_for(target: &ClusterBundle<'_>, rollout: &Rollout, wave: Option<u32>) -> String {
-    let (bundle, waiting) = (target.name, awaited_approval(rollout, wave));
-    let warning =
-        if super::review::is_held_by_revert(rollout) { "; warning: the head has reverted this change" } else { "" };
-    match rollout
-        .commit
-        .get(..10)
-        .filter(|commit| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit))
-    {
-        Some(commit) => format!("{waiting}: `drover rollout approve {bundle} --commit {commit}`{warning}"),
-        None => format!("{waiting}: `drover rollout approve {bundle}`{warning}"),
+fn approval_hint_for(target: &ClusterBundle<'_>, rollout: &Rollout, wave: Option<u32>) -> Message {
+    let bundle = target.name;
+    let waiting = Message::new(awaited_approval(rollout, wave));
+    if super::review::is_held_by_revert(rollout) {
+        return waiting
+            .advise(&format!("warning: the head has reverted this change; see `drover rollout describe {bundle}`"));
     }
+    let is_named = |commit: &&str| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit);
+    waiting.ended_by(match rollout.commit.get(..10).filter(is_named) {
+        Some(commit) => format!("drover rollout approve {bundle} --commit {commit}"),
+        None => format!("drover rollout approve {bundle}"),
+    })
 }
 
 pub(super) fn slot_message(slots: u64) -> String {
     format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
-}
-
-/// `None` unless the current wave only waits for its soak to end.
-fn soak_left_millis(rollout: &Rollout, now_millis: u64) -> Option<u64> {
-    let is_in_flight = |cluster: &u32| {
-        rollout.members.contains(*cluster) && !rollout.failed.contains(*cluster) && !rollout.skipped.contains(*cluster)
-    };
-    let is_soaking = !rollout.skips_gates()
-        && !rollout.is_awaiting_approval()
-        && !rollout.members.0.is_disjoint(&rollout.moved.0)
-        && !rollout.unhealthy.keys().any(is_in_flight)
-        && rollout.gate_without_data().is_none();
-    Some(rollout.soak_end().saturating_sub(now_millis)).filter(|left| is_soaking && *left > 0)
 }
 
 /// False if every release of the bundle has failed or reached no cluster.
@@ -586,19 +591,16 @@ pub(super) fn stopped_hold(
     withdrawn_by: Option<&str>,
 ) -> Option<Hold> {
     let by_operator = |kind: HoldKind, by: &Attribution, next_step: String| {
-        let message = format!("the rollout was {} {}; {next_step}", kind.as_str(), attributed_to(by));
-        Hold { by: Some(by.actor.clone()), ..hold(kind, None, message) }
+        let message =
+            Message::new(format!("the rollout was {} {}", kind.as_str(), attributed_to(by))).advise(&next_step);
+        Hold { by: Some(by.actor.clone()), ..hold_with(kind, None, message) }
     };
     Some(match &rollout.state {
         State::Failed(group) => {
-            let rollback =
-                if has_earlier_release(state) { format!(" or run `drover rollback {bundle}`") } else { String::new() };
-            let next_step = format!(
-                "push a fix{rollback} (`drover rollout resume {bundle}` would deploy the failing release to more clusters)"
-            );
             let cause = rollout.gate_failure().unwrap_or("too many clusters failed");
-            let message = format!("{cause} in {}; {next_step}", wave_label(&rollout.policy, group));
-            Hold { blocking_wave: Some(title(&rollout.policy, group)), ..hold(HoldKind::Failed, None, message) }
+            let message = Message::new(format!("{cause} in {}", wave_label(&rollout.policy, group)))
+                .and(&failure_advice(bundle, state));
+            Hold { blocking_wave: Some(title(&rollout.policy, group)), ..hold_with(HoldKind::Failed, None, message) }
         }
         State::Paused(by) => {
             by_operator(HoldKind::Paused, by, format!("continue it with `drover rollout resume {bundle}`"))
@@ -615,4 +617,12 @@ pub(super) fn stopped_hold(
         }
         State::Running | State::Done => return None,
     })
+}
+
+pub(super) fn failure_advice(name: &str, bundle: &Bundle) -> Message {
+    let resume = format!("(`drover rollout resume {name}` would deploy the failing release to more clusters)");
+    match has_earlier_release(bundle) {
+        true => Message::advising(format!("push a fix or run `drover rollback {name}` {resume}")),
+        false => Message::new(format!("push a fix {resume}")),
+    }
 }

@@ -1,8 +1,7 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::rollout::is_tried;
-use hub_core::state::rollout::{Rollout, State};
+use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
+use hub_core::state::rollout::Rollout;
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
@@ -11,7 +10,7 @@ use proto_model::{Health, Sync, time, verdict};
 use roaring::RoaringBitmap;
 
 use super::rollout_stop::{active_rollout, with_more};
-use super::{HoldKind, StatusSource};
+use super::{ConnectionState, HoldKind, Message, StatusSource, problem};
 
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
 #[derive(Clone)]
@@ -27,6 +26,17 @@ pub(super) struct Availability {
 }
 
 impl Availability {
+    /// From the leader's sample, without the clusters that are back or have yet to return after a restart or failover.
+    pub(super) fn sampled(fleet: &Fleet, replica: &impl StatusSource, connectivity: &Connectivity) -> Self {
+        let is_away = |number: &u32| {
+            let state = fleet.by_number(*number).map(|(name, record)| ConnectionState::read(replica, name, record));
+            !matches!(state, Some(ConnectionState::Connected | ConnectionState::Unknown))
+        };
+        let mut away = &connectivity.disconnected & &connectivity.offline;
+        away.extend((&connectivity.disconnected - &connectivity.offline).into_iter().filter(is_away));
+        Self::new(fleet, away)
+    }
+
     pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
         let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
         let mut unjudged = RoaringBitmap::new();
@@ -81,6 +91,17 @@ impl Progress {
         let settled = (reported - disconnected) - unsynced;
         Self { ready: &settled & at_goal, failed: failed & &all, settled, all }
     }
+
+    /// The settled clusters that have the current rollout's release, which is not what Git asks for while that is queued.
+    pub(super) fn on_release(&self, bundle: &Bundle) -> RoaringBitmap {
+        match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.queued.is_some()) {
+            Some(rollout) => {
+                let ahead = rollout.turns.as_ref().map(|turns| turns.ahead.0.clone()).unwrap_or_default();
+                (compare(bundle, bundle.goal.iter()).1 | ahead) & &self.settled
+            }
+            None => self.ready.clone(),
+        }
+    }
 }
 
 /// Returns the clusters that are in `goal` or have an assignment, and those that are assigned their pair in `goal`.
@@ -105,41 +126,41 @@ pub(super) fn compare<'a>(
     (all.into_iter().collect(), equal.into_iter().collect())
 }
 
-/// Names the first of `clusters` with its state and error; `None` if there is none.
+/// The cause or state of the first of `clusters`; `None` if there is none.
 pub(super) fn describe_clusters(
     fleet: &Fleet,
     replica: &impl StatusSource,
     (name, bundle): (&str, &Bundle),
     clusters: &RoaringBitmap,
-) -> Option<String> {
-    let number = clusters.min()?;
-    let cluster = fleet.by_number(number).map_or("a removed cluster", |(cluster, _)| cluster);
-    let status = match replica.connection(cluster) {
-        Some(connection) if connection.connected => {
-            fleet.delivery().status_message(name, bundle, number, |bundle| replica.report(cluster, bundle))
-        }
-        _ => "offline".into(),
+) -> Option<Message> {
+    let status = |number: u32| {
+        let Some((cluster, record)) = fleet.by_number(number) else { return ("a removed cluster", "offline".into()) };
+        let status = match ConnectionState::read(replica, cluster, record) {
+            ConnectionState::Connected => {
+                fleet.delivery().status_message(name, bundle, number, |bundle| replica.report(cluster, bundle))
+            }
+            ConnectionState::Unknown => "expected to reconnect".into(),
+            ConnectionState::Offline | ConnectionState::NotJoined => "offline".into(),
+        };
+        (cluster, status)
     };
-    Some(with_more(format!("{cluster} is {status}"), clusters.len() - 1))
+    problem::of_clusters(clusters.iter().map(status), clusters.len(), "is")
 }
 
 /// Names a cluster and what keeps a bundle's update from it; `None` if nothing does.
-pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, number: u32) -> Option<String> {
+pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, number: u32) -> Option<Message> {
     let cluster = fleet.names().get(&number)?;
     let view = super::clusters(fleet, replica, std::slice::from_ref(cluster), &[name.to_owned()]).pop()?;
     let view = view.bundles.into_iter().next()?;
-    let unassigned = (!view.is_at_goal && view.goal_variant.is_some()).then(|| "waiting for its update".into());
-    Some(format!("{cluster}: {}", view.hold.map(|hold| hold.message).or(unassigned)?))
+    let unassigned = (!view.is_up_to_date && view.goal_variant.is_some()).then(|| "waiting for its update".into());
+    Some(view.hold.as_ref().map(|hold| hold.message.clone()).or(unassigned)?.after(&format!("{cluster}: ")))
 }
 
 /// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
 pub(super) fn describe_soak(bundle: &Bundle, rollout: &Rollout, now_millis: u64) -> Option<String> {
-    let without_evidence = bundle.without_evidence().difference_len(&rollout.skipped.0);
     let group = rollout.current.as_ref()?;
     let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
-    let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
-    let is_soaking =
-        has_updated && !rollout.skips_gates() && rollout.in_flight() <= without_evidence && !bundle.awaits_evidence();
+    let is_soaking = WaveProgress::of(bundle, rollout).is_soaking();
     let wave = wave_label(&rollout.policy, group);
     if let Some(hold) = describe_gate_hold(rollout) {
         Some(hold)
@@ -177,24 +198,9 @@ pub(super) fn describe_gate_hold(rollout: &Rollout) -> Option<String> {
     Some(format!("{} is held because {reason}", wave_label(&rollout.policy, rollout.current.as_ref()?)))
 }
 
-/// Whether every cluster that the current wave waits for is assigned its goal.
-pub(super) fn is_wave_assigned(bundle: &Bundle, rollout: &Rollout) -> bool {
-    let awaited = (&rollout.members.0 - &rollout.deferred.0) - &rollout.skipped.0;
-    (awaited - &rollout.moved.0).iter().all(|cluster| bundle.has_goal(cluster))
-}
-
 /// The offline and suspended clusters that the current wave waits for; empty if it also waits for anything else.
 pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
-    let is_idle = |one: &&Rollout| one.state == State::Running && one.in_flight() == 0 && !one.is_awaiting_approval();
-    let Some(rollout) = active_rollout(bundle).filter(is_idle) else { return RoaringBitmap::new() };
-    let mut open = ((&rollout.members.0 - &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
-    if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group, &RoaringBitmap::new())) {
-        open -= &rollout.deferred.0;
-    }
-    // An observing cluster is deferred although it has the goal.
-    let behind = open.iter().filter(|cluster| !bundle.has_goal(*cluster) || rollout.deferred.contains(*cluster));
-    let if_absent = |cluster| (offline.contains(cluster) || rollout.deferred.contains(cluster)).then_some(cluster);
-    behind.map(if_absent).collect::<Option<_>>().unwrap_or_default()
+    active_rollout(bundle).map(|rollout| WaveProgress::of(bundle, rollout).absent(offline)).unwrap_or_default()
 }
 
 /// Continues "wave NAME" with a cluster that keeps the wave from ending, its hold, and how to go on.
@@ -204,10 +210,13 @@ pub(super) fn describe_awaited(
     name: &str,
     bundle: &Bundle,
     offline: &RoaringBitmap,
-) -> Option<String> {
+) -> Option<Message> {
     let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
-    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true);
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided).or_else(other_bundle)
+    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true).map(Message::advising);
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle)
+        .map(Message::advising)
+        .or_else(undecided)
+        .or_else(other_bundle)
     {
         return Some(cause);
     }
@@ -216,22 +225,20 @@ pub(super) fn describe_awaited(
     let skip = format!("run `drover rollout skip {name} --cluster {cluster}`");
     let absent = |state: &str, remedy: &str| {
         let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
-        format!("{cause}; {remedy} it, or {skip}")
+        Message::new(cause).advise(&format!("{remedy} it, or {skip}"))
     };
     let hold = || super::own_hold(fleet, replica, name, bundle, record.number);
     Some(match record.key {
         _ if awaited.is_empty() => {
-            format!(
-                "is waiting for {cluster}: {}",
-                hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?.message
-            )
+            let hold = hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?;
+            hold.message.after(&format!("is waiting for {cluster}: "))
         }
         None => absent("has not joined", "join"),
         Some(_) if record.observing => absent("only observes", "remove --observe from"),
         Some(_) if offline.contains(record.number) => absent("is offline", "reconnect"),
         Some(_) => {
             let subject = with_more(format!("is waiting for {cluster}"), awaited.len() - 1);
-            format!("{subject}: {}; to go on without it, {skip}", hold()?.message)
+            hold()?.message.after(&(subject + ": ")).advise(&format!("to go on without it, {skip}"))
         }
     })
 }
@@ -243,8 +250,7 @@ pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, roll
     if !has_windows || rollout.skips_gates() || rollout.in_flight() > 0 {
         return None;
     }
-    let open = &rollout.members.0 - &rollout.moved.0 - &rollout.skipped.0 - &rollout.deferred.0;
-    let pending: RoaringBitmap = open.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+    let pending: RoaringBitmap = WaveProgress::of(bundle, rollout).unassigned().collect();
     let count = pending.len();
     let closed = inputs.window_closed(&rollout.policy, &GroupMembers::from([(group.clone(), pending)]));
     (count > 0 && closed.len() == count)
@@ -253,14 +259,15 @@ pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, roll
 
 /// A cluster whose turn has come in a wave that updates nobody.
 fn first_unassigned(bundle: &Bundle) -> Option<u32> {
-    let rollout = active_rollout(bundle).filter(|rollout| {
-        rollout.state == State::Running && rollout.in_flight() == 0 && !rollout.is_awaiting_approval()
-    })?;
-    let open = &rollout.members.0 - &rollout.moved.0 - &rollout.skipped.0 - &rollout.deferred.0;
-    open.iter().find(|cluster| !bundle.has_goal(*cluster))
+    Some(WaveProgress::of(bundle, active_rollout(bundle)?)).filter(|wave| wave.is_idle())?.unassigned().next()
 }
 
 /// `1 cluster` or `2 clusters`.
 pub(super) fn count_clusters(count: u64) -> String {
     counted(count, "cluster")
+}
+
+/// The clusters that are not assigned what Git asks for.
+pub(super) fn outdated(bundle: &Bundle) -> impl Iterator<Item = u32> {
+    bundle.latest_goal().changed_keys(&bundle.assigned).chain(&bundle.removing.0).chain(&bundle.reverted.0)
 }

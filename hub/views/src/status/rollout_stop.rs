@@ -7,15 +7,15 @@ use hub_desired::waves::wave_label;
 use proto_model::Digest;
 use proto_model::plural::counted;
 
-use super::StatusSource;
 use super::rollback_progress::{Extent, RollbackCheck};
 use super::rollout::state_name;
 use super::rollout_summary::RolloutState;
+use super::{Message, StatusSource, problem};
 
 /// The reason why a bundle's rollout does not continue without a fix or an operator.
 pub(super) struct Stop {
     pub(super) state: RolloutState,
-    pub(super) message: String,
+    pub(super) message: Message,
     /// Whether failed clusters caused it, not an operator.
     pub(super) is_failure: bool,
     /// Set if a rollback followed: who requested it or what failed, as the end of a sentence.
@@ -23,17 +23,31 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    fn new(state: RolloutState, message: String, is_failure: bool) -> Self {
+    fn new(state: RolloutState, message: Message, is_failure: bool) -> Self {
         Self { state, message, is_failure, rollback_cause: None }
     }
 
-    fn rollback(extent: Extent, cause: String, is_failure: bool) -> Self {
+    fn rollback(extent: Extent, cause: String) -> Self {
         let state = match extent {
             Extent::Complete => RolloutState::RolledBack,
             Extent::InProgress => RolloutState::RollingBack,
             Extent::Incomplete => RolloutState::Failed,
         };
-        Self { state, message: format!("{}{cause}", extent.verb()), is_failure, rollback_cause: Some(cause) }
+        Self {
+            state,
+            message: format!("{}{cause}", extent.verb()).into(),
+            is_failure: false,
+            rollback_cause: Some(cause),
+        }
+    }
+
+    fn automatic_rollback(extent: Extent, failure: Message) -> Self {
+        let stop = Self::rollback(extent, format!(": {failure}"));
+        Self { message: failure.leading_to(extent.verb()), is_failure: true, ..stop }
+    }
+
+    fn advise(self, advice: &str) -> Self {
+        Self { message: self.message.advise(advice), ..self }
     }
 }
 
@@ -46,7 +60,7 @@ pub(super) fn stop_with_clusters(
 ) -> Option<Stop> {
     let mut stop = stop(fleet, name, bundle)?;
     if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
-        stop.message = format!("{}; {remaining}", stop.message);
+        stop.message = stop.message.detail(&remaining);
     }
     Some(stop)
 }
@@ -96,17 +110,13 @@ pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> String {
 pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     if let Some((release, by)) = &bundle.pinned {
         let (by, target) = (attributed_to(by), pinned_name(bundle, release));
-        let cause = format!(" {by}; pinned to {target} until `drover rollback {name} --unpin`");
-        return Some(Stop::rollback(Extent::of(bundle), cause, false));
+        let stop = Stop::rollback(Extent::of(bundle), format!(" {by}"));
+        return Some(stop.advise(&format!("pinned to {target} until `drover rollback {name} --unpin`")));
     }
     let rollout = active_rollout(bundle)?;
     if let Some(leader) = bundle.followed_rollback() {
-        let cause = format!(
-            " together with {leader}, because {}; {}",
-            super::application::link_cause(bundle),
-            end_of_rollback(fleet, leader)
-        );
-        return Some(Stop::rollback(Extent::of(bundle), cause, false));
+        let cause = format!(" together with {leader}, because {}", super::application::link_cause(bundle));
+        return Some(Stop::rollback(Extent::of(bundle), cause).advise(&end_of_rollback(fleet, leader)));
     }
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
         return None;
@@ -120,7 +130,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     Some(match &rollout.state {
         _ if rollout.is_rollback => last_attempt(&|_| true)
             .filter(|stop| stop.rollback_cause.is_some())
-            .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new(), false)),
+            .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new())),
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
             let cause = match bundle.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
@@ -133,18 +143,24 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
                 None => format!("run `drover rollout retry {name}`"),
             };
             let next = format!("Git still asks for that release; push a fix or {retry}");
-            Stop { message: format!("{}; {next}", stop.message), ..stop }
+            stop.advise(&next)
         }
         State::Failed(group) => {
-            let cause = records.last().and_then(describe_failures).map(|cause| format!(": {cause}"));
-            let mut message = format!("{} failed{}", wave_label(&rollout.policy, group), cause.unwrap_or_default());
+            let result = format!("{} failed", wave_label(&rollout.policy, group));
+            let mut message = records
+                .last()
+                .and_then(describe_failures)
+                .map_or_else(|| Message::new(&result), |cause| cause.leading_to(&result));
             if rollout.policy.on_failure == OnFailure::Rollback && bundle.pauses_after_hook() {
-                message = format!(
-                    "{message}; not rolled back: a hook of this release ran, and nothing would revert it (pauseAfterHooks); push a \
-                     fix, or undo the hook's change and run `drover rollback {name}`"
-                );
+                message = message
+                    .detail(
+                        "not rolled back: a hook of this release ran, and nothing would revert it (pauseAfterHooks)",
+                    )
+                    .advise(&format!("push a fix, or undo the hook's change and run `drover rollback {name}`"));
             } else if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
-                message += "; not rolled back: no cluster has an earlier release to return to";
+                message = message.detail("not rolled back: no cluster has an earlier release to return to");
+            } else {
+                message = message.suggesting(super::rollout_holds::failure_advice(name, bundle).command());
             }
             Stop::new(RolloutState::Failed, message, true)
         }
@@ -169,19 +185,17 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
     let rollbacks = records.iter().skip(at + 1).zip(record.number + 1..).take_while(follows).count();
     if rollbacks > 0 {
         let by = rolled_back_by(fleet, name, records, at + 1);
-        let is_failure = by.is_none() && failure.is_some();
-        let cause = match (by, failure) {
-            (Some(by), _) => format!(" {}", attributed_to(&by)),
-            (None, Some(failure)) => format!(": {failure}"),
-            (None, None) => String::new(),
-        };
         let extent = Extent::of_record(fleet.bundles().get(name)?, records, at + rollbacks);
-        return Some(Stop::rollback(extent, cause, is_failure));
+        return Some(match (by, failure) {
+            (Some(by), _) => Stop::rollback(extent, format!(" {}", attributed_to(&by))),
+            (None, Some(failure)) => Stop::automatic_rollback(extent, failure),
+            (None, None) => Stop::rollback(extent, String::new()),
+        });
     }
     match &record.state {
         State::Aborted(by) if !was_superseded(fleet, name, record) => {
             let message = format!("aborted {}", attributed_to(by));
-            Some(Stop::new(RolloutState::Aborted, message, false))
+            Some(Stop::new(RolloutState::Aborted, message.into(), false))
         }
         _ => failure.map(|message| Stop::new(RolloutState::Failed, message, true)),
     }
@@ -204,14 +218,16 @@ fn was_superseded(fleet: &Fleet, name: &str, record: &RolloutRecord) -> bool {
     fleet.audit().iter().any(|line| line.is_supersession_of(name, record.number))
 }
 
-fn describe_failures(record: &RolloutRecord) -> Option<String> {
-    let others = record.failed.len().saturating_sub(1) as u64 + record.failed_more;
-    Some(with_more(describe_failure(record.failed.first()?), others))
+pub(super) fn describe_failures(record: &RolloutRecord) -> Option<Message> {
+    problem::of_clusters(record.failed.iter().map(status_of), record.failed.len() as u64 + record.failed_more, "was")
 }
 
-pub(super) fn describe_failure(failed: &FailedCluster) -> String {
-    let status = if failed.was_offline() { "offline".into() } else { failed.reason() };
-    format!("{} was {status}", failed.0)
+pub(super) fn describe_failure(failed: &FailedCluster) -> Option<Message> {
+    problem::of_clusters([status_of(failed)].into_iter(), 1, "was")
+}
+
+fn status_of(failed: &FailedCluster) -> (&str, String) {
+    (&failed.0, if failed.was_offline() { "offline".into() } else { failed.reason() })
 }
 
 /// Appends the number of other clusters that `text` does not name.
@@ -226,9 +242,9 @@ pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> Stri
     if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
 }
 
-/// The cause and next step if the bundle's release was rolled back, such as "rolled back: a was Degraded: …".
+/// The cause and next step if the bundle's release was rolled back, such as "bad image (a); rolled back; …".
 #[must_use]
-pub fn rollback_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+pub fn rollback_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     stop(fleet, name, bundle).filter(|stop| stop.rollback_cause.is_some()).map(|stop| stop.message)
 }
 

@@ -1,20 +1,22 @@
 //! The state of each bundle's current rollout and its cause, without computing waves.
 
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
-use hub_core::planner::PlannerInputs;
+use hub_core::planner::{PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Candidate, Fleet};
+use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
+use proto_model::Health;
 
 use super::application::{describe_suspicion, is_suspected};
 use super::failing::{Failing, FailingClusters};
 use super::rollout_progress::{
     Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
-    describe_hold, describe_soak, describe_window_wait, is_wave_assigned,
+    describe_hold, describe_soak, describe_window_wait,
 };
 use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
-use super::{Defect, StatusSource, defects};
+use super::{Defect, Message, Severity, StatusSource, defects};
 
 const AWAITED_CLUSTERS_MAX: usize = 20;
 
@@ -58,15 +60,19 @@ impl RolloutState {
 }
 
 /// A bundle's current rollout. It does not change with the mere passing of time, except when a soak ends.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RolloutSummary {
     pub bundle: String,
     /// 0 for a bundle that updates all clusters at once.
     pub number: u64,
     pub commit: String,
+    /// The commit that last changed the release's content. A cluster that is added does not change it.
+    pub change_commit: String,
+    /// Whether every cluster is assigned what Git asks for.
+    pub is_up_to_date: bool,
     pub state: RolloutState,
     /// The cause of the state; empty for `Succeeded`.
-    pub message: String,
+    pub message: Message,
     pub failing: Option<Failing>,
     /// Gaps in the verdicts, objects that a rollback has left, and changes in Git since the rollout began.
     pub notes: Vec<String>,
@@ -77,12 +83,47 @@ pub struct RolloutSummary {
     pub clusters: u64,
     pub healthy_clusters: u64,
     pub failed_clusters: u64,
+    /// The clusters that were counted as not connected, for counting again within a scope.
+    pub(super) disconnected: Bits,
     /// Clusters whose goal is pending.
     pub unrendered_clusters: u64,
     /// 0 if unknown.
     pub start_unix_millis: u64,
     /// 0 if the rollout has not ended, or the time is unknown.
     pub end_unix_millis: u64,
+}
+
+impl RolloutSummary {
+    #[must_use]
+    pub fn severity(&self) -> Severity {
+        use RolloutState::{
+            Aborted, AwaitingApproval, Blocked, Failed, Incomplete, Paused, RolledBack, RollingBack, Running, Succeeded,
+        };
+        match self.state {
+            _ if self.failing.is_some() => Severity::Degraded,
+            Failed | RollingBack => Severity::Degraded,
+            Running => Severity::Progressing,
+            Succeeded if self.is_up_to_date => Severity::Settled,
+            RolledBack | Aborted | Blocked | Paused | AwaitingApproval | Incomplete | Succeeded => Severity::Behind,
+        }
+    }
+
+    /// Its place in a list, worst first. A failing release comes before all states.
+    #[must_use]
+    pub fn rank(&self) -> u8 {
+        if self.failing.is_some() { 0 } else { self.state as u8 + 1 }
+    }
+
+    /// `now_millis` is fleet time.
+    #[must_use]
+    pub fn headline(&self, now_millis: u64) -> Option<Message> {
+        match &self.failing {
+            Some(failing) if self.state == RolloutState::Running || failing.cause.cause() != self.message.cause() => {
+                Some(failing.message(now_millis).and(&self.message))
+            }
+            _ => Some(self.message.clone()).filter(|message| !message.is_empty()),
+        }
+    }
 }
 
 /// One summary per bundle, sorted by name.
@@ -99,7 +140,7 @@ pub fn rollout_summaries_where(
     is_wanted: impl Fn(&str, &Bundle) -> bool,
 ) -> Vec<RolloutSummary> {
     let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
-    let availability = Availability::new(fleet, inputs.connectivity.disconnected.clone());
+    let availability = Availability::sampled(fleet, replica, &inputs.connectivity);
     let wanted = fleet.bundles().iter().filter(|(name, bundle)| is_wanted(name, bundle));
     wanted
         .map(|(name, bundle)| {
@@ -128,10 +169,10 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let unchecked = self.fleet.delivery().unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
         let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
             (state, message) if unrendered > 0 => {
-                (state, format!("{}; {message}", describe_rendering(unrendered, self.progress.all.len())))
+                (state, Message::new(describe_rendering(unrendered, self.progress.all.len())).and(&message))
             }
             (state, message) if unchecked > 0 => {
-                (state, format!("{}; {message}", describe_late_checks(unchecked, self.progress.all.len())))
+                (state, Message::new(describe_late_checks(unchecked, self.progress.all.len())).and(&message))
             }
             activity => activity,
         });
@@ -140,11 +181,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
             State::Failed(group) => Some(title(&rollout.policy, group)),
             _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
         });
-        // The release of a rollback is not the one that Git asks for.
-        let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
-            Some(_) => self.progress.settled.iter().filter(|cluster| self.bundle.has_goal(*cluster)).count() as u64,
-            None => self.progress.ready.len(),
-        };
+        let revision = rollout.and_then(|rollout| self.bundle.revisions.get(rollout.revision.as_ref()?));
+        let change_commit = revision.map(|revision| &*revision.commit).filter(|commit| !commit.is_empty()).or(commit);
         let start = match rollout {
             Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
             None => release.map(|release| release.at_unix_millis),
@@ -164,6 +202,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
             commit: commit.unwrap_or_default().to_owned(),
+            change_commit: change_commit.unwrap_or_default().to_owned(),
+            is_up_to_date: super::rollout_progress::outdated(self.bundle).next().is_none(),
             state,
             message,
             failing: failing.and_then(|failing| failing.among(self.replica, &self.progress.all)),
@@ -171,8 +211,9 @@ impl<S: StatusSource> Summarizer<'_, S> {
             wave: wave.unwrap_or_default(),
             awaited_clusters: if absent.is_empty() { awaited.take(AWAITED_CLUSTERS_MAX).collect() } else { absent },
             clusters: self.progress.all.len(),
-            healthy_clusters: healthy,
+            healthy_clusters: self.progress.on_release(self.bundle).len(),
             unrendered_clusters: unrendered,
+            disconnected: Bits(&self.availability.disconnected & &self.progress.all),
             failed_clusters: self.progress.failed.len(),
             start_unix_millis: start.unwrap_or_default(),
             end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
@@ -180,21 +221,17 @@ impl<S: StatusSource> Summarizer<'_, S> {
     }
 
     /// The states that need a fix or an operator.
-    fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, String)> {
+    fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, Message)> {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
             let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
             let next = fleet.delivery().next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
             let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != bundle.goal));
             let next = next.map(|next| {
-                format!(
-                    "; commit {:.8} is {}",
-                    next.commit(),
-                    fleet.delivery().describe_eligibility(name, bundle, next)
-                )
+                format!("commit {:.8} is {}", next.commit(), fleet.delivery().describe_eligibility(name, bundle, next))
             });
             let next = next.or_else(|| missing_advice(fleet, name, bundle));
-            return Some((stop.state, stop.message + &next.unwrap_or_default()));
+            return Some((stop.state, stop.message.advise(&next.unwrap_or_default())));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
             && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)
@@ -205,27 +242,43 @@ impl<S: StatusSource> Summarizer<'_, S> {
             return Some(match defect.reason {
                 Some(DefectReason::Rendering) => {
                     let progress = defect.message.split_once(STILL_RENDERING).map_or("", |(_, progress)| progress);
-                    (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}"))
+                    (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}").into())
                 }
-                _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message)),
+                _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
             });
         }
-        operator_wait(fleet, name, bundle)
+        operator_wait(fleet, name, bundle).or_else(|| Some((RolloutState::Failed, self.earlier_failure()?)))
+    }
+
+    /// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.
+    fn earlier_failure(&self) -> Option<Message> {
+        let Self { fleet, replica, name, bundle, .. } = *self;
+        let rollout = self.rollout.filter(|rollout| rollout.state == State::Running && rollout.revision.is_some())?;
+        bundle
+            .history
+            .back()
+            .filter(|last| last.revision == rollout.revision && last.state == State::Done && !last.is_rollback)?;
+        let broken = (bundle.apply_failed() | &*bundle.with_health(Health::Degraded))
+            - bundle.passing()
+            - &self.availability.disconnected;
+        let had_release =
+            |cluster: &u32| bundle.has_goal(*cluster) && rollout.previous_pairs.get(cluster) != Some(&None);
+        describe_clusters(fleet, replica, (name, bundle), &broken.into_iter().filter(had_release).collect())
     }
 
     /// The state of a rollout that needs no operator.
-    fn activity(&self) -> (RolloutState, String) {
+    fn activity(&self) -> (RolloutState, Message) {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         let waves = || {
             Some(
                 wave_activity(fleet, replica, self.inputs, name, bundle)?
-                    + &supersede_advice(fleet, name, bundle).unwrap_or_default(),
+                    .advise(&supersede_advice(fleet, name, bundle).unwrap_or_default()),
             )
         };
         let frozen =
             super::freeze_wait(fleet, name, bundle).map(|message| match super::approval_warning(fleet, name, bundle) {
-                Some(warning) => format!("{message}; {warning}"),
-                None => message,
+                Some(warning) => Message::new(message).advise(&warning),
+                None => message.into(),
             });
         if let Some(message) = frozen.or_else(waves) {
             return (RolloutState::Running, message);
@@ -233,7 +286,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         if let Some(from) = bundle.promoted_from().filter(|_| {
             self.progress.all.is_empty() && !bundle.latest_goal().is_empty() || bundle.has_only_inherited_content()
         }) {
-            return (RolloutState::Running, format!("waiting for the first promotion from {from}"));
+            return (RolloutState::Running, format!("waiting for the first promotion from {from}").into());
         }
         let remaining = &self.progress.all - &self.progress.ready;
         let offline = &remaining & &self.availability.disconnected;
@@ -261,8 +314,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
             .collect();
         match causes.is_empty() {
             true if self.progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
-            true => (RolloutState::Succeeded, String::new()),
-            false => (RolloutState::Incomplete, causes.join(", ")),
+            true => (RolloutState::Succeeded, Message::default()),
+            false => (RolloutState::Incomplete, causes.join(", ").into()),
         }
     }
 }
@@ -271,44 +324,46 @@ impl<S: StatusSource> Summarizer<'_, S> {
 fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let next = fleet.delivery().next_candidate(bundle)?;
     let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
-    let open = &rollout.members.0 - &rollout.deferred.0 - &rollout.skipped.0;
-    let is_waiting = rollout.in_flight() == 0 && open.iter().any(|cluster| !bundle.has_goal(cluster));
+    let is_waiting = rollout.in_flight() == 0 && !WaveProgress::of(bundle, rollout).is_assigned();
     is_waiting
-        .then(|| format!("; `drover rollout supersede {name}` starts the newer commit {:.8} instead", next.commit()))
+        .then(|| format!("`drover rollout supersede {name}` starts the newer commit {:.8} instead", next.commit()))
 }
 
 /// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
 /// has taken its rollback back.
 fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
-    let retry = || format!("; push a fix or run `drover rollout retry {name}`");
+    let retry = || format!("push a fix or run `drover rollout retry {name}`");
     match rollout.state {
         _ if bundle.is_withdrawn() && fleet.delivery().withdrawal(bundle).is_none() => Some(retry()),
         _ if bundle.is_withdrawn() => {
             let earlier = fleet.bundles().get(fleet.delivery().withdrawn_by(bundle)?)?;
-            active_rollout(earlier).is_none().then(|| "; push a fix".into())
+            active_rollout(earlier).is_none().then(|| "push a fix".into())
         }
         _ if !bundle.is_at_goal() => None,
-        State::Paused(_) => Some(format!("; continue it with `drover rollout resume {name}`")),
+        State::Paused(_) => Some(format!("continue it with `drover rollout resume {name}`")),
         State::Aborted(_) | State::Failed(_) if bundle.stage.is_some() && !rollout.is_rollback => Some(retry()),
         _ => None,
     }
 }
 
 /// The operator action that a bundle waits for, if any.
-pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
+pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, Message)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
         let advice = missing_advice(fleet, name, bundle).unwrap_or_default();
-        return Some((RolloutState::Paused, format!("paused {}{advice}", attributed_to(by))));
+        return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(&advice)));
     }
     if !bundle.held.is_empty() {
         let clusters = count_clusters(bundle.held.len() as u64);
         let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
-        return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
+        return Some((
+            RolloutState::Blocked,
+            Message::advising(format!("the deletion guard holds {clusters}; {next}")),
+        ));
     }
     if bundle.may_be_rolled_back() && fleet.recovery().is_none() {
-        return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
+        return Some((RolloutState::Blocked, Message::advising(super::hold::gone_back_message(name))));
     }
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
         return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
@@ -316,28 +371,35 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
     if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
-        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, format!("{wave} {cause}"))));
+        return Some((
+            RolloutState::Blocked,
+            with_review_notes(fleet, name, bundle, Message::advising(format!("{wave} {cause}"))),
+        ));
     }
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
         let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
-        return Some((RolloutState::Blocked, format!("{hold}; if that lasts, {next}")));
+        return Some((RolloutState::Blocked, Message::new(hold).advise(&format!("if that lasts, {next}"))));
     }
     let unattended = rollout.filter(|rollout| !rollout.is_awaiting_approval());
     if let Some(failures) = unattended.and_then(|rollout| super::prepull::describe_failures(name, rollout)) {
-        return Some((RolloutState::Blocked, failures));
+        return Some((RolloutState::Blocked, Message::advising(failures)));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     if let Some(from) = bundle.promoted_from().filter(|_| bundle.stale && fleet.recovery().is_none()) {
-        return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
+        return Some((RolloutState::Blocked, Message::advising(super::hold::unpromoted_since_recovery(name, from))));
     }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));
-    let message = format!("{wave} {waiting}: `drover rollout approve {name}`");
+    let mut message = Message::new(format!("{wave} {waiting}"));
+    // A reverted commit is not recommended. Its warning has the way out.
+    if super::approval_warning(fleet, name, bundle).is_none() {
+        message = message.ended_by(format!("drover rollout approve {name}"));
+    }
     Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
 }
 
-fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: String) -> String {
-    super::review_notes(fleet, name, bundle).iter().fold(message, |message, note| format!("{message}; {note}"))
+fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: Message) -> Message {
+    super::review_notes(fleet, name, bundle).iter().fold(message, |message, note| message.advise(note))
 }
 
 /// What a running rollout is doing; `None` if the bundle has none.
@@ -347,20 +409,20 @@ fn wave_activity(
     inputs: &PlannerInputs,
     name: &str,
     bundle: &Bundle,
-) -> Option<String> {
+) -> Option<Message> {
     let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
     if inputs.connectivity.halts(rollout) {
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
     }
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
     let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis()));
-    let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
+    let soak = soak.filter(|_| WaveProgress::of(bundle, rollout).is_assigned()).map(Message::new);
     let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline)
-        .or_else(|| describe_window_wait(inputs, bundle, rollout))
+        .or_else(|| describe_window_wait(inputs, bundle, rollout).map(Message::new))
         .unwrap_or_else(|| "is running".into());
-    let mut message = soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group)));
+    let mut message = soak.unwrap_or_else(|| activity.after(&(wave_label(&rollout.policy, group) + " ")));
     if let Some(queued) = bundle.queued.as_ref().filter(|_| !rollout.is_rollback) {
-        message = format!("{message}; commit {:.8} is queued", queued.commit);
+        message = message.detail(&format!("commit {:.8} is queued", queued.commit));
     }
     Some(with_review_notes(fleet, name, bundle, message))
 }

@@ -10,13 +10,16 @@ use hub_core::access::{Coverage, Visible};
 use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::state::Fleet;
 use hub_core::state::rollout::Rollout;
+use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use proto_model::{Health, Sync};
-use roaring::RoaringBitmap;
 
 use super::rollout_progress::{Availability, Progress, count_clusters};
 use super::rollout_stop::active_rollout;
-use super::{BundleSummary, BundleView, ClusterView, Hold, HoldKind, RolloutState, RolloutSummary, StatusSource};
+use super::{
+    BundleSummary, BundleView, ClusterView, Deployment, Hold, HoldKind, Message, RolloutState, RolloutSummary,
+    StatusSource,
+};
 
 pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
 
@@ -56,18 +59,25 @@ pub fn clusters(fleet: &Fleet, visible: &Visible, mut views: Vec<ClusterView>) -
     views
 }
 
-pub(super) fn restrict_hold(fleet: &Fleet, visible: &Visible, hold: &mut Hold, is_partial: bool) {
+fn restrict_hold(fleet: &Fleet, visible: &Visible, hold: &mut Hold, is_partial: bool) {
     match hold_message(hold.kind, hold.defect).filter(|_| is_partial) {
         Some(message) => (hold.message, hold.blocking_wave, hold.slots) = (message.into(), None, None),
-        None => hold.message = visible.mask(fleet, &hold.message),
+        None => hold.message = hold.message.masked(|text| visible.mask(fleet, text)),
     }
     hold.bundle.take_if(|other| hold.kind != HoldKind::Dependency && !visible.has_source(other));
 }
 
-fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partial: bool) {
-    if let Some(hold) = &mut view.hold {
-        restrict_hold(fleet, visible, hold, is_partial);
+pub(super) fn restrict(fleet: &Fleet, visible: &Visible, deployment: &mut Deployment, is_partial: bool) {
+    if let Some(hold) = &mut deployment.hold {
+        restrict_hold(fleet, visible, Arc::make_mut(hold), is_partial);
     }
+    if let Some(problem) = deployment.problem.as_mut().map(Arc::make_mut) {
+        problem.message = visible.mask(fleet, &problem.message);
+    }
+}
+
+fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partial: bool) {
+    restrict(fleet, visible, &mut view.deployment, is_partial);
     view.failing = view.failing.take().map(|failing| failing.masked(fleet, visible));
     if let Some(report) = view.report.as_mut().filter(|report| !report.problems.is_empty()) {
         for problem in &mut Arc::make_mut(report).problems {
@@ -89,7 +99,7 @@ pub fn bundles(fleet: &Fleet, replica: &impl StatusSource, visible: &Visible) ->
             let count = |holds: fn(&BundleView) -> bool| views.iter().filter(|view| holds(view)).count() as u64;
             Some(BundleSummary {
                 clusters: count(|view| view.goal_variant.is_some()),
-                current: count(|view| view.goal_variant.is_some() && view.is_at_goal),
+                current: count(|view| view.goal_variant.is_some() && view.is_up_to_date),
                 applied: count(|view| view.sync == Sync::Applied),
                 healthy: count(|view| view.health == Health::Healthy),
                 held: count(|view| view.hold.is_some()),
@@ -102,12 +112,11 @@ pub fn bundles(fleet: &Fleet, replica: &impl StatusSource, visible: &Visible) ->
     super::bundles(fleet, replica).into_iter().filter_map(restrict).collect()
 }
 
-/// Limits a rollout's summary to the scope. `disconnected` comes from the planner's inputs.
+/// Limits a rollout's summary to the scope.
 #[must_use]
 pub fn rollout_summary(
     fleet: &Fleet,
     (visible, coverage): (&Visible, &Coverage),
-    disconnected: &RoaringBitmap,
     summary: RolloutSummary,
 ) -> Option<RolloutSummary> {
     let covered = match coverage {
@@ -115,17 +124,19 @@ pub fn rollout_summary(
         Coverage::Full => {
             let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
             let failing = summary.failing.map(|failing| failing.masked(fleet, visible));
-            return Some(RolloutSummary { message: visible.mask(fleet, &summary.message), failing, notes, ..summary });
+            return Some(RolloutSummary {
+                message: summary.message.masked(|text| visible.mask(fleet, text)),
+                failing,
+                notes,
+                ..summary
+            });
         }
         Coverage::Part(covered) => covered,
     };
     let (bundle, availability) =
-        (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, disconnected.clone()));
+        (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, summary.disconnected.0.clone()));
     let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
-    let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
-        Some(_) => progress.settled.iter().filter(|cluster| bundle.has_goal(*cluster)).collect(),
-        None => progress.ready,
-    };
+    let healthy = progress.on_release(bundle);
     let [all, healthy, failed] = [progress.all, healthy, progress.failed].map(|clusters| clusters & covered);
     let (remaining, is_in_progress) = (&all - &healthy, rollout.is_some_and(Rollout::is_in_progress));
     let is_own_wave = rollout.is_some_and(|rollout| !rollout.members.0.is_disjoint(covered));
@@ -138,27 +149,29 @@ pub fn rollout_summary(
         }
         RolloutState::Failed if is_in_progress || !bundle.unrestored.is_empty() => (summary.state, STOPPED.into()),
         _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
-        _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len()))),
+        _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len())).into()),
         _ if all.is_empty()
             && bundle.promoted_from().is_some()
             && bundle.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
         {
             (RolloutState::Running, "waiting for the first promotion".into())
         }
-        _ if remaining.is_empty() => (RolloutState::Succeeded, String::new()),
+        _ if remaining.is_empty() => (RolloutState::Succeeded, Message::default()),
         _ if remaining.is_subset(&availability.disconnected) => {
-            (RolloutState::Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())))
+            (RolloutState::Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())).into())
         }
-        _ => (RolloutState::Running, format!("{} not ready", count_clusters(remaining.len()))),
+        _ => (RolloutState::Running, format!("{} not ready", count_clusters(remaining.len())).into()),
     };
     Some(RolloutSummary {
         state,
         message,
         wave: if is_own_wave { summary.wave } else { String::new() },
         awaited_clusters: Vec::new(),
+        is_up_to_date: !super::rollout_progress::outdated(bundle).any(|cluster| covered.contains(cluster)),
         // Callers that have the reports add it with `failing_within`.
         failing: None,
         notes: Vec::new(),
+        disconnected: Bits::default(),
         clusters: all.len(),
         healthy_clusters: healthy.len(),
         failed_clusters: failed.len(),

@@ -117,7 +117,7 @@ fn is_held(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_
         return true;
     }
     let is_held = |view: &super::BundleView| {
-        !view.is_at_goal && (target.bundle.rollout.is_some() || target.bundle.stage.is_some())
+        !view.is_up_to_date && (target.bundle.rollout.is_some() || target.bundle.stage.is_some())
     };
     target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
 }

@@ -6,8 +6,8 @@ use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::suspend::CLUSTER;
 use proto_model::{ProblemReason, Report, time};
 
-use super::hold::hold;
-use super::{Connection, Hold, HoldKind};
+use super::hold::hold_with;
+use super::{Connection, Hold, HoldKind, Message};
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct SuspensionView {
     pub by: String,
     pub reason: String,
     /// The full description for operators.
-    pub message: String,
+    pub message: Message,
     /// Whether the spoke is too old to honour it.
     pub is_ignored: bool,
 }
@@ -40,9 +40,10 @@ pub(super) fn of_bundle(
     let local = problems.find(|problem| problem.reason == Some(ProblemReason::SuspendedLocally));
     // An older spoke reports only the flag, without details.
     let message = match local.map(|problem| problem.message.trim_start_matches(SUSPENDED_LOCALLY)) {
-        Some(rest) => format!("suspended in the cluster until {rest}; run `drover-spoke resume` there to end it"),
+        Some(rest) => Message::new(format!("suspended in the cluster until {rest}"))
+            .advise("run `drover-spoke resume` there to end it"),
         None if reported_suspended && all.is_empty() => {
-            "suspended in the cluster; run `drover-spoke status` there to see until when".to_owned()
+            Message::advising("suspended in the cluster; run `drover-spoke status` there to see until when")
         }
         None => return all,
     };
@@ -60,7 +61,7 @@ pub(super) fn hold_of(one: &SuspensionView) -> Hold {
     Hold {
         until_unix_millis: one.until_unix_millis,
         by: Some(one.by.clone()).filter(|by| !by.is_empty()),
-        ..hold(HoldKind::Suspended, one.since_unix_millis, one.message.clone())
+        ..hold_with(HoldKind::Suspended, one.since_unix_millis, one.message.clone())
     }
 }
 
@@ -90,10 +91,8 @@ fn at_hub(
         until_unix_millis: Some(one.until_unix_millis),
         by: one.actor.clone(),
         reason: one.reason.clone(),
-        message: format!(
-            "suspended until {until} by {}{scope_note}{reason}; run `drover resume {cluster}{bundle}` to end it{ignored}",
-            one.actor
-        ),
+        message: Message::new(format!("suspended until {until} by {}{scope_note}{reason}", one.actor))
+            .advise(&format!("run `drover resume {cluster}{bundle}` to end it{ignored}")),
         is_ignored,
     }
 }

@@ -11,7 +11,7 @@ use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use proto_model::protocol_text::classify;
-use proto_model::{GroupKind, Identity, ObjectProblem};
+use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync};
 
 use super::*;
 
@@ -162,7 +162,7 @@ impl Fixture {
 
     /// The hold as one line: kind, since, message.
     fn hold(&self) -> String {
-        self.bundle().hold.map_or_else(
+        self.bundle().hold.as_deref().cloned().map_or_else(
             || "none".into(),
             |hold| {
                 let since = hold.since_unix_millis.map_or("?".into(), |at| at.to_string());
@@ -183,16 +183,16 @@ fn settled_bundle_has_no_hold() {
 #[test]
 fn commit_follows_the_head_while_content_is_unchanged() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c1"));
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"));
     fixture.publish("c2", Some("v1"));
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c2"));
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c2"));
     fixture.publish("c3", Some("v2"));
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c2"), "the last commit with this content");
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c2"), "the last commit with this content");
     fixture.move_all();
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c3"));
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c3"));
     fixture.publish("c4", Some("v2"));
     fixture.publish("c5", None);
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c4"), "the last commit that declared it");
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c4"), "the last commit that declared it");
 }
 
 #[test]
@@ -234,12 +234,12 @@ fn defect_holds_the_bundle_at_the_commit_that_introduced_it() {
     let mut fixture = Fixture::new();
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
     fixture.publish("c2", Some("v1"));
-    assert_eq!((fixture.hold().as_str(), fixture.bundle().commit.as_deref()), ("none", Some("c2")));
+    assert_eq!((fixture.hold().as_str(), fixture.bundle().newest_commit.as_deref()), ("none", Some("c2")));
     fixture.defect(Some(8_000));
     let expected =
         "defect 8000 web/drover.yaml:5: unknown field (the cluster keeps its current release until this is fixed)";
     assert_eq!(fixture.hold(), expected);
-    assert_eq!(fixture.bundle().commit.as_deref(), Some("c1"));
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"));
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn guard_hold_lists_objects_and_the_approve_command() {
         ..hub_core::state::command::BundleMoves::default()
     };
     fixture.apply(Command::Move(moves));
-    let hold = fixture.bundle().hold.unwrap();
+    let hold = fixture.bundle().hold.as_deref().cloned().unwrap();
     assert_eq!(hold.kind, HoldKind::Guard);
     assert_eq!(hold.objects, ["ConfigMap shop/web"]);
     assert_eq!(
@@ -295,13 +295,13 @@ fn goal_needing_a_newer_spoke_names_the_next_step() {
 fn age_matches_the_displayed_status() {
     let mut fixture = Fixture::new();
     fixture.since.insert("main/web".into(), 3_000);
-    assert_eq!(fixture.bundle().since_unix_millis, None, "no report yet");
+    assert_eq!(fixture.bundle().since_unix_millis(), None, "no report yet");
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    assert_eq!(fixture.bundle().since_unix_millis, Some(3_000), "not the time in the last report");
+    assert_eq!(fixture.bundle().since_unix_millis(), Some(3_000), "not the time in the last report");
     fixture.connect(false);
-    assert_eq!(fixture.bundle().since_unix_millis, Some(7_000), "Unknown since the last message");
+    assert_eq!(fixture.bundle().since_unix_millis(), Some(7_000), "Unknown since the last message");
     fixture.connect(true);
-    assert_eq!(fixture.bundle().since_unix_millis, Some(3_000), "reconnected with the same status");
+    assert_eq!(fixture.bundle().since_unix_millis(), Some(3_000), "reconnected with the same status");
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn replaced_cluster_does_not_show_old_reports() {
     let commands = vec![Command::Operator(operator_request)];
     fixture.fleet.apply(&Entry { parent: fixture.fleet.revision(), at_unix_millis: 6_000, commands }).unwrap();
     let shown = fixture.bundle();
-    assert_eq!((shown.sync, shown.since_unix_millis, shown.report), (Sync::Pending, None, None));
+    assert_eq!((shown.sync, shown.since_unix_millis(), shown.report), (Sync::Pending, None, None));
     assert!(fixture.hold().starts_with("offline 6000 the cluster has not joined yet"), "{}", fixture.hold());
 }
 
@@ -384,7 +384,7 @@ impl Fixture {
     }
 
     fn suspensions(&self) -> Vec<String> {
-        self.bundle().suspensions.into_iter().map(|one| one.message).collect()
+        self.bundle().suspensions.into_iter().map(|one| one.message.into()).collect()
     }
 }
 

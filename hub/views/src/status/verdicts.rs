@@ -1,11 +1,12 @@
 //! Words the verdicts that are neither proof nor failure, and the notes on what a verdict does not cover.
 
+use hub_core::planner::WaveProgress;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, Turns};
 use roaring::RoaringBitmap;
 
+use super::Message;
 use super::StatusSource;
-use super::rollout_progress::is_wave_assigned;
 use super::rollout_stop::with_more;
 
 /// Why a cluster cannot try its release, with the way out in that cluster.
@@ -41,7 +42,7 @@ pub(super) fn undecided(fleet: &Fleet, bundle: &Bundle, offline: &RoaringBitmap)
     if rollout.in_flight() > without.len() + interrupted.len() {
         return RoaringBitmap::new();
     }
-    let take_slots = 2 * without.len() > rollout.moved.0.len() && !is_wave_assigned(bundle, rollout);
+    let take_slots = 2 * without.len() > rollout.moved.0.len() && !WaveProgress::of(bundle, rollout).is_assigned();
     let awaited = interrupted & &rollout.members.0;
     if bundle.awaits_evidence() || take_slots { awaited | without } else { awaited }
 }
@@ -53,7 +54,7 @@ pub(super) fn describe_undecided(
     name: &str,
     bundle: &Bundle,
     offline: &RoaringBitmap,
-) -> Option<String> {
+) -> Option<Message> {
     let awaited = undecided(fleet, bundle, offline);
     let (cluster, known) = fleet.by_number(awaited.min()?)?;
     let cause = match bundle.verdicts.no_evidence.contains(known.number) {
@@ -63,7 +64,8 @@ pub(super) fn describe_undecided(
             with_more(format!("{cluster}, which went offline during {phase}"), awaited.len() - 1)
         }
     };
-    Some(format!("is waiting for {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`"))
+    let skip = format!("to go on without it, run `drover rollout skip {name} --cluster {cluster}`");
+    Some(Message::new(format!("is waiting for {cause}")).advise(&skip))
 }
 
 /// The clusters that have left or are offline, and without which the current wave has no evidence.

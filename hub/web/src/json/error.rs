@@ -4,17 +4,19 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
 use tonic::{Code, Status};
+use tonic_types::{FieldViolation, StatusExt as _};
 
 pub(super) struct Error {
     status: StatusCode,
     code: Code,
     message: String,
+    violations: Vec<FieldViolation>,
     allow: Option<&'static str>,
 }
 
 impl Error {
     pub(super) fn new(status: StatusCode, code: Code, message: String) -> Self {
-        Self { status, code, message, allow: None }
+        Self { status, code, message, allow: None, violations: Vec::new() }
     }
 
     pub(super) fn method_not_allowed(method: &str, allow: &'static str) -> Self {
@@ -23,14 +25,23 @@ impl Error {
     }
 
     pub(super) fn line(&self) -> String {
-        format!("{}\n", json!({"error": {"code": describe(self.code).0, "message": self.message}}))
+        let mut error = json!({"code": describe(self.code).0, "message": self.message});
+        if self.code == Code::InvalidArgument {
+            let violation = |field: &str, description: &str| json!({"field": field, "description": description});
+            let mut all: Vec<_> =
+                self.violations.iter().map(|known| violation(&known.field, &known.description)).collect();
+            all.extend(all.is_empty().then(|| violation("", &self.message)));
+            error["details"] = json!([{"@type": "type.googleapis.com/google.rpc.BadRequest", "fieldViolations": all}]);
+        }
+        format!("{}\n", json!({"error": error}))
     }
 }
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
         let http = StatusCode::from_u16(describe(status.code()).1).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        Self::new(http, status.code(), status.message().to_owned())
+        let violations = status.get_details_bad_request().map(|details| details.field_violations).unwrap_or_default();
+        Self { violations, ..Self::new(http, status.code(), status.message().to_owned()) }
     }
 }
 

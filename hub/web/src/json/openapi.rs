@@ -12,7 +12,11 @@ pub(super) fn document(methods: impl Iterator<Item = (MethodDescriptor, bool)>) 
         let path = format!("/api/{}/{}", method.parent_service().full_name(), method.name());
         paths.insert(path, schemas.operations(&method, is_read));
     }
-    let error = json!({"type": "object", "properties": {"code": {"type": "string"}, "message": {"type": "string"}}});
+    let text = json!({"type": "string"});
+    let list = |properties: Json| json!({"type": "array", "items": {"type": "object", "properties": properties}});
+    let violations = list(json!({"field": text, "description": text}));
+    let details = list(json!({"@type": text, "fieldViolations": violations}));
+    let error = json!({"type": "object", "properties": {"code": text, "message": text, "details": details}});
     schemas.0.insert("Error".into(), json!({"type": "object", "properties": {"error": error}}));
     json!({
         "openapi": "3.0.3",

@@ -116,14 +116,19 @@ async fn lists(hub: &Hub, size: Size, reference: &Cost) -> Result<()> {
     let (mut client, bundles) = (client(hub)?, usize::from(size.bundles));
     let page_size = i32::try_from(limits::PAGE_ITEMS_MAX)?;
     let call = async |page_token| {
-        let page =
-            client.list_clusters(ListClustersRequest { filter: None, page_size, page_token }).await?.into_inner();
+        let page = client
+            .list_clusters(ListClustersRequest { filter: None, page_size, page_token, ..Default::default() })
+            .await?
+            .into_inner();
         Ok(Page::new(&page, page.clusters.len(), &page.next_page_token))
     };
     Cost::measure(hub, CALLS_MIN, size.clusters, call).await?.show("ListClusters, every page", reference);
 
     let call = async |page_token| {
-        let page = client.list_bundles(ListBundlesRequest { filter: None, page_size, page_token }).await?.into_inner();
+        let page = client
+            .list_bundles(ListBundlesRequest { filter: None, page_size, page_token, ..Default::default() })
+            .await?
+            .into_inner();
         Ok(Page::new(&page, page.bundles.len(), &page.next_page_token))
     };
     Cost::measure(hub, CALLS_MIN, bundles, call).await?.show("ListBundles", reference);
@@ -141,7 +146,7 @@ async fn lists(hub: &Hub, size: Size, reference: &Cost) -> Result<()> {
     {
         let call = async |page_token| {
             let filter = Some(Filter { selector: selector.into(), ..Filter::default() });
-            let request = ListBundleDeploymentsRequest { filter, page_size, page_token };
+            let request = ListBundleDeploymentsRequest { filter, page_size, page_token, ..Default::default() };
             let page = client.list_bundle_deployments(request).await?.into_inner();
             Ok(Page::new(&page, page.deployments.len(), &page.next_page_token))
         };

@@ -84,6 +84,20 @@ pub struct Views {
     pub candidates: Vec<String>,
     /// The messages about bundles without a workload.
     pub others: Vec<String>,
+    /// The deployments as `ListBundleDeployments` and `Watch` give them.
+    pub listed: Vec<DeploymentRow>,
+    /// The newest event of each bundle that a receiver would get now.
+    pub notifications: Vec<Notification>,
+    /// Whether the commit status of the head would be a success; `None` while the hub sends none.
+    pub is_commit_green: Option<bool>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notification {
+    pub bundle: String,
+    /// Such as `AwaitingApproval`.
+    pub event: String,
+    pub text: String,
 }
 
 /// A row of `drover status`, with the hold that `drover explain` shows.
@@ -94,6 +108,9 @@ pub struct DeploymentRow {
     pub is_up_to_date: bool,
     /// The hold's name in JSON output.
     pub hold: Option<&'static str>,
+    pub severity: String,
+    /// The cause in its headline.
+    pub cause: String,
     pub message: String,
 }
 
@@ -108,6 +125,10 @@ pub struct RolloutRow {
     pub state: &'static str,
     pub message: String,
     pub is_rollback: bool,
+    pub cause: String,
+    /// The healthy clusters in the list, and summed over the waves of a running rollout.
+    pub healthy: u64,
+    pub healthy_in_waves: Option<u64>,
 
     pub not_rolled_back: Vec<String>,
     /// The messages about single clusters.

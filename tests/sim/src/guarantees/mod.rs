@@ -10,6 +10,7 @@ pub mod command;
 pub mod event;
 mod gates;
 pub mod git;
+mod holds;
 mod isolation;
 mod linked;
 mod past;

@@ -22,7 +22,8 @@ fn production(commit: usize, status: &'static str) -> RolloutRow {
 
 fn store(hold: Option<&'static str>) -> Views {
     let bundle = "web-prod".into();
-    let row = DeploymentRow { cluster: "store1", bundle, hold, is_up_to_date: hold.is_none(), message: String::new() };
+    let row =
+        DeploymentRow { cluster: "store1", bundle, hold, is_up_to_date: hold.is_none(), ..DeploymentRow::default() };
     Views { deployments: vec![row], ..Views::default() }
 }
 
@@ -220,7 +221,10 @@ fn a_new_store_gets_what_its_peers_run() {
 
 #[test]
 fn a_problem_stays_in_its_cluster() {
-    Story::new().then(Event::Site("store4", SiteChange::Joined)).view(store(Some("defect"))).breaks(&["held-by-other"]);
+    Story::new()
+        .then(Event::Site("store4", SiteChange::Joined))
+        .view(store(Some("defect")))
+        .breaks(&["held-by-other", "true-cause"]);
     let suspended = Story::past_canary().then(Event::Site("store2", SiteChange::SuspendedOnSite));
     suspended.list(production(1, "failed")).breaks(&["false-failure"]);
 }
@@ -281,4 +285,18 @@ fn a_rollback_gives_no_cluster_what_failed_there() {
     let story = story.steer(Verb::RollBack(Some(2)), 2);
     story.clone().deploy("store1", 2).breaks(&["failed-there"]);
     story.steer(Verb::Retry(Some("store1")), 2).deploy("store1", 2).passes();
+}
+
+#[test]
+fn holds_without_a_cause_and_views_that_disagree_are_noticed() {
+    for kind in ["paused", "skipped", "failed", "aborted", "window", "dependency", "recovery", "owner", "revoked"] {
+        Story::pending().view(store(Some(kind))).breaks(&["true-cause"]);
+    }
+    Story::pending().view(Views { listed: store(None).deployments, ..Views::default() }).breaks(&["same-row"]);
+    let row = RolloutRow { bundle: "web-prod".into(), status: "paused", ..RolloutRow::default() };
+    let notifications =
+        vec![super::event::Notification { bundle: row.bundle.clone(), event: "Succeeded".into(), text: String::new() }];
+    Story::pending()
+        .view(Views { rollouts: vec![row], notifications, ..Views::default() })
+        .breaks(&["same-notification"]);
 }

@@ -1,6 +1,6 @@
 //! Guarantee 6: every view gives the same cause, and the command that it suggests works.
 
-use super::event::{DeploymentRow, Exchange, Views};
+use super::event::{DeploymentRow, Exchange, RolloutRow, Views};
 use super::git::{App, Cluster, Env};
 use super::past::{Condition, Past, Run};
 use super::setup::Bundle;
@@ -9,6 +9,9 @@ use super::{Rule, Verdict};
 pub(super) const RULES: &[Rule] = &[
     Rule::Views("true-cause", causes_are_true),
     Rule::Views("same-cause", list_and_explain_agree),
+    Rule::Views("same-row", cli_and_api_agree),
+    Rule::Views("same-count", list_and_waves_agree),
+    Rule::Views("same-notification", notifications_agree),
     Rule::Views("up-to-date", status_matches_the_cluster),
     Rule::Views("wait", wait_succeeds_only_when_deployed),
     Rule::Answer("advice-refused", advice_is_accepted),
@@ -16,7 +19,7 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 /// `None` for a cause that cannot be judged from outside.
-fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
+pub(super) fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
     // The hub cannot hear of a change at a site that is offline.
     let is_offline = past.is(Condition::Offline(cluster)) || past.was_cut_off(cluster, past.now);
     let since = if is_offline { 0 } else { past.now };
@@ -32,12 +35,7 @@ fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
 
 fn causes_are_true(past: &Past, views: &Views) -> Verdict {
     for row in &views.deployments {
-        let is_false = match row.hold {
-            Some("pinned") => !past.was_pinned(Bundle::named(&row.bundle), past.now),
-            Some(cause) => is_true(past, row.cluster, cause) == Some(false),
-            None => false,
-        };
-        if is_false {
+        if row.hold.is_some_and(|kind| !super::holds::is_true(past, views, row, kind)) {
             return Err(format!("{} in {} has a false hold: {}", row.bundle, row.cluster, row.message));
         }
     }
@@ -73,6 +71,74 @@ fn list_and_explain_agree(past: &Past, views: &Views) -> Verdict {
         };
         if let Some(row) = rows().find(is_waiting).filter(|_| rows().all(|row| !row.message.contains(cause))) {
             return Err(format!("{} is {}, but {} is told: {}", row.bundle, rollout.status, row.cluster, row.message));
+        }
+    }
+    Ok(())
+}
+
+fn cli_and_api_agree(_: &Past, views: &Views) -> Verdict {
+    for listed in &views.listed {
+        let shown = views.deployments.iter().find(|row| row.cluster == listed.cluster && row.bundle == listed.bundle);
+        let agrees = shown.is_some_and(|shown| {
+            // Lists leave out countdowns, and the waits that come and go with each report of another cluster.
+            let is_passing = shown.hold != listed.hold
+                && (matches!(shown.hold, Some("slot" | "wave")) || listed.hold == Some("slot"));
+            let has_same_cause = shown.hold == listed.hold
+                && shown.cause.starts_with(&listed.cause)
+                && shown.cause.is_empty() == listed.cause.is_empty();
+            shown.severity == listed.severity
+                && shown.is_up_to_date == listed.is_up_to_date
+                && (has_same_cause || is_passing)
+        });
+        if !agrees {
+            return Err(format!("the API lists {listed:?}, but the CLI shows {shown:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn list_and_waves_agree(past: &Past, views: &Views) -> Verdict {
+    // The waves count a cluster that Git has dropped or moved, and the list one that has only just reconnected.
+    let is_steady = past
+        .clusters
+        .iter()
+        .all(|cluster| past.is_steady(cluster, past.now.saturating_sub(super::past::LATENCY_MILLIS)));
+    let has_removals = |row: &RolloutRow| {
+        let bundle = Bundle::named(&row.bundle);
+        row.bundle != past.head.tree.name(bundle)
+            || bundle.stage.is_some() && past.clusters.iter().any(|cluster| past.was(Condition::Relabelled(cluster), 0))
+    };
+    match views
+        .rollouts
+        .iter()
+        .find(|row| is_steady && !has_removals(row) && row.healthy_in_waves.is_some_and(|sum| sum != row.healthy))
+    {
+        Some(row) => Err(format!(
+            "{} lists {} healthy clusters, but its waves {:?}",
+            row.bundle, row.healthy, row.healthy_in_waves
+        )),
+        None => Ok(()),
+    }
+}
+
+fn notifications_agree(_: &Past, views: &Views) -> Verdict {
+    if let Some((is_green, wait)) = views.is_commit_green.zip(views.waits.last())
+        && is_green != wait.has_succeeded
+    {
+        return Err(format!("the commit status disagrees with wait: {}", wait.message));
+    }
+    for sent in &views.notifications {
+        let Some(row) = views.rollouts.iter().find(|row| row.bundle == sent.bundle && !row.is_rollback) else {
+            continue;
+        };
+        let expected = match (row.status, row.state) {
+            ("awaiting_approval", _) => "AwaitingApproval",
+            ("paused", _) => "Paused",
+            ("failed", "failed") => "Failed",
+            _ => continue,
+        };
+        if sent.event != expected || !sent.text.contains(&row.cause) {
+            return Err(format!("{} is {}: {}; but the notification is {sent:?}", row.bundle, row.status, row.message));
         }
     }
     Ok(())

@@ -79,7 +79,7 @@ impl World {
         let Some(inputs) = self.hub.leader().and_then(|leader| self.status_inputs(leader)) else { return Vec::new() };
         let clusters = status::clusters(inputs.fleet, &inputs, &[], &[]);
         let off = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |view| (&cluster.cluster, view)));
-        let off = off.filter(|(_, view)| view.bundle == bundle && !view.is_at_goal);
+        let off = off.filter(|(_, view)| view.bundle == bundle && !view.is_up_to_date);
         off.map(|(cluster, view)| format!("{cluster}: {:?}", view.hold)).collect()
     }
 
@@ -113,7 +113,7 @@ impl World {
         for cluster in status::clusters(inputs.fleet, &inputs, &[], &[]) {
             // The hub has nothing left to do for a bundle that is being removed.
             let is_removing = |view: &&BundleView| view.variant.is_none() && view.goal_variant.is_none();
-            let off = cluster.bundles.iter().filter(|view| !view.is_at_goal && !is_removing(view));
+            let off = cluster.bundles.iter().filter(|view| !view.is_up_to_date && !is_removing(view));
             // A site that has reverted its goal waits for nothing. It has failed.
             let has_failed =
                 |view: &BundleView| view.variant == view.goal_variant && view.sync == proto_model::Sync::Failed;

@@ -4,6 +4,7 @@
 mod backfill;
 mod commands;
 mod metrics;
+mod notifications;
 mod publisher;
 mod sites;
 mod views;

@@ -251,7 +251,7 @@ async fn scoped_operators_work_in_their_scope_and_see_nothing_else() -> Result<(
     hub.fleet.repo.write("vault/map.yaml", &broken("vault"))?;
     let failing = hub.commit("agent/map.yaml", &broken("agent"))?;
     hub.fleet.wait("the rollback", |status| {
-        bundle(status, "paris", "main/agent").is_some_and(|agent| agent["hold"].to_string().contains("tokyo was"))
+        bundle(status, "paris", "main/agent").is_some_and(|agent| agent["hold"].to_string().contains("(tokyo)"))
             && bundle(status, "tokyo", "main/vault").is_some_and(|vault| vault["sync"] == "Failed")
     })?;
     let defective = hub.commit("vault/map.yaml", "kind: [")?;

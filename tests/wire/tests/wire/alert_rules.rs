@@ -225,10 +225,10 @@ fn broken_canary_fires_alerts_and_fails_the_commit_in_gitea_and_in_wait() -> Res
     prometheus.wait_series(r#"ALERTS{alertname="DroverHubReplicaNotVoting", reason="unreachable"}"#)?;
     check_metrics_exist(&prometheus)?;
     let description = wait_status(&gitea, &broken, "failure")?;
-    ensure!(description.contains("a was Degraded"), "{description}");
+    ensure!(description.contains("(a)"), "{description}");
     let error =
         hub.fleet.drover(&["wait", "--commit", &broken, "--timeout", "3m"]).err().context("the wait succeeded")?;
-    ensure!(["exit status: 1", "a was Degraded"].iter().all(|text| error.to_string().contains(text)), "{error}");
+    ensure!(["exit status: 1", "(a)"].iter().all(|text| error.to_string().contains(text)), "{error}");
 
     hub.fleet.kill_hub();
     prometheus.wait_series(r#"ALERTS{alertname="DroverHubDown", job="drover-hub"}"#)?;

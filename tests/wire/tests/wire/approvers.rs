@@ -80,7 +80,7 @@ fn a_wave_needs_two_people_of_the_group_for_one_revision() -> Result<()> {
     wait_rollout(&fleet, "web", &second, "awaiting_approval")?;
     bob.expect("rollout approve web", 0, "has 1 of 2 approvals")?;
     ensure!(!holds(&fleet, "value-")?);
-    ann.expect("rollout approve web", 0, "approved wave 1")?;
+    ann.expect("rollout approve web", 0, "approved wave \"all\"")?;
     let done = wait_rollout(&fleet, "web", &second, "succeeded")?;
     ensure!(holds(&fleet, "value-two")?);
     assert_eq!(done["waves"][0]["approvers"].as_array().map(Vec::len), Some(2), "{done:#}");

@@ -97,8 +97,7 @@ fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Res
     set("0.25");
     prometheus.wait_series("error_ratio == 0.25")?;
     let broken = commit(&hub, "two")?;
-    let cause =
-        r#"rolled back: a was Healthy, but metric gate "errors" measured 0.25, above max 0.05 for {cluster="a"}"#;
+    let cause = r#"metric gate "errors" measured 0.25, above max 0.05 for {cluster="a"} (a); "#;
     expect(&hub, &format!("wait --commit {broken} --timeout 1m"), 1, cause)?;
 
     drop(prometheus);

@@ -109,7 +109,8 @@ async fn summary(client: &mut Client, group_by: Option<GroupBy>) -> Result<GetSu
 
 /// Reads all pages.
 async fn clusters(client: &mut Client, filter: Filter, page_size: i32) -> Result<Vec<Cluster>, Status> {
-    let mut request = ListClustersRequest { filter: Some(filter), page_size, page_token: String::new() };
+    let mut request =
+        ListClustersRequest { filter: Some(filter), page_size, page_token: String::new(), ..Default::default() };
     let mut items = Vec::new();
     loop {
         let page = client.list_clusters(request.clone()).await?.into_inner();
@@ -123,7 +124,12 @@ async fn clusters(client: &mut Client, filter: Filter, page_size: i32) -> Result
 
 /// Reads all pages.
 async fn deployments(client: &mut Client, filter: Filter, page_size: i32) -> Result<Vec<BundleDeployment>, Status> {
-    let mut request = ListBundleDeploymentsRequest { filter: Some(filter), page_size, page_token: String::new() };
+    let mut request = ListBundleDeploymentsRequest {
+        filter: Some(filter),
+        page_size,
+        page_token: String::new(),
+        ..Default::default()
+    };
     let mut items = Vec::new();
     loop {
         let page = client.list_bundle_deployments(request.clone()).await?.into_inner();
@@ -219,7 +225,8 @@ async fn pages_neither_lose_nor_repeat_items() -> Result<()> {
         Ok(summary(&mut client, None).await?.total.is_some_and(|total| total.up_to_date == 1_102))
     })
     .await?;
-    let request = ListClustersRequest { page_token: first.next_page_token, page_size: 1_000, filter: None };
+    let request =
+        ListClustersRequest { page_token: first.next_page_token, page_size: 1_000, filter: None, ..Default::default() };
     let rest = client.list_clusters(request).await?.into_inner();
     let expected: Vec<String> = sites(550).map(|(name, _)| name).collect();
     assert_eq!([names(&first.clusters), names(&rest.clusters)].concat(), expected);
@@ -259,7 +266,12 @@ async fn invalid_requests_fail_with_their_cause() -> Result<()> {
     let first = ListClustersRequest { page_size: 1, ..Default::default() };
     let token = client.list_clusters(first).await?.into_inner().next_page_token;
     for (page_size, page_token, cause) in [(-1, "", "page_size"), (0, "?", "page_token"), (0, &token, "parameters")] {
-        let request = ListClustersRequest { filter: Some(selector("tier")), page_size, page_token: page_token.into() };
+        let request = ListClustersRequest {
+            filter: Some(selector("tier")),
+            page_size,
+            page_token: page_token.into(),
+            ..Default::default()
+        };
         assert_error(client.list_clusters(request).await.err(), Code::InvalidArgument, cause);
     }
     Ok(())

@@ -9,10 +9,12 @@ use proto_wire::status::status_service_client::StatusServiceClient;
 use proto_wire::status::{self as wire, Filter, WatchRequest, WatchResponse};
 use tests_wire::hub::{Hub, config_map};
 use tests_wire::spoke::{Spoke, Stream};
+use tests_wire::status_client::Watch;
 use tests_wire::webhook::metric;
 use tests_wire::{STEP_TIMEOUT, poll_until};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
+use tonic_types::StatusExt as _;
 
 type Client = StatusServiceClient<Channel>;
 
@@ -87,7 +89,7 @@ async fn summaries_pages_and_gauges_show_degraded_clusters() -> Result<()> {
     assert_eq!(summary.sources[0].commit, hub.head()?);
 
     let filter = Some(Filter { bundles: vec!["web".into()], ..Filter::default() });
-    let mut request = wire::ListBundleDeploymentsRequest { filter, page_size: 2, page_token: String::new() };
+    let mut request = wire::ListBundleDeploymentsRequest { filter, page_size: 2, ..Default::default() };
     let first = client.list_bundle_deployments(request.clone()).await?.into_inner();
     request.page_token = first.next_page_token;
     let second = client.list_bundle_deployments(request).await?.into_inner();
@@ -143,5 +145,51 @@ async fn watch_sends_changes_resumes_and_resyncs_after_a_restart() -> Result<()>
     let mut client = StatusServiceClient::new(hub.channel(Some(&hub.admin()))?);
     let mut watch = client.watch(request).await?.into_inner();
     ensure!(next(&mut watch).await?.resync, "a token of another process must not be accepted");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_by_name_survive_a_change_and_equal_the_rows_of_the_cli() -> Result<()> {
+    let (hub, mut client, [_healthy, spoke]) = start().await?;
+    let mut request =
+        wire::ListBundleDeploymentsRequest { order_by: wire::Order::Name.into(), page_size: 2, ..Default::default() };
+    let mut first = client.list_bundle_deployments(request.clone()).await?.into_inner();
+    degrade(&spoke).await;
+    wait_for_unhealthy(&client, 2).await?;
+    request.page_token = first.next_page_token;
+    first.deployments.extend(client.list_bundle_deployments(request).await?.into_inner().deployments);
+    assert_eq!(first.deployments.iter().map(|row| &row.cluster).collect::<Vec<_>>(), ["eu-1", "eu-2", "us-1"]);
+    let table = hub.fleet.drover(&["status"])?;
+    let status: serde_json::Value = serde_json::from_str(&hub.fleet.drover(&["status", "-o", "json"])?)?;
+    for (at, row) in first.deployments.iter().enumerate() {
+        let shown = &status["clusters"][at]["bundles"][0];
+        assert_eq!(shown["severity"], row.severity().name());
+        assert_eq!(shown["headline"]["cause"].as_str(), row.headline().map(|headline| &*headline.cause));
+        assert!(table.lines().any(|line| line.starts_with(&row.cluster) && line.ends_with(row.reason())), "{table}");
+    }
+    let error = client.get_cluster(wire::GetClusterRequest::default()).await.unwrap_err();
+    let details = error.get_details_bad_request().context("no details")?;
+    assert_eq!((error.code(), &*details.field_violations[0].field), (Code::InvalidArgument, "cluster"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_follows_sources_and_a_restart_is_no_outage() -> Result<()> {
+    let (mut hub, mut client, _spokes) = start().await?;
+    let kinds = vec![wire::ResourceKind::Source.into(), wire::ResourceKind::Cluster.into()];
+    let request = WatchRequest { kinds, ..Default::default() };
+    let mut watch = Watch::synced(&mut client, request.clone()).await?;
+    hub.fleet.repo.write("README.md", "text")?;
+    hub.fleet.repo.commit("second")?;
+    let head = hub.head()?;
+    watch.read_until(|all| all.sources["main"].commit == *head).await?;
+    hub.fleet.kill_hub();
+    hub.fleet.start_hub()?;
+    let mut client = StatusServiceClient::new(hub.channel(Some(&hub.admin()))?);
+    let mut watch = Watch::synced(&mut client, request).await?;
+    watch
+        .read_until(|all| all.clusters.get("eu-1").is_some_and(|row| row.connection() == wire::Connection::Unknown))
+        .await?;
+    assert_eq!(watch.resources.clusters["eu-1"].hold, None);
     Ok(())
 }

@@ -114,15 +114,15 @@ async fn rollbacks_fail_the_commit_and_show_their_cause() -> Result<()> {
     let broken =
         hub.commit("web/web.yaml", &(config_map("web", "three") + "---\n" + &SERVER.replace("${size|json}", "many")))?;
     let wait = format!("wait --commit {broken} --bundle web --timeout 1m");
-    expect(&hub, &wait, 1, "rolled back: a was Failed: Deployment.apps web/server")?;
+    expect(&hub, &wait, 1, "main/web: Deployment.apps web/server")?;
     wait_for("the rollback", || rollout(&hub, "web").map(|one| one["status"] == "rolled_back"))?;
-    expect(&hub, "rollout describe web", 0, "Rolled back: a was Failed")?;
+    expect(&hub, "rollout describe web", 0, "(a); rolled back")?;
     expect(&hub, "rollout list", 0, "rolled back")?;
     check_list(&hub).await?;
 
     let fix = commit(&hub, "four")?;
     expect(&hub, &format!("wait --commit {fix} --bundle web --timeout 1m"), 0, "succeeded")?;
-    expect(&hub, &wait, 1, "rolled back: a was Failed").map(drop)
+    expect(&hub, &wait, 1, "(a); rolled back").map(drop)
 }
 
 /// Checks order, paging and filters while `web` is rolled back and `agent` is incomplete.

@@ -124,7 +124,12 @@ pub(crate) async fn remaining_owners(client: &mut Client, name: &str) -> Vec<Str
 
 async fn select(client: &mut Client, selector: &str) -> Result<Vec<String>> {
     let filter = Some(Filter { selector: selector.to_owned(), ..Filter::default() });
-    let request = |page_token| ListClustersRequest { filter: filter.clone(), page_size: i32::MAX, page_token };
+    let request = |page_token| ListClustersRequest {
+        filter: filter.clone(),
+        page_size: i32::MAX,
+        page_token,
+        ..Default::default()
+    };
     let pages = client.status_pages(async |mut hub, token| hub.list_clusters(request(token)).await).await?;
     let mut names: Vec<String> = pages.into_iter().flat_map(|page| page.clusters).map(|cluster| cluster.name).collect();
     ensure!(!names.is_empty(), "no cluster matches {selector:?}; list the labels with `drover get clusters`");

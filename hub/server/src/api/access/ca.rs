@@ -13,6 +13,7 @@ use tonic::Status;
 use super::lifetime;
 use crate::api::auth::{Caller, credential_id};
 use crate::api::control::validate;
+use crate::api::invalid::invalid_field;
 use crate::identity::{Identity, Name, Role, authority};
 use crate::leader::LeaderHandle;
 use crate::limits;
@@ -71,10 +72,13 @@ impl CaRotations {
         let overlap_secs =
             lifetime(overlap_seconds, limits::CA_OVERLAP_SECS, limits::CA_OVERLAP_SECS_MAX).map_err(|_| {
                 let max = proto_model::time::format_duration(limits::CA_OVERLAP_SECS_MAX);
-                Status::invalid_argument(format!("the overlap is longer than the limit of {max}; choose a shorter one"))
+                invalid_field(
+                    "overlap_seconds",
+                    format!("the overlap is longer than the limit of {max}; choose a shorter one"),
+                )
             })?;
         let action = match step {
-            Step::Unspecified => return Err(Status::invalid_argument("step is required")),
+            Step::Unspecified => return Err(invalid_field("step", "step is required")),
             Step::Start => {
                 let authority = self.identity.authority_at(fleet).await?;
                 let keys = self.identity.mac.sealing_key().and_then(|key| authority.successor(&key, SystemTime::now()));
@@ -153,10 +157,11 @@ impl CaRotations {
             return Ok(response);
         }
         let signing_request = authority::Request::parse(request.signing_request.as_bytes())
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            .map_err(|error| invalid_field("signing_request", error.to_string()))?;
         let id = credential_id(signing_request.key());
         if caller.authentication != wire::Authentication::Certificate || principal.credential.as_ref() != Some(&id) {
-            return Err(Status::invalid_argument(
+            return Err(invalid_field(
+                "signing_request",
                 "the signing request must be for the key of the caller's certificate",
             ));
         }

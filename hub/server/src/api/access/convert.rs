@@ -6,6 +6,7 @@ use proto_wire::{access as wire, timestamp};
 use tonic::Status;
 
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 
 pub(super) fn role(role: Option<Role>) -> wire::Role {
     match role {
@@ -20,7 +21,7 @@ pub(super) fn role(role: Option<Role>) -> wire::Role {
 pub(super) fn parse_role(number: i32) -> Result<Option<Role>, Status> {
     let mut all = [None, Some(Role::Viewer), Some(Role::Planner), Some(Role::Operator), Some(Role::Admin)].into_iter();
     all.find(|one| i32::from(role(*one)) == number)
-        .ok_or_else(|| Status::invalid_argument(format!("role is {number}, which is not a role")))
+        .ok_or_else(|| invalid_field("role", format!("role is {number}, which is not a role")))
 }
 
 fn kind(kind: SubjectKind) -> i32 {
@@ -35,7 +36,7 @@ fn kind(kind: SubjectKind) -> i32 {
 pub(super) fn parse_kind(number: i32) -> Result<SubjectKind, Status> {
     let mut all = [SubjectKind::Operator, SubjectKind::Token, SubjectKind::User].into_iter();
     all.find(|one| kind(*one) == number).ok_or_else(|| {
-        Status::invalid_argument("kind must be SUBJECT_KIND_OPERATOR, SUBJECT_KIND_TOKEN or SUBJECT_KIND_USER")
+        invalid_field("kind", "kind must be SUBJECT_KIND_OPERATOR, SUBJECT_KIND_TOKEN or SUBJECT_KIND_USER")
     })
 }
 

@@ -16,6 +16,7 @@ use tonic::Status;
 use super::{convert, lifetime};
 use crate::api::auth::{Caller, credential_id};
 use crate::api::control::validate;
+use crate::api::invalid::invalid_field;
 use crate::identity::{Identity, Name, Role, authority};
 use crate::leader::{CommandOutput, LeaderHandle};
 use crate::limits;
@@ -41,7 +42,7 @@ impl Credentials {
         let subject = subject(SubjectKind::Operator, name)?;
         let ttl_secs = lifetime(ttl_seconds, limits::OPERATOR_CERTIFICATE_SECS, limits::CREDENTIAL_SECS_MAX)?;
         let signing_request = authority::Request::parse(signing_request.as_bytes())
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            .map_err(|error| invalid_field("signing_request", error.to_string()))?;
         let id = credential_id(signing_request.key());
         let action = AccessAction::Issue { id: id.clone(), subject, role: convert::parse_role(role)?, ttl_secs };
         let record = self.issue(caller, (request_id, reason), &id, action).await?;
@@ -129,6 +130,6 @@ impl Credentials {
 
 fn subject(kind: SubjectKind, name: String) -> Result<Subject, Status> {
     let subject = Subject::new(kind, name);
-    subject.check().map_err(Status::invalid_argument)?;
+    subject.check().map_err(|cause| invalid_field("name", cause))?;
     Ok(subject)
 }

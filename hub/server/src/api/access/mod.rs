@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::auth::{Action, Authenticator, Caller, Session, certificate};
 use super::read::{read, respond};
+use crate::api::invalid::invalid_field;
 use crate::identity::Identity;
 use crate::leader::LeaderHandle;
 use crate::limits;
@@ -58,7 +59,7 @@ impl wire::access_service_server::AccessService for AccessService {
         let caller = self.auth.require(&request, Action::Identify).await?;
         let (bundles, max) = (request.into_inner().bundles, limits::CALLER_BUNDLES_MAX);
         if bundles.len() > max {
-            return Err(Status::invalid_argument(format!("bundles has more than {max} names; split the request")));
+            return Err(invalid_field("bundles", format!("bundles has more than {max} names; split the request")));
         }
         read(caller, move |caller| {
             let bundle_roles = bundle_roles(caller, bundles).collect();
@@ -165,9 +166,12 @@ fn lifetime(requested: u32, default: u64, max: u64) -> Result<u64, Status> {
     match u64::from(requested) {
         0 => Ok(default),
         secs if secs <= max => Ok(secs),
-        _ => Err(Status::invalid_argument(format!(
-            "the lifetime is longer than the limit of {}; choose a shorter one",
-            proto_model::time::format_duration(max)
-        ))),
+        _ => Err(invalid_field(
+            "ttl_seconds",
+            format!(
+                "the lifetime is longer than the limit of {}; choose a shorter one",
+                proto_model::time::format_duration(max)
+            ),
+        )),
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::{Presented, to_status};
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::runtime::unix_millis;
 use crate::storage::{FleetState, LogReader};
@@ -66,7 +67,7 @@ impl Caller {
         let known = visible.bundle_names(fleet).filter(|name| visible.has_deployment(fleet, cluster, name));
         resolve_bundle(known, &bundle).map(str::to_owned).map_err(|error| match error {
             NameError::NotFound(message) => Status::not_found(message),
-            NameError::Ambiguous(message) => Status::invalid_argument(message),
+            NameError::Ambiguous(message) => invalid_field("bundle", message),
         })
     }
 

@@ -5,6 +5,7 @@ use proto_wire::{control, millis, status};
 use tonic::Status;
 
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::status::details::{Views, convert};
 use crate::api::status::names::lenient_bundles;
 
@@ -53,7 +54,7 @@ pub(super) fn get(
         Some(What::Rollouts(only)) => response.rollouts = each(views.rollouts(caller, &only.bundles), rollout),
         None => {
             let kinds = "clusters, bundles, sources, tokens, audit or replicas";
-            return Err(Status::invalid_argument(format!("a resource type is required: {kinds}")));
+            return Err(invalid_field("what", format!("a resource type is required: {kinds}")));
         }
     }
     Ok(response)

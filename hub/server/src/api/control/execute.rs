@@ -18,6 +18,7 @@ use tonic::{Code, Status};
 use super::names::suspension_scope;
 use super::suspensions::BulkRequest;
 use crate::api::auth::{Caller, to_status};
+use crate::api::invalid::invalid_field;
 use crate::identity::Identity;
 use crate::leader::{CommandError, LeaderHandle};
 use crate::limits;
@@ -91,7 +92,7 @@ impl Commands {
         // The action names a goal of the state that was authorized, so the log refuses it if that goal has changed.
         let (operator, fleet) = (caller.actor(), caller.state.fleet());
         let ExecuteRequest { request_id, reason, command } = request;
-        let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
+        let command = command.ok_or_else(|| invalid_field("command", "command is required"))?;
         // A retry may arrive after the cluster was removed; the log remembers the request's result.
         let known = |cluster: String| {
             if fleet.clusters().contains_key(&cluster) || fleet.requests().contains_key(&request_id) {
@@ -145,14 +146,36 @@ impl Commands {
             }
             Command::ApproveDeletions(args) => (approve_deletions(fleet, &request_id, &args)?, String::new()),
         };
+        self.submit(caller, request_id, reason, action, token).await
+    }
+
+    async fn submit(
+        &self,
+        caller: &Caller,
+        request_id: String,
+        reason: String,
+        action: OperatorAction,
+        token: String,
+    ) -> Result<ExecuteResponse, Status> {
+        let fleet = caller.state.fleet();
         let groups = approver_groups(caller, &action);
-        let act = OperatorRequest { request: request_id, actor: operator, reason, groups, action: action.clone() };
+        let act =
+            OperatorRequest { request: request_id, actor: caller.actor(), reason, groups, action: action.clone() };
         let done = self.leader.operate(act).await.map_err(|error| match error {
             CommandError::Rejected(reason) => Status::failed_precondition(reason + &self.status_hint(&action)),
             other => Status::unavailable(other.to_string()),
         })?;
         let hint = super::rollout_actions::warning(fleet, &action).unwrap_or_else(|| self.status_hint(&action));
-        Ok(response(done.index, &done.message, &hint, token))
+        let mut result = CommandResult::decode(&done.message);
+        if let Some(policy) = super::rollout_actions::policy(fleet, &action) {
+            result = result.with_wave_names(policy);
+        }
+        Ok(ExecuteResponse {
+            applied_index: done.index,
+            code: result.code.into(),
+            message: result.message + &hint,
+            token,
+        })
     }
 
     async fn propose_bulk(
@@ -275,16 +298,16 @@ impl Commands {
 
 pub(crate) fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
     if request_id.is_empty() || request_id.len() > limits::REQUEST_ID_BYTES_MAX {
-        return Err(Status::invalid_argument(format!(
-            "request_id must be 1 to {} bytes long; it makes retries idempotent",
-            limits::REQUEST_ID_BYTES_MAX
-        )));
+        return Err(invalid_field(
+            "request_id",
+            format!("request_id must be 1 to {} bytes long; it makes retries idempotent", limits::REQUEST_ID_BYTES_MAX),
+        ));
     }
     if reason.len() > limits::REASON_BYTES_MAX {
-        return Err(Status::invalid_argument(format!(
-            "the reason is longer than {} bytes; shorten it",
-            limits::REASON_BYTES_MAX
-        )));
+        return Err(invalid_field(
+            "reason",
+            format!("the reason is longer than {} bytes; shorten it", limits::REASON_BYTES_MAX),
+        ));
     }
     Ok(())
 }
@@ -311,7 +334,8 @@ fn revoke_token(fleet: &Fleet, id: String) -> Result<OperatorAction, Status> {
 
 fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<OperatorAction, Status> {
     match (now, deletes_objects) {
-        (true, true) => Err(Status::invalid_argument(
+        (true, true) => Err(invalid_field(
+            "remove_cluster",
             "--now cannot be combined with --delete-objects: a cluster that is removed immediately cannot \
                  delete its objects",
         )),

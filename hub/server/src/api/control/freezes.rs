@@ -12,6 +12,7 @@ use tonic::Status;
 
 use crate::ROOT_SOURCE;
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 
 pub(super) fn action(
     caller: &Caller,
@@ -39,15 +40,15 @@ pub(super) fn others_hint(fleet: &Fleet, ended: &[String]) -> String {
 }
 
 fn start(fleet: &Fleet, request: StartFreeze, reason: &str) -> Result<FreezeAction, Status> {
-    let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+    let selector: Selector = request.selector.parse().map_err(|cause| invalid_field("selector", cause))?;
     // An unset variable in a script must not select the whole fleet.
     if (selector == Selector::default()) != request.all {
-        return Err(Status::invalid_argument("choose either a selector such as `region=eu`, or all clusters"));
+        return Err(invalid_field("selector", "choose either a selector such as `region=eu`, or all clusters"));
     }
     let except_bundles = request.except_bundles.into_iter().collect();
     let spec = FreezeSpec { selector, reason: reason.into(), except_bundles, ..FreezeSpec::default() };
     if let Some((_, message)) = spec.errors().pop() {
-        return Err(Status::invalid_argument(message));
+        return Err(invalid_field("start_freeze", message));
     }
     let spec = Box::new(spec.normalized(ROOT_SOURCE));
     if let Some(name) = spec.except_bundles.iter().find(|name| !fleet.bundles().contains_key(*name)) {
@@ -60,9 +61,10 @@ fn start(fleet: &Fleet, request: StartFreeze, reason: &str) -> Result<FreezeActi
 }
 
 fn end(caller: &Caller, request: &EndFreeze) -> Result<FreezeAction, Status> {
-    let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+    let selector: Selector = request.selector.parse().map_err(|cause| invalid_field("selector", cause))?;
     if (selector == Selector::default()) == request.name.is_empty() {
-        return Err(Status::invalid_argument(
+        return Err(invalid_field(
+            "end_freeze",
             "give either the name of a freeze, or the selector that it was started with",
         ));
     }

@@ -26,6 +26,7 @@ use super::SourceRefresher;
 use super::auth::{Action, Authenticator, Guarded};
 use super::read::read;
 use super::status::{DetailQueries, live_diff};
+use crate::api::invalid::invalid_field;
 use crate::backup::BackupWriter;
 use crate::identity::Identity;
 use crate::leader::LeaderHandle;
@@ -115,9 +116,10 @@ impl Control for ControlService {
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
         let caller = self.auth.identify(&request, actions::of(request.get_ref()), 0).await?;
         if request.get_ref().command.is_none() {
-            let is_allowed = caller.authorize(Action::ManageHub).is_ok();
-            let refuse = if is_allowed { Status::invalid_argument } else { Status::permission_denied };
-            return Err(refuse("a command is required; set one field of `command`, such as suspend or steerRollout"));
+            return Err(invalid_field(
+                "command",
+                "a command is required; set one field of `command`, such as suspend or steerRollout",
+            ));
         }
         self.commands.execute(&caller, request.into_inner()).await.map(Response::new)
     }

@@ -6,11 +6,14 @@ use hub_desired::feature::Feature;
 use proto_wire::control::PromoteCommit;
 use tonic::Status;
 
+use crate::api::invalid::invalid_field;
+
 pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) -> Result<OperatorAction, Status> {
     let PromoteCommit { bundle, commit, hotfix, wave, goal: shown } = request;
     fleet.require(Feature::Promotion).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     if !(7..=64).contains(&commit.len()) || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(Status::invalid_argument(
+        return Err(invalid_field(
+            "commit",
             "commit must be 7 to 64 hexadecimal digits, as listed by `drover get stages`",
         ));
     }
@@ -18,7 +21,7 @@ pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) ->
     let action = match (hotfix, wave) {
         (false, _) => RolloutAction::Promote { commit, wave },
         (true, None) => RolloutAction::Hotfix { commit },
-        (true, Some(_)) => return Err(Status::invalid_argument("a hotfix approves no wave; leave `wave` unset")),
+        (true, Some(_)) => return Err(invalid_field("wave", "a hotfix approves no wave; leave `wave` unset")),
     };
     let known = fleet.bundles().get(&bundle).ok_or_else(|| {
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))

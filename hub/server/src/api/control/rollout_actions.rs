@@ -4,11 +4,14 @@ use hub_core::planner;
 use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::rollout::State;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_views::status::StatusSource;
 use proto_model::Digest;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::steer_rollout::Order as Wanted;
 use tonic::Status;
+
+use crate::api::invalid::invalid_field;
 
 /// The action applies only to the rollout that the operator was shown.
 pub(super) fn action(
@@ -31,7 +34,7 @@ pub(super) fn action(
         return Err(no_rollout(&bundle, known.promoted_from()));
     }
     let cluster_named = || match cluster.is_empty() {
-        true => Err(Status::invalid_argument("cluster is required")),
+        true => Err(invalid_field("cluster", "cluster is required")),
         false => Ok(cluster.clone()),
     };
     let order = match wanted {
@@ -57,10 +60,10 @@ pub(super) fn action(
             }
         }
         Wanted::Unpin => RolloutAction::Unpin,
-        Wanted::Unspecified => return Err(Status::invalid_argument("order is required")),
+        Wanted::Unspecified => return Err(invalid_field("order", "order is required")),
     };
     let shown = (!goal.is_empty()).then(|| goal[..].try_into().map(Digest)).transpose();
-    let shown = shown.map_err(|_| Status::invalid_argument("goal is not a SHA-256 digest"))?;
+    let shown = shown.map_err(|_| invalid_field("goal", "goal is not a SHA-256 digest"))?;
     let current = known.rollout.as_ref().map(|rollout| rollout.goal);
     let goal = match (&order, shown) {
         (RolloutAction::RollBack { .. }, Some(_)) if shown != current => {
@@ -92,4 +95,10 @@ fn no_rollout(bundle: &str, promoted_from: Option<&str>) -> Status {
              the bundle a policy with waves"
         ),
     })
+}
+
+/// The policy whose waves an action's result refers to.
+pub(super) fn policy<'a>(fleet: &'a Fleet, action: &OperatorAction) -> Option<&'a RolloutPolicySpec> {
+    let OperatorAction::Rollout { bundle, .. } = action else { return None };
+    Some(&fleet.bundles().get(bundle)?.rollout.as_ref()?.policy)
 }

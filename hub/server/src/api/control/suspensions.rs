@@ -14,6 +14,7 @@ use proto_wire::control::{
 use tonic::Status;
 
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::status::StatusStore;
 
@@ -76,12 +77,12 @@ pub(super) fn preview(
 fn query(target: &SuspensionTarget, is_resume: bool) -> Result<SuspensionQuery<'_>, Status> {
     let max = limits::SUSPENSION_SELECTOR_BYTES_MAX;
     if target.selector.len() > max {
-        return Err(Status::invalid_argument(format!("the selector is longer than {max} bytes; shorten it")));
+        return Err(invalid_field("selector", format!("the selector is longer than {max} bytes; shorten it")));
     }
-    let selector: Selector = target.selector.parse().map_err(Status::invalid_argument)?;
+    let selector: Selector = target.selector.parse().map_err(|cause| invalid_field("selector", cause))?;
     // An unset variable in a script must not select the whole fleet.
     if selector == Selector::default() {
-        return Err(Status::invalid_argument("the selector is empty; give one such as `region=eu`"));
+        return Err(invalid_field("selector", "the selector is empty; give one such as `region=eu`"));
     }
     Ok(SuspensionQuery { selector, bundle: Some(target.bundle.as_str()).filter(|name| !name.is_empty()), is_resume })
 }

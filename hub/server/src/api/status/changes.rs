@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::access::Coverage;
-use hub_core::state::{Bundle, Column, Fleet};
+use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
-use hub_views::status::preview::{Preview, Subject, preview};
-use hub_views::status::{RollbackCheck, UnrestoredCluster, linked_rollback_note, review_notes};
+use hub_views::status::preview::{Preview, Subject, preview, released_waves};
+use hub_views::status::{RollbackCheck, UnrestoredCluster, linked_rollback_note, newer_commit_note, review_notes};
 use proto_model::hook::Event;
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
+use roaring::RoaringBitmap;
 use tonic::Status;
 
 use super::fleet_wire::count;
 use super::{Reply, names};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::read::read;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
@@ -131,23 +133,23 @@ fn rollout_changes(
     let name = names::bundles(fleet, visible.as_ref(), std::slice::from_ref(&request.bundle))?;
     let name = name.into_iter().next().unwrap_or_default();
     let bundle = fleet.bundles().get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
-    let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
+    let released = request.approve_wave.map(|wave| released_waves(fleet, bundle, wave));
+    let approved =
+        released.as_ref().map(|waves| waves.iter().fold(RoaringBitmap::new(), |all, wave| all | &wave.clusters));
+    let covered = visible
+        .as_ref()
+        .map(|visible| visible.clusters_of(&name))
+        .into_iter()
+        .chain(approved)
+        .reduce(|own, approved| own & approved);
     let refused = |reason: String| Status::failed_precondition(format!("{name}: {reason}"));
     let to = request.rollback_to.as_ref().map(|text| fleet.find_rollback_target(bundle, text));
     let to = to.transpose().map_err(refused)?;
-    let target = to.map(|to| fleet.rollback_target(bundle, &to));
+    let target =
+        to.map(|to| fleet.rollback_target(bundle, &to).ok_or("that release is no longer in the history".into()));
+    let target = target.transpose().map_err(refused)?;
     let candidate = candidate(fleet, (&name, bundle), &request.candidate_commit).map_err(refused)?;
-    let subject = match (&target, request.queued, &candidate) {
-        (Some(Some(target)), false, None) => Subject::Rollback(target),
-        (Some(None), false, None) => return Err(refused("that release is no longer in the history".into())),
-        (None, true, None) if bundle.queued.is_some() => Subject::Queued,
-        (None, true, None) => {
-            return Err(refused(format!("no release is queued; `drover rollout diff {name}` shows the current one")));
-        }
-        (None, false, Some((commit, goal))) => Subject::Candidate { commit, goal },
-        (None, false, None) => Subject::CurrentRollout,
-        _ => return Err(Status::invalid_argument("set only one of rollback_to, queued and candidate_commit")),
-    };
+    let subject = subject(request, &name, bundle, target.as_ref(), candidate.as_ref())?;
     let check = RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() };
     let (preview, log) = (preview(&check, subject), CommitLog::of(fleet, bodies, source_of(&name)));
     let commit_range = Some(log.range(&name, &preview));
@@ -155,10 +157,17 @@ fn rollout_changes(
     let event = if is_rollback && !bundle.rolls_back_with_upgrade_hooks() { Event::Rollback } else { Event::Upgrade };
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
     let found = changes::compare(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
+    let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
+    let changing: RoaringBitmap = transitions.iter().map(|transition| transition.cluster).collect();
+    let released = released.into_iter().flatten().map(|wave| {
+        let mut clusters = examples(fleet, &Vec::from_iter(wave.clusters & &changing), usize::MAX);
+        clusters.sort();
+        wire::ReleasedWave { label: wave.label, clusters }
+    });
     let variables = found.variables.into_iter().map(|(change, clusters)| wire::VariableChange {
         change: Some(field(change)),
         clusters: count(clusters.len() as u64),
-        example_clusters: examples(fleet, &clusters),
+        example_clusters: examples(fleet, &clusters, names_max),
     });
     let cluster = |UnrestoredCluster { cluster, obstacle, message }| wire::UnreachedCluster {
         cluster,
@@ -167,6 +176,7 @@ fn rollout_changes(
     };
     Ok(wire::GetRolloutChangesResponse {
         rollback_target: to.map(|to| to.to_string()).unwrap_or_default(),
+        released_waves: released.filter(|wave| !wave.clusters.is_empty()).collect(),
         commit_range,
         title: log.title(&name, commit),
         is_rollback,
@@ -177,11 +187,33 @@ fn rollout_changes(
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
         release: if candidate.is_some() { String::new() } else { release.to_string() },
         commit: commit.to_owned(),
-        change_sets: found.sets.into_iter().map(|set| change_set(fleet, set)).collect(),
+        change_sets: found.sets.into_iter().map(|set| change_set(fleet, set, names_max)).collect(),
         clusters_omitted: count(found.clusters_omitted as u64),
         variables: variables.collect(),
         variables_omitted: count(found.variables_omitted as u64),
     })
+}
+
+fn subject<'a>(
+    request: &wire::GetRolloutChangesRequest,
+    name: &str,
+    bundle: &Bundle,
+    target: Option<&'a RollbackTarget>,
+    candidate: Option<&'a (String, Column<u32>)>,
+) -> Result<Subject<'a>, Status> {
+    match (target, request.queued, candidate) {
+        (None, false, None) => Ok(Subject::CurrentRollout),
+        _ if request.approve_wave.is_some() => {
+            Err(invalid_field("approve_wave", "approve_wave applies only to the current rollout"))
+        }
+        (Some(target), false, None) => Ok(Subject::Rollback(target)),
+        (None, true, None) if bundle.queued.is_some() => Ok(Subject::Queued),
+        (None, true, None) => Err(Status::failed_precondition(format!(
+            "{name}: no release is queued; `drover rollout diff {name}` shows the current one"
+        ))),
+        (None, false, Some((commit, goal))) => Ok(Subject::Candidate { commit, goal }),
+        _ => Err(invalid_field("rollback_to", "set only one of rollback_to, queued and candidate_commit")),
+    }
 }
 
 fn notes(caller: &Caller, name: &str, bundle: &Bundle, subject: Subject<'_>) -> Vec<String> {
@@ -191,7 +223,9 @@ fn notes(caller: &Caller, name: &str, bundle: &Bundle, subject: Subject<'_>) -> 
         None => note,
     };
     match subject {
-        Subject::CurrentRollout => review_notes(fleet, name, bundle),
+        Subject::CurrentRollout => {
+            review_notes(fleet, name, bundle).into_iter().chain(newer_commit_note(fleet, name, bundle)).collect()
+        }
         Subject::Rollback(target) => Vec::from_iter(linked_rollback_note(fleet, name, &target.id).map(mask)),
         Subject::Queued | Subject::Candidate { .. } => Vec::new(),
     }
@@ -213,22 +247,22 @@ fn candidate(
     Ok(Some((heads.find(|head| head.starts_with(text)).map_or(text, String::as_str).to_owned(), goal)))
 }
 
-fn examples(fleet: &Fleet, clusters: &[u32]) -> Vec<String> {
+fn examples(fleet: &Fleet, clusters: &[u32], max: usize) -> Vec<String> {
     let names = clusters.iter().filter_map(|number| Some(fleet.by_number(*number)?.0.to_owned()));
-    names.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect()
+    names.take(max).collect()
 }
 
-pub(super) fn change_set(fleet: &Fleet, set: ChangeSet) -> wire::ChangeSet {
+pub(super) fn change_set(fleet: &Fleet, set: ChangeSet, names_max: usize) -> wire::ChangeSet {
     wire::ChangeSet {
         clusters: count(set.clusters.len() as u64),
-        example_clusters: examples(fleet, &set.clusters),
+        example_clusters: examples(fleet, &set.clusters, names_max),
         objects: set.objects.into_iter().map(object).collect(),
         objects_omitted: count(set.objects_omitted as u64),
         settings: set.settings.into_iter().map(field).collect(),
         incomplete: set.is_incomplete,
         restarts: set.restarts.iter().map(ToString::to_string).collect(),
         restarts_omitted: count(set.restarts_omitted as u64),
-        values_from_cluster: examples(fleet, set.values_from.as_slice()).pop().unwrap_or_default(),
+        values_from_cluster: examples(fleet, set.values_from.as_slice(), 1).pop().unwrap_or_default(),
     }
 }
 

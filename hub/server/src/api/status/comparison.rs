@@ -12,6 +12,7 @@ use tonic::Status;
 use super::fleet_wire::count;
 use super::{DetailQueries, Reply};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::spokes::{QueryError, SpokeCaller};
 
 pub(super) async fn page(
@@ -26,7 +27,7 @@ pub(super) async fn page(
         return Err(Status::not_found(unknown_cluster(clusters.keys().map(String::as_str), &cluster).to_string()));
     };
     if cursor.len() > CURSOR_BYTES_MAX {
-        return Err(Status::invalid_argument(InvalidPageToken::Malformed.to_string()));
+        return Err(invalid_field("page_token", InvalidPageToken::Malformed.to_string()));
     }
     let question = Question::Compare { cursor, lists_units: true };
     let answer = spokes.send(&cluster, Query { bundle: String::new(), question }).await?;

@@ -1,9 +1,12 @@
 //! Serves queries about clusters, bundles and deployments from the status index.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use hub_desired::source::selector::check_label;
-use hub_views::status::index::{ClusterRow, Filter, Group, GroupKey, ScopedIndex, Severity, StatusIndex};
+use hub_views::status::index::{
+    ClusterRow, Deployment, Filter, Group, GroupKey, Order, ScopedIndex, Severity, StatusIndex,
+};
 use proto_model::printable::truncate;
 use proto_wire::status as wire;
 use proto_wire::status::get_summary_request::GroupBy;
@@ -14,6 +17,7 @@ use super::paging::Page;
 use super::watch::Watches;
 use super::{Reply, WatchStream};
 use crate::api::auth::{Action, Caller};
+use crate::api::invalid::invalid_field;
 use crate::api::read::{read, respond};
 use crate::limits;
 use crate::replicas::Replicas;
@@ -98,13 +102,19 @@ impl FleetQueries {
         mut request: wire::ListClustersRequest,
     ) -> Reply<wire::ListClustersResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let order = fleet_wire::order(request.order_by)?;
         let page = Page::<(Severity, String)>::new(size, &token, &request)?;
         self.query(caller, request.filter, move |index, filter, scoped| {
             let selection = index.select(&filter);
             let after = page.after.as_ref().map(|(severity, name)| (*severity, name.as_str()));
-            let keyed = |row: &ClusterRow| ((row.severity, row.name.to_string()), fleet_wire::cluster(row));
+            let keyed = |row: &ClusterRow| {
+                ((order.rank(row.assessment.severity), row.name.to_string()), fleet_wire::cluster(row))
+            };
             let (clusters, next_page_token) = match scoped {
-                Some(scoped) => page.fill(scoped.clusters(&selection, after).iter().map(keyed)),
+                Some(scoped) => page.fill(scoped.clusters(&selection, order, after).iter().map(keyed)),
+                None if order == Order::Name => {
+                    page.fill(selection.clusters_by_name(after.map(|(_, name)| name)).map(keyed))
+                }
                 None => page.fill(selection.clusters(after).map(keyed)),
             };
             Ok(wire::ListClustersResponse {
@@ -157,11 +167,18 @@ impl FleetQueries {
         mut request: wire::ListBundlesRequest,
     ) -> Reply<wire::ListBundlesResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let order = fleet_wire::order(request.order_by)?;
         let page = Page::<GroupKey>::new(size, &token, &request)?;
         self.query(caller, request.filter, move |index, filter, scoped| {
             let selection = index.select(&filter);
-            let groups = selection.by_bundle();
-            let (bundles, next_page_token) = page.fill(following(&groups, &page).map(|group| {
+            let key = |group: &Group| match order {
+                Order::WorstFirst => group.key.clone(),
+                Order::Name => (Severity::Settled, Reverse(0), group.name().to_owned()),
+            };
+            let mut groups = selection.by_bundle();
+            groups.sort_by_cached_key(key);
+            let rest = groups.iter().skip_while(|group| Some(key(group)) <= page.after);
+            let (bundles, next_page_token) = page.fill(rest.map(|group| {
                 let defect = match scoped {
                     Some(scoped) => scoped.defect(group.name()),
                     None => index.defect(group.name()).map(|defect| defect.message.clone()),
@@ -174,7 +191,7 @@ impl FleetQueries {
                     defect: defect.unwrap_or_default(),
                     defect_reason: reason.map(|reason| reason.to_string()).unwrap_or_default(),
                 };
-                (group.key.clone(), bundle)
+                (key(group), bundle)
             }));
             Ok(wire::ListBundlesResponse { bundles, next_page_token, total_size: total_size(groups.len() as u64) })
         })
@@ -187,22 +204,23 @@ impl FleetQueries {
         mut request: wire::ListBundleDeploymentsRequest,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let order = fleet_wire::order(request.order_by)?;
         let page = Page::<(Severity, String, String)>::new(size, &token, &request)?;
         self.query(caller, request.filter, move |index, filter, scoped| {
             let selection = index.select(&filter);
             let after =
                 page.after.as_ref().map(|(severity, cluster, bundle)| (*severity, cluster.as_str(), bundle.as_str()));
-            let (deployments, next_page_token) =
-                page.fill(selection.deployments(after).map(|(cluster, bundle, row)| {
-                    (
-                        (row.severity(), cluster.to_owned(), bundle.to_owned()),
-                        fleet_wire::deployment(
-                            cluster,
-                            bundle,
-                            scoped.map(|one| one.deployment(bundle, row)).as_ref().unwrap_or(row),
-                        ),
-                    )
-                }));
+            let keyed = |(cluster, bundle, row): (&str, &str, &Deployment)| {
+                let masked = scoped.map(|scoped| scoped.deployment(bundle, row));
+                let key = (order.rank(row.severity()), cluster.to_owned(), bundle.to_owned());
+                (key, fleet_wire::deployment(cluster, bundle, masked.as_ref().unwrap_or(row)))
+            };
+            let (deployments, next_page_token) = match order {
+                Order::WorstFirst => page.fill(selection.deployments(after).map(keyed)),
+                Order::Name => page.fill(
+                    selection.deployments_by_name(after.map(|(_, cluster, bundle)| (cluster, bundle))).map(keyed),
+                ),
+            };
             let total_size = total_size(selection.deployment_count());
             Ok(wire::ListBundleDeploymentsResponse { deployments, next_page_token, total_size })
         })
@@ -225,7 +243,7 @@ fn masked(error: wire::ErrorCount, scoped: Option<&ScopedIndex<'_>>) -> wire::Er
 }
 
 /// `None` if the source is outside the scope.
-fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Option<wire::Source> {
+pub(super) fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Option<wire::Source> {
     if let Some(scoped) = scoped.filter(|scoped| !scoped.visible().has_whole_source(&summary.name)) {
         summary.defects =
             scoped.visible().has_source(&summary.name).then(|| scoped.defective_bundles(&summary.name))?;
@@ -235,7 +253,7 @@ fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Optio
 
 pub(super) fn check_by_label(key: &str) -> Result<(), Status> {
     let key = truncate(key.to_owned(), limits::STATUS_TEXT_BYTES_MAX);
-    check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))
+    check_label(&key, "").map_err(|cause| invalid_field("by_label", format!("by_label: {cause}")))
 }
 
 /// The groups after the previous page.

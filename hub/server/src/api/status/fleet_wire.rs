@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
 use hub_views::status::index::{
-    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, FieldGroup, Filter, Kind, ScopedIndex, StatusIndex,
+    ClusterRow, ConnectionState, Counts, Deployment, ErrorCount, FieldGroup, Filter, Kind, Order, ScopedIndex,
+    StatusIndex,
 };
-use hub_views::status::{Hold, HoldKind};
+use hub_views::status::{ClusterAssessment, Hold, HoldKind, Message, Severity};
 use proto_model::ansible::Backend;
 use proto_model::printable::truncate;
 use proto_model::{Health, Sync};
@@ -14,6 +15,7 @@ use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 
 use super::{live_fields, names};
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::status::SourceSummary;
 
@@ -36,7 +38,8 @@ pub(super) use convert_enum;
 
 convert_enum!(health, health_from, Health, Health: Healthy Progressing Degraded Unknown);
 convert_enum!(sync, sync_from, Sync, SyncState: Pending Applying Applied Waiting Failed Removing);
-convert_enum!(connection, connection_from, ConnectionState, Connection: Connected Offline NotJoined);
+convert_enum!(connection, connection_from, ConnectionState, Connection: Connected Offline NotJoined Unknown);
+convert_enum!(severity, Severity, Severity: Degraded Unknown Progressing Behind Settled);
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
     Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
@@ -48,11 +51,13 @@ pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
         Kind::Cluster => wire::ResourceKind::Cluster,
         Kind::Deployment => wire::ResourceKind::BundleDeployment,
         Kind::Rollout => wire::ResourceKind::Rollout,
+        Kind::Source => wire::ResourceKind::Source,
+        Kind::Stage => wire::ResourceKind::Stage,
     }
 }
 
 pub(super) fn kinds(values: &[i32]) -> Result<BTreeSet<Kind>, Status> {
-    let all = [Kind::Cluster, Kind::Deployment, Kind::Rollout];
+    let all = [Kind::Cluster, Kind::Deployment, Kind::Rollout, Kind::Source, Kind::Stage];
     enum_values("kinds", values, |value: wire::ResourceKind| all.into_iter().find(|one| kind(*one) == value))
 }
 
@@ -62,9 +67,10 @@ fn enum_values<W: TryFrom<i32>, T: Ord>(
     convert: impl Fn(W) -> Option<T>,
 ) -> Result<BTreeSet<T>, Status> {
     let invalid = |value: i32| {
-        Status::invalid_argument(format!(
-            "{field} has the unspecified or unknown value {value}; leave the list empty to select all"
-        ))
+        invalid_field(
+            field,
+            format!("{field} has the unspecified or unknown value {value}; leave the list empty to select all"),
+        )
     };
     values.iter().map(|value| W::try_from(*value).ok().and_then(&convert).ok_or_else(|| invalid(*value))).collect()
 }
@@ -80,6 +86,7 @@ pub(super) fn filter(
     let filter = filter.unwrap_or_default();
     let selector = names::selector(&filter.selector)?;
     filter.clusters.iter().try_for_each(|name| names::check_cluster(index.fleet(), visible, name))?;
+    filter.bundles.iter().try_for_each(|name| names::require("bundle", name))?;
     let bundles: BTreeSet<&String> = filter.bundles.iter().collect();
     let bundles = bundles.into_iter().map(|name| {
         scoped.as_ref().map_or_else(|| index.resolve_bundle(name), |one| one.resolve_bundle(name)).map(str::to_owned)
@@ -123,6 +130,7 @@ pub(super) fn counts(counts: &Counts) -> wire::Counts {
             connected: of(&counts.connection, ConnectionState::Connected),
             offline: of(&counts.connection, ConnectionState::Offline),
             not_joined: of(&counts.connection, ConnectionState::NotJoined),
+            unknown: of(&counts.connection, ConnectionState::Unknown),
         }),
         deployments: count(counts.deployments),
         health: Some(wire::HealthCounts {
@@ -158,7 +166,7 @@ pub(super) fn field_group(group: &FieldGroup<'_>) -> wire::Group {
 pub(super) fn error(error: ErrorCount<'_>) -> wire::ErrorCount {
     wire::ErrorCount {
         bundle: error.bundle.to_owned(),
-        message: error.message.to_owned(),
+        message: error.message.into(),
         clusters: count(error.clusters),
         example_clusters: error.example_clusters.into_iter().map(str::to_owned).collect(),
         reason: error.reason.map(|reason| reason.to_string()).unwrap_or_default(),
@@ -180,7 +188,7 @@ pub(super) fn backend(backend: Backend) -> wire::Backend {
 pub(super) fn hold(hold: &Hold) -> wire::Hold {
     wire::Hold {
         kind: hold_kind(hold.kind).into(),
-        message: hold.message.clone(),
+        message: String::from(&*hold.message),
         start_time: hold.since_unix_millis.and_then(timestamp),
         end_time: hold.until_unix_millis.and_then(timestamp),
         actor: hold.by.clone().unwrap_or_default(),
@@ -199,18 +207,19 @@ pub(super) fn cluster(row: &ClusterRow) -> wire::Cluster {
         labels: row.labels.clone(),
         facts: row.facts().clone(),
         connection: connection(row.connection).into(),
-        health: health(row.severity.health()).into(),
+        health: health(row.assessment.severity.health()).into(),
         hold: row.hold.as_deref().map(hold),
-        deployments: row.deployments,
-        unhealthy_deployments: row.unhealthy_deployments,
-        message: row.message.clone(),
+        deployments: row.assessment.deployments,
+        unhealthy_deployments: row.assessment.unhealthy_deployments,
+        message: row.assessment.problem.clone(),
+        assessment: Some(cluster_assessment(&row.assessment, row.connection)),
         spoke_version: row.spoke_version.clone(),
         last_seen_time: timestamp(row.last_seen_unix_millis),
         backend: backend(row.backend).into(),
     }
 }
 
-pub(super) fn deployment(cluster: &str, bundle: &str, row: &DeploymentRow) -> wire::BundleDeployment {
+pub(super) fn deployment(cluster: &str, bundle: &str, row: &Deployment) -> wire::BundleDeployment {
     wire::BundleDeployment {
         cluster: cluster.to_owned(),
         bundle: bundle.to_owned(),
@@ -224,7 +233,43 @@ pub(super) fn deployment(cluster: &str, bundle: &str, row: &DeploymentRow) -> wi
         problem: row.problem.as_ref().map(|problem| problem.message.clone()).unwrap_or_default(),
         problem_reason: row.problem.as_ref().and_then(|problem| Some(problem.reason?.to_string())).unwrap_or_default(),
         objects: row.objects,
+        assessment: Some(deployment_assessment(row, row.headline().as_deref())),
         change_time: timestamp(row.changed_unix_millis),
         fields: row.fields().iter().map(live_fields::to_wire).collect(),
+    }
+}
+
+pub(super) fn deployment_assessment(deployment: &Deployment, message: Option<&Message>) -> wire::DeploymentAssessment {
+    wire::DeploymentAssessment { severity: severity(deployment.severity()).into(), headline: message.map(headline) }
+}
+
+pub(super) fn cluster_assessment(assessment: &ClusterAssessment, state: ConnectionState) -> wire::ClusterAssessment {
+    wire::ClusterAssessment {
+        severity: severity(assessment.severity).into(),
+        headline: assessment.headline.as_ref().map(headline),
+        bundle: assessment.bundle.clone(),
+        connection: connection(state).into(),
+        health: health(assessment.severity.health()).into(),
+    }
+}
+
+pub(super) fn headline(message: &Message) -> wire::Headline {
+    wire::Headline {
+        text: String::from(&**message),
+        cause: message.cause().into(),
+        place: message.place().into(),
+        details: message.details().into(),
+        command: message.command().into(),
+    }
+}
+
+pub(super) fn order(value: i32) -> Result<Order, Status> {
+    match wire::Order::try_from(value) {
+        Ok(wire::Order::Unspecified) => Ok(Order::WorstFirst),
+        Ok(wire::Order::Name) => Ok(Order::Name),
+        Err(_) => Err(invalid_field(
+            "order_by",
+            format!("order_by has the unknown value {value}; use ORDER_NAME, or omit it"),
+        )),
     }
 }

@@ -15,6 +15,7 @@ use tonic::Status;
 use super::Reply;
 use super::paging::Page;
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::read::read;
 use crate::limits;
 use crate::runtime::unix_millis;
@@ -107,7 +108,7 @@ fn span_at(spans: &Spans, time: u64) -> Result<Span, Status> {
 
 fn parse_time(field: &str, time: Option<&Timestamp>) -> Result<Option<u64>, Status> {
     if time.is_some_and(|time| !(0..1_000_000_000).contains(&time.nanos)) {
-        return Err(Status::invalid_argument(format!("{field}.nanos must be from 0 to 999,999,999")));
+        return Err(invalid_field(field, format!("{field}.nanos must be from 0 to 999,999,999")));
     }
     Ok(time.map(proto_wire::unix_millis))
 }
@@ -119,7 +120,7 @@ fn quoted(name: &str) -> String {
 
 fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, reader: &Reader, name: &str) -> Result<(), Status> {
     if name.is_empty() {
-        return Err(Status::invalid_argument("the cluster name is empty"));
+        return Err(invalid_field("cluster", "the cluster name is empty"));
     }
     let is_visible = visible.is_none_or(|visible| visible.has_cluster(fleet, name));
     if is_visible && (fleet.clusters().contains_key(name) || reader.knows_cluster(name)?) {
@@ -149,9 +150,10 @@ fn resolve_bundles(
         let mut found = known.iter().filter(is_named);
         match (found.next(), found.next()) {
             (Some(full), None) => Ok(full.clone()),
-            (Some(one), Some(other)) => Err(Status::invalid_argument(format!(
-                "bundle {name} is ambiguous; give its full name, such as {one} or {other}"
-            ))),
+            (Some(one), Some(other)) => Err(invalid_field(
+                "bundles",
+                format!("bundle {name} is ambiguous; give its full name, such as {one} or {other}"),
+            )),
             (None, _) => Err(Status::not_found(format!(
                 "there is no bundle {} in the fleet or its history; `drover get bundles` lists the bundles",
                 quoted(name)

@@ -6,15 +6,16 @@ use proto_model::live_fields::check_name;
 use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 
+use crate::api::invalid::invalid_field;
 use crate::limits;
 
 pub(super) fn check(index: &StatusIndex, filter: &Filter, name: &str) -> Result<(), Status> {
-    check_name(name).map_err(Status::invalid_argument)?;
+    check_name(name).map_err(|cause| invalid_field("by_field", cause))?;
     index.check_field(filter, name).map_err(Status::not_found)
 }
 
 pub(super) fn add_conditions(index: &StatusIndex, mut filter: Filter, conditions: &[String]) -> Result<Filter, Status> {
-    let invalid = |cause: String| Status::invalid_argument(format!("filter.fields: {cause}"));
+    let invalid = |cause: String| invalid_field("filter.fields", format!("filter.fields: {cause}"));
     let max = limits::LIVE_FIELDS_PER_BUNDLE_MAX;
     if conditions.len() > max {
         return Err(invalid(format!("there are {} conditions, but the limit is {max}", conditions.len())));

@@ -16,6 +16,7 @@ use super::Reply;
 use super::paging::Page;
 use crate::ROOT_SOURCE;
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::read::read;
 use crate::spokes::{QueryError, SpokeCaller};
 use crate::storage::BodyCache;
@@ -105,7 +106,7 @@ impl LivePlans {
         caller: Caller,
         request: wire::DryRunObjectRequest,
     ) -> Reply<wire::DryRunObjectResponse> {
-        check_full_bundle(&request.bundle).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        check_full_bundle(&request.bundle).map_err(|error| invalid_field("bundle", error.to_string()))?;
         let (bodies, cluster, bundle) = (self.bodies.clone(), request.cluster.clone(), request.bundle.clone());
         let admitted = read(caller.clone(), move |caller| {
             let wire::DryRunObjectRequest { cluster, bundle, manifest } = request;

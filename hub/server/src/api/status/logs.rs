@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use tonic::{Request, Status};
 
 use crate::api::auth::{Action, Authenticator, end_on, to_status};
+use crate::api::invalid::invalid_field;
 use crate::leader::LeaderHandle;
 use crate::limits;
 use crate::rate_limit::random_below;
@@ -38,7 +39,10 @@ impl LogQueries {
         let caller = auth.require(&call, Action::ReadAnyLog).await?;
         let (mut request, fleet) = (call.into_inner(), caller.state.fleet());
         if request.cluster.is_empty() || request.bundle.is_empty() {
-            return Err(Status::invalid_argument("cluster and bundle are required; `drover status` lists them"));
+            return Err(invalid_field(
+                if request.cluster.is_empty() { "cluster" } else { "bundle" },
+                "cluster and bundle are required; `drover status` lists them",
+            ));
         }
         let visible = caller.deployed_bundle(&request.cluster, request.bundle.clone())?;
         request.bundle = deployed_bundle(fleet, &request.cluster, &visible)?;

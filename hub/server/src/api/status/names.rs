@@ -9,9 +9,11 @@ use hub_views::status::{NameError, resolve_bundle, unknown_cluster};
 use tonic::Status;
 
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 
 /// The full names of bundles, which may be given without their source.
 pub(super) fn bundles(fleet: &Fleet, visible: Option<&Visible>, names: &[String]) -> Result<BTreeSet<String>, Status> {
+    names.iter().try_for_each(|name| require("bundle", name))?;
     let known = known_bundles(fleet, visible, names);
     names.iter().map(|name| resolve_bundle(known.iter().copied(), name).map(str::to_owned).map_err(to_status)).collect()
 }
@@ -32,6 +34,7 @@ fn known_bundles<'a>(fleet: &'a Fleet, visible: Option<&Visible>, names: &[Strin
 }
 
 pub(super) fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, name: &str) -> Result<(), Status> {
+    require("cluster", name)?;
     let is_known = |name: &&str| visible.is_none_or(|visible| visible.has_cluster(fleet, name));
     if fleet.clusters().contains_key(name) && is_known(&name) {
         return Ok(());
@@ -40,12 +43,20 @@ pub(super) fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, name: &str
 }
 
 pub(super) fn selector(text: &str) -> Result<Selector, Status> {
-    text.parse::<Selector>().map_err(Status::invalid_argument)
+    text.parse::<Selector>().map_err(|cause| invalid_field("selector", cause))
 }
 
 pub(super) fn to_status(error: NameError) -> Status {
     match error {
         NameError::NotFound(message) => Status::not_found(message),
-        NameError::Ambiguous(message) => Status::invalid_argument(message),
+        NameError::Ambiguous(message) => invalid_field("bundle", message),
+    }
+}
+
+pub(super) fn require(field: &str, name: &str) -> Result<(), Status> {
+    if name.is_empty() {
+        Err(invalid_field(field, format!("the {field} name is empty; list the names with `drover get {field}s`")))
+    } else {
+        Ok(())
     }
 }

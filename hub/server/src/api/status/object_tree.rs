@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::objects::{object, page_query, token_after};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::spokes::{QueryError, SpokeCaller};
 
@@ -41,7 +42,7 @@ pub(super) async fn get(
     let wanted = Identity { kind, namespace: wanted.namespace, name: wanted.name };
     if !is_listable(&wanted) {
         let limit = limits::OBJECT_LIST_NAME_BYTES_MAX;
-        return Err(Status::invalid_argument(format!("the object needs a kind and a name, of at most {limit} bytes")));
+        return Err(invalid_field("object", format!("the object needs a kind and a name, of at most {limit} bytes")));
     }
     let tree = ask(spokes, caller, &cluster, &bundle, TreeQuery::Object(wanted.clone())).await?;
     if tree.nodes.is_empty() {

@@ -9,6 +9,7 @@ use tonic::{Response, Status};
 use super::paging::Page;
 use super::{Reply, fleet_wire};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::spokes::{QueryError, SpokeCaller};
 
@@ -55,13 +56,16 @@ impl ObjectQueries {
 pub(super) fn page_query(request: wire::ListObjectsRequest) -> Result<(wire::ListObjectsRequest, ObjectQuery), Status> {
     let wire::ListObjectsRequest { cluster, bundle, page_size, page_token } = request;
     if cluster.is_empty() || bundle.is_empty() {
-        return Err(Status::invalid_argument("cluster and bundle are required; ListBundleDeployments lists them"));
+        return Err(invalid_field(
+            if cluster.is_empty() { "cluster" } else { "bundle" },
+            "cluster and bundle are required; ListBundleDeployments lists them",
+        ));
     }
     let scope = wire::ListObjectsRequest { cluster, bundle, ..Default::default() };
     let after = Page::<Cursor>::new(page_size, &page_token, &scope)?.after;
     // An older spoke would close its stream on such a cursor.
     if after.as_ref().is_some_and(|(_, identity)| !object_list::is_listable(identity)) {
-        return Err(Status::invalid_argument(InvalidPageToken::Malformed.to_string()));
+        return Err(invalid_field("page_token", InvalidPageToken::Malformed.to_string()));
     }
     let limit = if page_size == 0 { limits::PAGE_ITEMS_DEFAULT as u32 } else { page_size.unsigned_abs() };
     Ok((scope, ObjectQuery { after, limit }))

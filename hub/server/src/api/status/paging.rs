@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 
+use crate::api::invalid::invalid_field;
 use crate::limits;
 
 /// One requested page of a list that is sorted by `K`.
@@ -24,12 +25,12 @@ impl<K: Serialize + DeserializeOwned> Page<K> {
             Ok(0) => limits::PAGE_ITEMS_DEFAULT,
             Ok(size) => size.min(limits::PAGE_ITEMS_MAX),
             Err(_) => {
-                return Err(Status::invalid_argument(format!("page_size is {page_size}; it must not be negative")));
+                return Err(invalid_field("page_size", format!("page_size is {page_size}; it must not be negative")));
             }
         };
         let query = Digest::of(&query.encode_to_vec()).short();
         let after = (!token.is_empty()).then(|| page_token::decode(&query, token)).transpose();
-        let after = after.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let after = after.map_err(|error| invalid_field("page_token", error.to_string()))?;
         Ok(Self { size, query, after })
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hub_core::state::Bundle;
 use hub_desired::source::selector::Selector;
+use hub_views::status::index::Order;
 use hub_views::status::{
     self, CommitQuery, CommitQueryError, CommitState, Failing, HeadDefects, RolloutState, RolloutSummary, scoped,
 };
@@ -11,10 +12,11 @@ use proto_model::Digest;
 use proto_wire::status as wire;
 use tonic::Status;
 
-use super::fleet_wire::{convert_enum, count};
+use super::fleet_wire::{convert_enum, count, headline, order, severity};
 use super::paging::Page;
 use super::{Reply, names};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::read::read;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
@@ -37,9 +39,10 @@ impl RolloutQueries {
         let query = wire::ListRolloutsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
         let page = Page::<(u8, String)>::new(request.page_size, &request.page_token, &query)?;
         let selector = names::selector(&request.selector)?;
+        let order = order(request.order_by)?;
         let is_invalid = |state: &&i32| **state == 0 || wire::RolloutState::try_from(**state).is_err();
         if let Some(state) = request.states.iter().find(is_invalid) {
-            return Err(Status::invalid_argument(format!("states contains {state}, which is not a rollout state")));
+            return Err(invalid_field("states", format!("states contains {state}, which is not a rollout state")));
         }
         let store = Arc::clone(&self.status);
         read(caller, move |caller| {
@@ -48,8 +51,9 @@ impl RolloutQueries {
             summaries.retain(|one| request.states.is_empty() || is_wanted(one));
             let now_millis = status::fleet_time(caller.state.fleet(), &*store);
             // The sort is stable, and the summaries are sorted by name.
-            summaries.sort_by_key(|one| one.state);
-            let keyed = summaries.iter().map(|one| ((one.state as u8, one.bundle.clone()), one));
+            let rank = |summary: &RolloutSummary| if order == Order::Name { 0 } else { summary.rank() };
+            summaries.sort_by_key(rank);
+            let keyed = summaries.iter().map(|one| ((rank(one), one.bundle.clone()), one));
             let rest = keyed.filter(|(key, _)| page.after.as_ref().is_none_or(|after| key > after));
             let (rollouts, next_page_token) = page.fill(rest.map(|(key, one)| (key, to_wire(one, now_millis))));
             let total_size = i32::try_from(summaries.len()).unwrap_or(i32::MAX);
@@ -77,7 +81,7 @@ impl RolloutQueries {
             };
             match found {
                 Ok(status) => Ok(commit_to_wire(status, status::fleet_time(caller.state.fleet(), &*store))),
-                Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
+                Err(CommitQueryError::Invalid(message)) => Err(invalid_field("commit", message)),
                 Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),
             }
         })
@@ -105,13 +109,14 @@ pub(super) fn select(
         (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
     });
     let Some(visible) = visible else { return Ok(summaries) };
-    let disconnected = store.planner_inputs().connectivity.disconnected;
+
     let restrict = |summary: RolloutSummary| {
         let failing =
             summary.failing.as_ref().and_then(|_| status::failing_within(fleet, store, &summary.bundle, &visible));
         let coverage = visible.coverage(fleet, &summary.bundle);
-        let own = scoped::rollout_summary(fleet, (&visible, &coverage), &disconnected, summary)?;
-        Some(RolloutSummary { failing, ..own })
+        let mut own = scoped::rollout_summary(fleet, (&visible, &coverage), summary)?;
+        own.failing = failing;
+        Some(own)
     };
     Ok(summaries.into_iter().filter_map(restrict).collect())
 }
@@ -119,7 +124,8 @@ pub(super) fn select(
 fn commit_to_wire(status: status::CommitStatus, now_millis: u64) -> wire::GetCommitStatusResponse {
     wire::GetCommitStatusResponse {
         state: commit_state(status.state).into(),
-        message: status.message,
+        headline: Some(headline(&status.message)),
+        message: status.message.into(),
         source: status.source,
         commit: status.commit,
         deployments: count(status.deployments),
@@ -136,7 +142,8 @@ pub(crate) fn to_wire(summary: &RolloutSummary, now_millis: u64) -> wire::Rollou
         number: summary.number,
         commit: summary.commit.clone(),
         state: state_to_wire(summary.state).into(),
-        message: summary.message.clone(),
+        message: summary.message.to_string(),
+        assessment: Some(assessment(summary, now_millis)),
         wave: summary.wave.clone(),
         clusters: count(summary.clusters),
         healthy_clusters: count(summary.healthy_clusters),
@@ -148,16 +155,26 @@ pub(crate) fn to_wire(summary: &RolloutSummary, now_millis: u64) -> wire::Rollou
     }
 }
 
+pub(super) fn assessment(summary: &RolloutSummary, now_millis: u64) -> wire::RolloutAssessment {
+    wire::RolloutAssessment {
+        severity: severity(summary.severity()).into(),
+        headline: summary.headline(now_millis).as_ref().map(headline),
+        up_to_date: summary.is_up_to_date,
+        change_commit: summary.change_commit.clone(),
+        rank: summary.rank().into(),
+    }
+}
+
 /// `now_millis` is fleet time.
 pub(super) fn failing_to_wire(failing: Failing, now_millis: u64) -> wire::Failing {
     wire::Failing {
-        message: failing.message(now_millis),
+        message: failing.message(now_millis).into(),
         remaining_millis: failing.outlook.remaining_millis(now_millis),
         action: failing.outlook.action.as_str().into(),
         bundle: failing.bundle,
         cluster: failing.cluster,
         clusters: count(failing.clusters),
-        cause: failing.cause,
+        cause: failing.cause.into(),
     }
 }
 

@@ -55,7 +55,7 @@ fn with_rollouts(caller: &Caller, store: &StatusStore, stages: Vec<wire::Stage>)
 }
 
 /// `is_whole`: whether the caller may see all clusters of the bundle.
-fn to_wire(stage: StageView, is_whole: bool) -> wire::Stage {
+pub(super) fn to_wire(stage: StageView, is_whole: bool) -> wire::Stage {
     let candidate = |candidate: CandidateView| wire::Candidate {
         commit: candidate.commit,
         eligibility: eligibility(candidate.state).into(),

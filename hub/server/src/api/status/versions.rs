@@ -17,6 +17,7 @@ use super::fleet_wire::{self, count};
 use super::paging::Page;
 use super::{Reply, changes, fleet, names};
 use crate::api::auth::Caller;
+use crate::api::invalid::invalid_field;
 use crate::api::read::read;
 use crate::status::{Indexer, StatusStore};
 use crate::storage::BodyCache;
@@ -58,7 +59,7 @@ impl VersionQueries {
             Some(GroupBy::ByCluster(false)) | None => Grouping::None,
         };
         let pattern = (!image.is_empty()).then(|| image.parse::<ImagePattern>()).transpose();
-        let pattern = pattern.map_err(|cause| Status::invalid_argument(format!("image: {cause}")))?;
+        let pattern = pattern.map_err(|cause| invalid_field("image", format!("image: {cause}")))?;
         let this = self.clone();
         read(caller, move |caller| {
             let axes = this.indexer.read_current(|index| {
@@ -102,7 +103,7 @@ impl VersionQueries {
             let transition = Transition { cluster, before: Some(before), after: Some(after) };
             let found = compare(&[transition], Event::Upgrade, &|digest| bodies.store().get(digest).ok().flatten());
             Ok(wire::CompareVersionsResponse {
-                changes: found.sets.into_iter().next().map(|set| changes::change_set(fleet, set)),
+                changes: found.sets.into_iter().next().map(|set| changes::change_set(fleet, set, 1)),
                 variables: found.variables.into_iter().map(|(change, _)| changes::field(change)).collect(),
                 variables_omitted: count(found.variables_omitted as u64),
             })

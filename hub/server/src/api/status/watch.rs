@@ -1,14 +1,17 @@
-//! Serves `Watch`: turns a [`Watcher`]'s changes into messages, and paces them.
+//! Serves `Watch`: turns a watcher's changes into messages, and paces them.
 //!
 //! A resume token is `<scope>.<version>`. The scope identifies this process's index and the request, so a token from
 //! anywhere else leads to a resync.
+
+mod messages;
+mod sent;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_views::status::index::{Change, Filter, Kind, Progress, StatusIndex, Watcher};
+use hub_views::status::index::{Filter, Kind};
 use prost::Message as _;
 use proto_model::Digest;
 use proto_wire::status as wire;
@@ -18,7 +21,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{fleet_wire, rollouts};
+use self::messages::Messages;
+use super::fleet_wire;
 use crate::limits;
 use crate::replicas::Replicas;
 use crate::runtime::{StopSignal, panicked, stopping};
@@ -26,6 +30,11 @@ use crate::status::Indexer;
 
 /// Threads that build messages at the same time, however many watches are open.
 const BUILDERS_MAX: usize = 2;
+
+/// Sources and stages can change without a new version of the index.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+const STOPPING: &str = "this replica is stopping; use another replica";
 
 type Sender = mpsc::Sender<Result<wire::WatchResponse, Status>>;
 
@@ -67,7 +76,8 @@ impl Watches {
         let scope = format!("{:016x}{}{}", self.index_id, Digest::of(&query).short(), if is_scoped { "s" } else { "" });
         let version = request.resume_token.split_once('.').filter(|(token_scope, _)| *token_scope == scope);
         let resume_from = version.and_then(|(_, version)| version.parse().ok());
-        let demand = (kinds.is_empty() || kinds.contains(&Kind::Rollout)).then(|| self.indexer.demand_rollouts());
+        let demand = (kinds.is_empty() || kinds.contains(&Kind::Rollout) || kinds.contains(&Kind::Stage))
+            .then(|| self.indexer.demand_rollouts());
         Ok(Admitted { kinds, scope, resume_from, _permit: permit, _rollout_demand: demand })
     }
 
@@ -81,7 +91,7 @@ impl Watches {
         let last_slot = out.clone().try_reserve_owned();
         let this = self.clone();
         tokio::spawn(async move {
-            let watcher = Watcher::new(filter, admitted.kinds.clone(), admitted.resume_from);
+            let watcher = Messages::new(filter, admitted.kinds.clone(), admitted.resume_from);
             let mut stop = this.stop.clone();
             let error = tokio::select! {
                 error = this.stream(watcher, &admitted.scope, &out) => error,
@@ -90,7 +100,7 @@ impl Watches {
                 () = this.replicas.clone().isolated() => {
                     Some(Status::unavailable("this replica cannot reach the leader; use another replica"))
                 }
-                () = stopping(&mut stop) => Some(Status::unavailable("this replica is stopping; use another replica")),
+                () = stopping(&mut stop) => Some(Status::unavailable(STOPPING)),
             };
             if let (Some(error), Ok(slot)) = (error, last_slot) {
                 slot.send(Err(error));
@@ -101,7 +111,7 @@ impl Watches {
     }
 
     /// Sends messages until the client disconnects, or until an error, which it returns.
-    async fn stream(&self, mut watcher: Watcher, scope: &str, out: &Sender) -> Option<Status> {
+    async fn stream(&self, mut watcher: Messages, scope: &str, out: &Sender) -> Option<Status> {
         let mut versions = self.indexer.versions();
         // The first message is sent even if it is empty, to confirm a resumed watch.
         let mut keepalive_at = Instant::now();
@@ -109,15 +119,16 @@ impl Watches {
             // Wait for room first, so that a slow client gets the rows as they are then.
             let slot = out.reserve().await.ok()?;
             let (builder, indexer) = (self.builders.acquire().await.ok()?, Arc::clone(&self.indexer));
-            let built = spawn_blocking(move || {
-                (indexer.read(|index| next_message(&mut watcher, index, indexer.fleet_time(index))), watcher)
-            })
-            .await;
+            let built = spawn_blocking(move || (indexer.read(|index| watcher.next(index, &indexer)), watcher)).await;
             drop(builder);
             let Ok(((mut message, changes, progress), returned)) = built else {
                 return Some(Status::internal(panicked("a watch")));
             };
             watcher = returned;
+            // A stopping replica drops its spokes, which is no outage of theirs.
+            if *self.stop.borrow() {
+                return Some(Status::unavailable(STOPPING));
+            }
             if changes > 0 || progress.resync || progress.synced || Instant::now() >= keepalive_at {
                 message.resume_token = progress.version.map(|version| format!("{scope}.{version}")).unwrap_or_default();
                 slot.send(Ok(message));
@@ -127,38 +138,9 @@ impl Watches {
                 let pause = (changes as u64)
                     .clamp(limits::STATUS_WATCH_PAUSE_MILLIS_MIN, limits::STATUS_WATCH_PAUSE_MILLIS_MAX);
                 sleep(Duration::from_millis(pause)).await;
-                let _ = timeout_at(keepalive_at, versions.wait_for(|version| Some(*version) > progress.version)).await;
+                let wake_at = if watcher.is_polled() { Instant::now() + POLL_INTERVAL } else { keepalive_at };
+                let _ = timeout_at(wake_at, versions.wait_for(|version| Some(*version) > progress.version)).await;
             }
         }
     }
-}
-
-/// The next message without its token, and the number of changes in it.
-fn next_message(watcher: &mut Watcher, index: &StatusIndex, now_millis: u64) -> (wire::WatchResponse, usize, Progress) {
-    fn push<T: prost::Message>(items: &mut Vec<T>, item: T) -> usize {
-        let bytes = item.encoded_len();
-        items.push(item);
-        bytes
-    }
-    let (mut message, mut changes, mut bytes) = (wire::WatchResponse::default(), 0, 0);
-    let progress = watcher.poll(index, |change| {
-        changes += 1;
-        bytes += match change {
-            Change::Cluster(row) => push(&mut message.clusters, fleet_wire::cluster(row)),
-            Change::Deployment { cluster, bundle, row } => {
-                push(&mut message.deployments, fleet_wire::deployment(cluster, bundle, row))
-            }
-            Change::Rollout(summary) => push(&mut message.rollouts, rollouts::to_wire(summary, now_millis)),
-            Change::Removed { kind, cluster, bundle } => {
-                let name = wire::ResourceName {
-                    kind: fleet_wire::kind(kind).into(),
-                    cluster: cluster.into(),
-                    bundle: bundle.into(),
-                };
-                push(&mut message.removed, name)
-            }
-        };
-        changes < limits::PAGE_ITEMS_MAX && bytes < limits::PAGE_BYTES_MAX
-    });
-    (wire::WatchResponse { resync: progress.resync, synced: progress.synced, ..message }, changes, progress)
 }

@@ -106,7 +106,7 @@ fn broken_dependent_fails_the_release_after_the_grace_and_the_rollback_waits_for
     hub.commit_db(3, "db2").works(DB).advance(1).fails(WEB).advance(1);
     assert!(hub.shows(DB, RolloutState::Running, "dependent main/web: bad image").assigns_db(["db2", "db1", "db1"]));
     assert!(hub.advance(1).assigns_db(["db1"; 3]));
-    hub.works(DB).shows(DB, RolloutState::RollingBack, "unhealthy in its dependent main/web: Degraded: bad image");
+    hub.works(DB).shows(DB, RolloutState::RollingBack, "dependent main/web: bad image (a); being rolled back");
     hub.works(WEB).shows(DB, RolloutState::RolledBack, "main/web");
 }
 

@@ -62,7 +62,7 @@ fn crashing_update_fails_after_the_grace_period_even_if_it_flaps() {
     let mut hub = Hub::updating("5m", "");
     assert!(!hub.crash(true).advance(1).healthy("a").crash(true).has_failed());
     assert!(hub.advance(1).has_failed());
-    assert!(hub.status(2).message.contains("a was Degraded: bad image"));
+    assert!(hub.status(2).message.contains("bad image (a)"));
     // A retry asks for the whole deadline.
     assert!(!hub.act(RolloutAction::Retry { cluster: None }).advance(14).has_failed());
 

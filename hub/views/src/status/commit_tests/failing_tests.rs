@@ -12,7 +12,7 @@ impl Hub {
     /// Empty if nothing is failing.
     fn announcement(&self) -> String {
         let now_millis = fleet_time(&self.fleet, &self.replica);
-        self.web_summary().failing.map(|failing| failing.message(now_millis)).unwrap_or_default()
+        self.web_summary().failing.map(|failing| failing.message(now_millis).to_string()).unwrap_or_default()
     }
 
     fn fail_canary(&mut self, on_failure: &str) -> &mut Self {

@@ -162,7 +162,7 @@ fn restored_hub_names_no_commit_for_content_that_it_has_never_seen() {
         hub.commit(2, lost).settle().restore(backup, &CLUSTERS);
         let shown = |hub: &Hub| {
             let view = clusters(&hub.fleet, &hub.replica, &[], &[]).remove(0).bundles.remove(0);
-            [view.commit, view.change_commit]
+            [view.newest_commit.clone(), view.commit.as_deref().map(str::to_owned)]
         };
         assert_eq!(shown(&hub), [None, None], "{lost}");
         assert_eq!(shown(hub.publish(2)), [Some(id(2)), Some(id(2))], "{lost}");

@@ -113,7 +113,7 @@ fn reports_a_rollback_only_once_it_has_restored_a_cluster() {
 
     let mut hub = Hub::notifying();
     hub.on_failure("rollback").commit(2, "bad").degrade("a").expect(&["started", "failed"], &["2 Failure"]);
-    hub.degrade("a").expect(&["11111111 failed: a was Degraded"], &[]);
+    hub.degrade("a").expect(&["11111111 failed: bad image (a)"], &[]);
 }
 
 #[test]
@@ -142,14 +142,17 @@ fn reports_failures_and_what_follows_them() {
     let mut hub = Hub::notifying();
     // No scan sees this rollout before the hub has rolled it back and refused its content.
     hub.on_failure("rollback").commit(2, "two").degrade("a").settle();
-    let events =
-        ["22222222 started", "22222222 failed: canary: a was Degraded: bad image", "22222222 was rolled back: a"];
-    hub.expect(&events, &["2 Failure main/web: rolled back: a was Degraded"]);
+    let events = [
+        "22222222 started",
+        "22222222 failed: bad image (a); stopped at canary",
+        "22222222 was rolled back: bad image (a)",
+    ];
+    hub.expect(&events, &["2 Failure main/web: bad image (a); rolled back"]);
     hub.on_failure("pause").commit(3, "three").degrade("a").expect(&["started", "33333333 failed"], &["3 Failure"]);
     hub.act(RolloutAction::Retry { cluster: None }).expect(&[], &[]).settle().expect(&["succeeded"], &["3 Success"]);
     hub.commit(4, "four").act(RolloutAction::Abort).expect(&["started", "was aborted by ann: why"], &["4 Failure"]);
     hub.on_failure("continue").commit(5, "five").degrade("a").healthy("b").healthy("c");
-    hub.expect(&["55555555 started", "55555555 failed: a is Degraded"], &["5 Failure"]);
+    hub.expect(&["55555555 started", "55555555 failed: bad image (a)"], &["5 Failure"]);
 }
 
 #[test]
@@ -205,10 +208,7 @@ fn a_joining_cluster_is_no_event() {
 fn reports_a_bundle_without_waves() {
     let mut hub = Hub::notifying();
     hub.commit(2, "two").expect(&["22222222 started"], &["2 Pending"]);
-    hub.degrade("a")
-        .expect(&["22222222 failed: a is Degraded: bad image"], &["2 Failure"])
-        .degrade("b")
-        .expect(&[], &[]);
+    hub.degrade("a").expect(&["22222222 failed: bad image (a)"], &["2 Failure"]).degrade("b").expect(&[], &[]);
     hub.settle().expect(&["succeeded: 3 clusters healthy"], &["2 Success"]).degrade("a").expect(&[], &[]).settle();
     // Its earlier rollouts are not reported again when it gets waves back.
     for (commit, content, has_waves) in [(3, "3", true), (4, "4", true), (5, "5", false), (6, "6", true)] {
@@ -288,4 +288,26 @@ fn a_status_ignores_other_sources_of_the_same_branch() {
     hub.add_source("team").publish(2);
     assert_eq!(hub.status(2).state, InProgress);
     hub.expect(&[], &["2 Success"]);
+}
+
+#[test]
+fn success_names_the_hold_of_a_cluster_that_is_left_behind() {
+    for has_waves in [true, false] {
+        let mut hub = Hub::notifying();
+        if has_waves {
+            hub.waves("", "", "");
+        }
+        hub.overrides.insert("c", "withheld/x");
+        hub.commit(2, "two")
+            .settle()
+            .expect(&["started", "2 clusters healthy; c: a value of the cluster"], &["2 Pending"]);
+    }
+}
+
+#[test]
+fn rollback_revokes_the_status_of_a_commit_before_the_head() {
+    let mut hub = Hub::notifying();
+    hub.waves("", "", "").commit(2, "two").settle().expect(&["started", "succeeded"], &["2 Success"]);
+    hub.publish(3).expect(&[], &["3 Success"]).roll_back().expect(&[], &["2 Failure", "3 Failure"]);
+    assert_eq!(hub.status(2).state, Failed);
 }

@@ -31,7 +31,7 @@ fn observer_gets_the_goal_last_and_neither_delays_nor_fails_its_wave() {
     pass_an_hour(hub.healthy("a").healthy("b"));
     assert_rollout(&hub, ["two"; 3], &Progress::Done);
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
-    let holds: Vec<_> = views.map(|view| view.hold.map(|hold| hold.kind)).collect();
+    let holds: Vec<_> = views.map(|view| view.hold.as_ref().map(|hold| hold.kind)).collect();
     assert_eq!(holds, [None, None, Some(HoldKind::Observing)]);
 }
 

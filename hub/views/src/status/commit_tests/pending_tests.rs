@@ -29,7 +29,10 @@ fn pending_clusters_keep_their_release_and_their_wave_waits() {
     hub.act(RolloutAction::Approve { wave: 1 }).advance(60);
     assert_runs(&hub, ["a2", "one", "one"]);
     let view = clusters(&hub.fleet, &hub.replica, &[], &[]).remove(2).bundles.remove(0);
-    assert_eq!((view.commit, view.is_at_goal, view.hold.unwrap().kind), (Some(id(1)), false, HoldKind::Rendering));
+    assert_eq!(
+        (view.newest_commit.clone(), view.is_up_to_date, view.hold.as_deref().cloned().unwrap().kind),
+        (Some(id(1)), false, HoldKind::Rendering)
+    );
     assert_eq!(hub.fleet.delivery().goal_before_withheld(&hub.fleet.bundles()[WEB], 2), Some(pair("one")));
     let first = rollout(&hub);
     assert_eq!(first.message, "generated values are ready for 1 of 3 clusters; wave \"rest\" is running");

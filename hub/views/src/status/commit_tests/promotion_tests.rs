@@ -153,7 +153,7 @@ fn commit_passes_through_the_stages_in_order() {
     pipeline.release(2).runs([2, 1, 1]).answers(2, InProgress, "waiting for main/dev").answers(1, Succeeded, "");
     let views = clusters(&pipeline.hub.fleet, &pipeline.hub.replica, &["c".into()], &[]);
     let view = &views[0].bundles[0];
-    assert_eq!((view.hold.as_ref().unwrap().kind, view.commit.clone()), (HoldKind::Promotion, Some(sha(1))));
+    assert_eq!((view.hold.as_ref().unwrap().kind, view.newest_commit.clone()), (HoldKind::Promotion, Some(sha(1))));
     pipeline.pass(60).runs([2, 2, 1]).answers(2, InProgress, "waiting for main/staging");
     // A new leader has only the snapshot.
     pipeline.hub.fleet = Fleet::decode(&pipeline.hub.fleet.encode()).unwrap();
@@ -411,4 +411,15 @@ fn frozen_rollout_warns_of_a_revert_that_is_not_eligible_yet() {
     let hub = &pipeline.act(PROD, approve(2)).revert(3, 1).runs([1, 2, 1]).hub;
     let prod = rollout_summaries(&hub.fleet, &hub.replica).into_iter().find(|row| row.bundle == PROD).unwrap();
     assert!(prod.message.contains("freeze") && prod.message.contains("was reverted by"), "{}", prod.message);
+}
+
+#[test]
+fn commit_that_an_earlier_stage_rolled_back_never_succeeds() {
+    let mut pipeline = Pipeline::new([SOAKED, PLAIN, PLAIN]);
+    pipeline.release(2).roll_back(DEV, 1).release(3).act(DEV, RolloutAction::Unpin).pass(61).runs([3, 3, 3]);
+    let query = CommitQuery { commit: sha(2), bundles: vec![PROD.into()], ..CommitQuery::default() };
+    for version in 4..18 {
+        let status = pipeline.release(version).pass(61).hub.ask(&query).unwrap();
+        assert!(status.state == Failed && status.message.contains("rolled back"), "{version}: {status:?}");
+    }
 }

@@ -41,7 +41,7 @@ fn revert_stops_the_wave_until_a_retry_and_old_spokes_are_held() {
     }
     assert_assigned(hub.settle(), ["two", "two", "one"], 0);
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
-    let holds: Vec<_> = views.map(|view| view.hold.map(|hold| hold.kind)).collect();
+    let holds: Vec<_> = views.map(|view| view.hold.as_ref().map(|hold| hold.kind)).collect();
     assert_eq!(holds, [None, None, Some(HoldKind::SpokeTooOld)]);
 }
 

@@ -29,7 +29,7 @@ impl Hub {
     /// The first digit of each cluster's commit.
     fn commits(&self) -> String {
         let views = clusters(&self.fleet, &self.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
-        views.map(|view| view.change_commit.map_or('?', |commit| commit.chars().next().unwrap())).collect()
+        views.map(|view| view.deployment.commit.map_or('?', |commit| commit.chars().next().unwrap())).collect()
     }
 
     #[track_caller]
@@ -164,9 +164,9 @@ fn offline_and_suspended_clusters_are_named_until_they_are_restored() {
 #[test]
 fn rollback_that_does_not_become_healthy_has_failed() {
     let mut hub = Hub::with_tag();
-    hub.on_failure("rollback").commit(2, "bad").degrade("a").assert_state(RolloutState::RollingBack, "a was Degraded");
+    hub.on_failure("rollback").commit(2, "bad").degrade("a").assert_state(RolloutState::RollingBack, "bad image (a)");
     hub.degrade("a").assert_state(RolloutState::Failed, "not rolled back: a (Degraded: bad image)");
-    hub.healthy("a").assert_state(RolloutState::RolledBack, "rolled back: a was Degraded: bad image");
+    hub.healthy("a").assert_state(RolloutState::RolledBack, "bad image (a); rolled back");
 }
 
 #[test]
@@ -184,7 +184,10 @@ fn hold_suggests_a_rollback_only_if_there_is_a_release_to_return_to() {
 fn failed_first_release_is_not_called_rolled_back() {
     let mut hub = Hub::empty(LEVEL);
     hub.on_failure("rollback").commit(1, "bad").degrade("a");
-    hub.assert_state(RolloutState::Failed, "a was Degraded: bad image; not rolled back: no cluster has an earlier");
+    hub.assert_state(
+        RolloutState::Failed,
+        "bad image (a); wave \"canary\" failed; not rolled back: no cluster has an earlier",
+    );
     assert!(hub.fleet.bundles()[WEB].history.is_empty() && hub.target("").is_err());
     hub.commit(2, "fix").settle().assert_state(RolloutState::Succeeded, "");
 }
@@ -194,7 +197,7 @@ fn cluster_returns_to_a_first_release_that_was_still_soaking_without_proving_it(
     let mut hub = Hub::empty(LEVEL);
     hub.waves(SOAK, "", r#", "onFailure": "rollback""#).commit(1, "one").healthy("a");
     hub.commit(2, "bad").degrade("a").settle().assert_runs(["one", "", ""]);
-    hub.assert_state(RolloutState::RolledBack, "rolled back: a was Degraded");
+    hub.assert_state(RolloutState::RolledBack, "bad image (a); rolled back");
     assert_eq!(hub.commits(), "1??");
     hub.commit(3, "one").settle().assert_runs(["one", "", ""]);
     hub.advance(10).settle().assert_runs(["one"; 3]);
@@ -246,7 +249,7 @@ fn suspended_cluster_that_keeps_the_bad_release_has_a_hold_and_is_not_ready() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().suspend("a").roll_back().settle();
     let view = clusters(&hub.fleet, &hub.replica, &["a".into()], &[]).remove(0).bundles.remove(0);
-    assert_eq!(view.hold.map(|hold| hold.kind), Some(HoldKind::Suspended));
+    assert_eq!(view.hold.as_ref().map(|hold| hold.kind), Some(HoldKind::Suspended));
     let status = hub.status(1);
     assert!(status.state != Succeeded && status.message.contains("a (suspended)"), "{status:?}");
     hub.operate(OperatorAction::Resume { cluster: "a".into(), bundle: None }).settle();

@@ -22,7 +22,7 @@ fn withheld_cluster_keeps_its_release_and_catches_up() {
     hub.on_failure("pause").commit(2, "two").settle();
     assert_eq!(runs(&hub), each(["two", "two", "one"]));
     let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
-    let holds: Vec<_> = views.map(|view| view.hold.map(|hold| hold.kind)).collect();
+    let holds: Vec<_> = views.map(|view| view.hold.as_ref().map(|hold| hold.kind)).collect();
     assert_eq!(holds, [None, None, Some(HoldKind::ClusterValue)]);
     let bundle = &hub.fleet.bundles()[WEB];
     assert_eq!(Vec::from_iter(bundle.proven.keys().copied()), [0, 1]);

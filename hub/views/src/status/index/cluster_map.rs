@@ -56,6 +56,7 @@ impl<'a> Selection<'a> {
             let state = match row.connection {
                 ConnectionState::NotJoined => ClusterState::NotJoined,
                 ConnectionState::Offline => ClusterState::Offline,
+                ConnectionState::Unknown => ClusterState::Progressing,
                 _ if failing.contains(number) => ClusterState::Failing,
                 _ if progressing.contains(number) => ClusterState::Progressing,
                 _ if waiting.contains(number) || row.hold.is_some() => ClusterState::Waiting,

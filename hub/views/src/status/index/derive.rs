@@ -5,15 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::state::{Bundle, Cluster, Fleet};
-use proto_model::ObjectProblem;
-use proto_model::printable::truncate;
 use roaring::RoaringBitmap;
 
 use super::errors;
-use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 use super::staleness::{BundleTracker, set_membership};
 use super::tables::BundleTable;
+use super::{ClusterRow, ConnectionState, Deployment, Problem};
 use crate::limits;
+use crate::status::cluster::RollUp;
 use crate::status::hold::hold;
 use crate::status::rollout_holds::{RolloutHolds, slot_message};
 use crate::status::{ClusterBundle, Connection, Defect, Hold, HoldKind, StatusSource, cluster_hold};
@@ -55,17 +54,13 @@ impl SharedValues {
 
     /// Leaves out what is large, or changes with the progress of other clusters.
     fn hold(&mut self, hold: Hold) -> Arc<Hold> {
-        let message = truncate(hold.message, limits::STATUS_TEXT_BYTES_MAX);
+        let message = hold.message.truncated(limits::STATUS_TEXT_BYTES_MAX);
         share(&mut self.holds, Hold { message, objects: Vec::new(), blocking_wave: None, slots: None, ..hold })
     }
 
-    fn problem(&mut self, problem: &ObjectProblem, cluster: &str) -> Arc<Problem> {
-        // Some messages already name the object.
-        let object = problem.object.as_ref().map(ToString::to_string).filter(|name| !problem.message.contains(name));
-        let message = object.map_or_else(|| problem.message.clone(), |object| format!("{object}: {}", problem.message));
-        let message = truncate(message, limits::STATUS_TEXT_BYTES_MAX);
-        let folded = share(&mut self.texts, errors::fold(&message, problem.reason, cluster));
-        share(&mut self.problems, Problem { message, reason: problem.reason, folded })
+    fn problem(&mut self, problem: Problem, cluster: &str) -> Arc<Problem> {
+        let folded = share(&mut self.texts, errors::fold(&problem.message, problem.reason, cluster));
+        share(&mut self.problems, Problem { folded, ..problem })
     }
 }
 
@@ -80,14 +75,6 @@ pub(super) struct Deriver<'a, 'f, R> {
     shared: &'a mut SharedValues,
     /// Read once, so that all rows of a cluster show the same connection.
     clusters: BTreeMap<u32, Option<Arc<ClusterState<'f>>>>,
-}
-
-/// The roll-up of one cluster's deployments.
-#[derive(Default)]
-struct Totals<'a> {
-    deployments: u32,
-    unhealthy: u32,
-    worst: Option<(&'a str, &'a DeploymentRow)>,
 }
 
 impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
@@ -133,35 +120,28 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         changed
     }
 
-    fn deployment(&mut self, target: &ClusterBundle<'_>, tracker: &BundleTracker) -> Option<DeploymentRow> {
-        let view = target.view(self.fleet, self.replica, self.holds)?;
+    fn deployment(&mut self, target: &ClusterBundle<'_>, tracker: &BundleTracker) -> Option<Deployment> {
+        let view = target.view(self.fleet, self.replica, self.holds)?.deployment;
         let slot = || {
-            let slots = tracker.slots_awaited_by(target.record.number).filter(|_| !view.is_at_goal)?;
+            let slots = tracker.slots_awaited_by(target.record.number).filter(|_| !view.is_up_to_date)?;
             Some(hold(HoldKind::Slot, None, slot_message(slots)))
         };
         // The views show a defect or a pin only if the cluster does not wait for a slot.
-        let hold = match view.hold {
+        let hold = match view.hold.map(Arc::unwrap_or_clone) {
             Some(specific) if !matches!(specific.kind, HoldKind::Defect | HoldKind::Pinned) => Some(specific),
             other => slot().or(other),
         };
-        let problem = view.report.as_ref().and_then(|report| report.problems.first());
-        Some(DeploymentRow {
-            sync: view.sync,
-            health: view.health,
-            commit: view.change_commit.map(|commit| share(&mut self.shared.texts, &*commit)),
-            is_up_to_date: view.is_at_goal,
-            drifted: view.drifted,
-            suspended: view.suspended,
+        Some(Deployment {
+            commit: view.commit.map(|commit| share(&mut self.shared.texts, commit)),
             hold: hold.map(|hold| self.shared.hold(hold)),
-            problem: problem.map(|problem| self.shared.problem(problem, target.cluster)),
-            objects: u32::try_from(view.objects).unwrap_or(u32::MAX),
-            changed_unix_millis: view.since_unix_millis.unwrap_or_default(),
+            problem: view.problem.map(|problem| self.shared.problem(Arc::unwrap_or_clone(problem), target.cluster)),
             fields: crate::status::live_fields::of(self.fleet, self.replica, target),
+            ..view
         })
     }
 
     /// Whether a row's hold may change once this replica has fetched a body.
-    fn lacks_body(&self, bundle: &Bundle, number: u32, row: &DeploymentRow) -> bool {
+    fn lacks_body(&self, bundle: &Bundle, number: u32, row: &Deployment) -> bool {
         let reads_objects = |hold: &Arc<Hold>| matches!(hold.kind, HoldKind::Guard | HoldKind::Slot | HoldKind::Defect);
         if row.is_up_to_date {
             return false;
@@ -185,60 +165,34 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         stale: &RoaringBitmap,
         tables: impl Iterator<Item = (&'t str, &'t BundleTable)>,
     ) -> Vec<(u32, Option<ClusterRow>)> {
-        let mut all: BTreeMap<u32, Totals<'t>> = stale.iter().map(|number| (number, Totals::default())).collect();
+        let mut all: BTreeMap<u32, RollUp<'t>> = stale.iter().map(|number| (number, RollUp::default())).collect();
         for (name, table) in tables {
             for number in stale & &table.all {
                 let Some((totals, row)) = all.get_mut(&number).zip(table.rows.get(&number)) else { continue };
-                totals.deployments += 1;
-                totals.unhealthy += u32::from(row.is_unhealthy());
-                let rank = |row: &DeploymentRow| (row.severity(), row.problem.is_none());
-                if totals.worst.is_none_or(|(_, worst)| rank(row) < rank(worst)) {
-                    totals.worst = Some((name, row));
-                }
+                totals.add(name, row);
             }
         }
         all.into_iter().map(|(number, totals)| (number, self.cluster(number, &totals))).collect()
     }
 
-    fn cluster(&mut self, number: u32, totals: &Totals<'_>) -> Option<ClusterRow> {
+    fn cluster(&mut self, number: u32, totals: &RollUp<'_>) -> Option<ClusterRow> {
         let state = self.cluster_state(number)?;
         let (name, record, connection) = (state.0, state.1, state.2.as_ref());
-        let connection_state = match connection {
-            Some(Connection { connected: true, .. }) => ConnectionState::Connected,
-            _ if record.key.is_none() => ConnectionState::NotJoined,
-            _ => ConnectionState::Offline,
-        };
-        let hold = cluster_hold(self.fleet, name, record, connection).map(|hold| self.shared.hold(hold));
-        let own = match (connection_state, &hold) {
-            (ConnectionState::Connected, None) => Severity::Settled,
-            (ConnectionState::Connected, Some(_)) => Severity::Behind,
-            _ => Severity::Unknown,
-        };
+        let connection_state = ConnectionState::of(self.replica, name, record, connection);
+        let hold =
+            cluster_hold(self.fleet, name, record, connection, connection_state).map(|hold| self.shared.hold(hold));
         let last_seen = connection.filter(|_| connection_state == ConnectionState::Offline);
         Some(ClusterRow {
             name: name.into(),
             labels: record.labels(),
             profile: record.profile.clone(),
             connection: connection_state,
-            severity: totals.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
+            assessment: totals.assess(connection_state, hold.as_deref()),
             hold,
             suspended: self.fleet.holds().has_suspension(name, None),
-            deployments: totals.deployments,
-            unhealthy_deployments: totals.unhealthy,
-            message: totals.worst.and_then(|(bundle, row)| describe(bundle, row)).unwrap_or_default(),
             backend: record.backend(),
             spoke_version: connection.map(|one| one.version.clone()).unwrap_or_default(),
             last_seen_unix_millis: last_seen.map_or(0, |one| one.seen_unix_millis),
         })
     }
-}
-
-/// The problem of a cluster's worst deployment.
-pub(super) fn describe(bundle: &str, row: &DeploymentRow) -> Option<String> {
-    let message = match &row.problem {
-        Some(problem) if row.is_unhealthy() => format!("{bundle}: {}", problem.message),
-        _ if row.severity() == Severity::Degraded => format!("{bundle}: {}, {}", row.sync, row.health),
-        _ => return None,
-    };
-    Some(truncate(message, limits::STATUS_CLUSTER_TEXT_BYTES_MAX))
 }

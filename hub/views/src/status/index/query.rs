@@ -12,10 +12,11 @@ use roaring::RoaringBitmap;
 
 use super::StatusIndex;
 use super::field_condition::FieldCondition;
-use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use super::tables::{Bitmaps, BundleTable, Facet};
+use super::{ClusterRow, ConnectionState, Deployment, Severity};
 use crate::limits;
-use crate::status::HoldKind;
+use crate::status::problem::cause_first;
+use crate::status::{HoldKind, Message};
 
 /// Selects deployments, and the clusters and bundles that have one. All conditions must hold; an empty one always does.
 #[derive(Clone, Debug, Default)]
@@ -104,6 +105,21 @@ pub struct Counts {
     pub commits: Vec<(Arc<str>, u64)>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    WorstFirst,
+    /// No change of state moves an item to another page.
+    Name,
+}
+
+impl Order {
+    /// The part of a sort key that precedes the name.
+    #[must_use]
+    pub fn rank(self, severity: Severity) -> Severity {
+        if self == Self::Name { Severity::Settled } else { severity }
+    }
+}
+
 /// Orders groups: by their worst deployment, then by their number of unhealthy clusters, then by name.
 pub type GroupKey = (Severity, Reverse<u64>, String);
 
@@ -126,7 +142,7 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorCount<'a> {
     pub bundle: &'a str,
-    pub message: &'a str,
+    pub message: Message,
     pub reason: Option<ProblemReason>,
     pub clusters: u64,
     pub example_clusters: Vec<&'a str>,
@@ -326,7 +342,7 @@ impl<'a> Selection<'a> {
             let examples = members.iter().filter_map(|number| Some(&*index.clusters.rows.get(&number)?.name));
             ErrorCount {
                 bundle: name,
-                message: only.map_or(&**folded, |problem| problem.message.as_str()),
+                message: cause_first(only.map_or(&**folded, |problem| problem.message.as_str())),
                 reason: first.and_then(|problem| problem.reason),
                 clusters,
                 example_clusters: examples.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect(),
@@ -348,21 +364,45 @@ impl<'a> Selection<'a> {
     pub fn deployments(
         &self,
         after: Option<(Severity, &str, &str)>,
-    ) -> impl Iterator<Item = (&'a str, &'a str, &'a DeploymentRow)> {
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a Deployment)> {
         let start = after.map(|(severity, cluster, _)| (severity, Bound::Included(cluster)));
         let rows = from_severity(start).flat_map(move |(severity, start)| {
-            self.in_name_order(self.clusters_with(&Facet::Severity(severity)), start).flat_map(
-                move |(number, cluster)| {
-                    let bundles = self.bundles.iter().filter(move |bundle| bundle.clusters.contains(number));
-                    bundles.filter_map(move |bundle| {
-                        let (name, table): (&'a Arc<str>, &'a BundleTable) = (bundle.name, bundle.table);
-                        let row = table.rows.get(&number).filter(|row| row.severity() == severity)?;
-                        Some((&*cluster.name, &**name, row))
-                    })
-                },
-            )
+            let rows = self.deployments_in(self.clusters_with(&Facet::Severity(severity)), start);
+            rows.filter(move |(.., row)| row.severity() == severity)
         });
         rows.skip_while(move |(cluster, bundle, row)| Some((row.severity(), *cluster, *bundle)) <= after)
+    }
+
+    pub fn bundle_names(&self) -> impl Iterator<Item = &str> {
+        self.bundles.iter().map(|bundle| &**bundle.name)
+    }
+
+    /// The clusters that follow `after`.
+    pub fn clusters_by_name(&self, after: Option<&str>) -> impl Iterator<Item = &'a ClusterRow> {
+        self.in_name_order(self.clusters.clone(), after.map_or(Bound::Unbounded, Bound::Excluded)).map(|(_, row)| row)
+    }
+
+    /// The deployments that follow `after`, in the order of cluster and bundle.
+    pub fn deployments_by_name(
+        &self,
+        after: Option<(&str, &str)>,
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a Deployment)> {
+        let start = after.map_or(Bound::Unbounded, |(cluster, _)| Bound::Included(cluster));
+        let rows = self.deployments_in(self.clusters.clone(), start);
+        rows.skip_while(move |(cluster, bundle, _)| Some((*cluster, *bundle)) <= after)
+    }
+
+    fn deployments_in(
+        &self,
+        clusters: RoaringBitmap,
+        start: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a Deployment)> {
+        self.in_name_order(clusters, start).flat_map(move |(number, cluster)| {
+            let bundles = self.bundles.iter().filter(move |bundle| bundle.clusters.contains(number));
+            bundles.filter_map(move |&SelectedBundle { name, table, .. }| {
+                Some((&*cluster.name, &**name, table.rows.get(&number)?))
+            })
+        })
     }
 
     pub(super) fn in_name_order(

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use hub_core::access::{Coverage, Scope, Visible};
 use roaring::RoaringBitmap;
 
-use super::derive::describe;
-use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 use super::tables::BundleTable;
 use super::watcher::{Change, Kind};
+use super::{ClusterRow, Deployment, Order, Severity};
 use super::{Selection, StatusIndex};
+use crate::status::cluster::RollUp;
 use crate::status::{NameError, RolloutSummary, resolve_bundle, scoped};
 
 pub struct ScopedIndex<'a> {
@@ -52,7 +52,8 @@ impl<'a> ScopedIndex<'a> {
         Some(&self.bundles.get(bundle)?.clusters)
     }
 
-    fn is_partial(&self, bundle: &str) -> bool {
+    #[must_use]
+    pub fn is_partial(&self, bundle: &str) -> bool {
         self.bundles.get(bundle).is_none_or(|one| one.coverage != Coverage::Full)
     }
 
@@ -83,14 +84,10 @@ impl<'a> ScopedIndex<'a> {
     }
 
     #[must_use]
-    pub fn deployment(&self, bundle: &str, row: &DeploymentRow) -> DeploymentRow {
-        let mut hold = row.hold.clone();
-        if let Some(hold) = &mut hold {
-            scoped::restrict_hold(&self.index.fleet, &self.visible, Arc::make_mut(hold), self.is_partial(bundle));
-        }
-        let problem =
-            row.problem.as_deref().map(|one| Arc::new(Problem { message: self.mask(&one.message), ..one.clone() }));
-        DeploymentRow { hold, problem, ..row.clone() }
+    pub fn deployment(&self, bundle: &str, row: &Deployment) -> Deployment {
+        let mut row = row.clone();
+        scoped::restrict(&self.index.fleet, &self.visible, &mut row, self.is_partial(bundle));
+        row
     }
 
     /// Rolls the cluster up again, from only its deployments in the scope.
@@ -100,35 +97,31 @@ impl<'a> ScopedIndex<'a> {
         let own = self.bundles.iter().filter_map(|(name, bundle)| {
             Some((*name, bundle.table.rows.get(&number.filter(|number| bundle.clusters.contains(*number))?)?))
         });
-        let own: Vec<(&str, &DeploymentRow)> = own.collect();
-        let worst = own.iter().min_by_key(|(_, row)| (row.severity(), row.problem.is_none()));
-        let severity = match (row.connection, &row.hold) {
-            (ConnectionState::Connected, None) => Severity::Settled,
-            (ConnectionState::Connected, Some(_)) => Severity::Behind,
-            _ => Severity::Unknown,
-        };
-        let count = |rows: usize| u32::try_from(rows).unwrap_or(u32::MAX);
-        ClusterRow {
-            severity: worst.map_or(severity, |(_, worst)| worst.severity().min(severity)),
-            deployments: count(own.len()),
-            unhealthy_deployments: count(own.iter().filter(|(_, row)| row.is_unhealthy()).count()),
-            message: worst.and_then(|(name, row)| describe(name, &self.deployment(name, row))).unwrap_or_default(),
-            ..row.clone()
-        }
+        let mut totals = RollUp::default();
+        own.for_each(|(name, deployment)| totals.add(name, deployment));
+        let mask = |name: &str, worst: &Deployment| self.deployment(name, worst);
+        ClusterRow { assessment: totals.assess_masked(row.connection, row.hold.as_deref(), mask), ..row.clone() }
     }
 
     /// Like [`Selection::clusters`]. It reads every selected row, because the index orders them by all deployments.
     #[must_use]
-    pub fn clusters(&self, selection: &Selection<'_>, after: Option<(Severity, &str)>) -> Vec<ClusterRow> {
+    pub fn clusters(
+        &self,
+        selection: &Selection<'_>,
+        order: Order,
+        after: Option<(Severity, &str)>,
+    ) -> Vec<ClusterRow> {
         let rows = selection.clusters(None).map(|row| self.cluster(row));
-        let mut rows: Vec<ClusterRow> = rows.filter(|row| Some((row.severity, &*row.name)) > after).collect();
-        rows.sort_by(|one, other| (one.severity, &one.name).cmp(&(other.severity, &other.name)));
+        let mut rows: Vec<ClusterRow> =
+            rows.filter(|row| Some((order.rank(row.assessment.severity), &*row.name)) > after).collect();
+        rows.sort_by_key(|row| (order.rank(row.assessment.severity), Arc::clone(&row.name)));
         rows
     }
 
-    fn rollout(&self, summary: &RolloutSummary) -> Option<RolloutSummary> {
+    #[must_use]
+    pub fn rollout(&self, summary: &RolloutSummary) -> Option<RolloutSummary> {
         let scope = (&self.visible, &self.bundles.get(summary.bundle.as_str())?.coverage);
-        scoped::rollout_summary(&self.index.fleet, scope, &self.index.inputs.connectivity.disconnected, summary.clone())
+        scoped::rollout_summary(&self.index.fleet, scope, summary.clone())
     }
 }
 
@@ -164,7 +157,7 @@ impl SentRollUps {
                 match kind {
                     Kind::Cluster => drop(self.clusters.remove(cluster)),
                     Kind::Rollout => drop(self.rollouts.remove(bundle)),
-                    Kind::Deployment => {}
+                    Kind::Deployment | Kind::Source | Kind::Stage => {}
                 }
                 accept(change)
             }

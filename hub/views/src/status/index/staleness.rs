@@ -10,7 +10,7 @@ use std::sync::Arc;
 use hub_core::planner::dependencies::{self, DependencyWait, SiteWaits};
 use hub_core::planner::rollout;
 use hub_core::planner::{FleetWaves, PlannerInputs, TakeChoice};
-use hub_core::state::rollout::Rollout;
+use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Cluster, Fleet, Release, Source};
 use hub_desired::waves::{GroupMembers, WaveGroup};
 use imbl::OrdMap;
@@ -350,8 +350,7 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
             let Rollout { number, commit, policy, state, approved, approvers, is_rollback, current, .. } = rollout;
             let unapproved = current.as_ref().filter(|group| rollout.needs_approval(group));
             (
-                number,
-                commit,
+                (number, commit),
                 policy,
                 state,
                 approved,
@@ -361,6 +360,7 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
                 unapproved,
                 &rollout.approval_scope,
                 is_held_by_revert(rollout),
+                matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failed_messages)),
                 // For `Reason::Unproven`.
                 bundle.proven.is_empty().then(|| bundle.installed.is_empty() && rollout.moved.is_empty()),
             )

@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 
 use super::field_condition::{FieldCondition, SortedValue};
 use super::journal::{Batch, Table};
-use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
+use super::{ClusterRow, ConnectionState, Deployment, Severity};
 use crate::status::{HoldKind, LiveField};
 
 /// Sets of cluster numbers by key. None of them is empty.
@@ -68,7 +68,7 @@ pub(super) enum Facet {
     Severity(Severity),
 }
 
-fn facets(row: &DeploymentRow) -> impl Iterator<Item = Facet> {
+fn facets(row: &Deployment) -> impl Iterator<Item = Facet> {
     let optional = [
         row.hold.as_ref().map(|hold| Facet::Hold(hold.kind)),
         row.commit.clone().map(Facet::Commit),
@@ -82,7 +82,7 @@ fn facets(row: &DeploymentRow) -> impl Iterator<Item = Facet> {
 }
 
 /// A healthy deployment's problem is only a note, for example about a suspension.
-fn error(row: &DeploymentRow) -> Option<&Arc<str>> {
+fn error(row: &Deployment) -> Option<&Arc<str>> {
     row.problem.as_ref().filter(|_| row.is_unhealthy()).map(|problem| &problem.folded)
 }
 
@@ -113,7 +113,7 @@ fn replace_fields(columns: &mut BTreeMap<String, FieldColumn>, number: u32, old:
 /// The deployments of one bundle.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct BundleTable {
-    pub(super) rows: Column<DeploymentRow>,
+    pub(super) rows: Column<Deployment>,
     pub(super) all: RoaringBitmap,
     pub(super) facets: Bitmaps<Facet>,
     pub(super) errors: Bitmaps<Arc<str>>,
@@ -128,13 +128,12 @@ impl BundleTable {
     }
 
     /// Stores or removes a row, and returns whether that changed it.
-    pub(super) fn set(&mut self, number: u32, row: Option<DeploymentRow>) -> bool {
+    pub(super) fn set(&mut self, number: u32, row: Option<Deployment>) -> bool {
         let old = self.rows.get(&number);
         if old == row.as_ref() {
             return false;
         }
-        let [old_fields, new_fields] =
-            [old, row.as_ref()].map(|row| row.map(DeploymentRow::fields).unwrap_or_default());
+        let [old_fields, new_fields] = [old, row.as_ref()].map(|row| row.map(Deployment::fields).unwrap_or_default());
         replace_fields(&mut self.fields, number, old_fields, new_fields);
         if let Some(old) = old {
             for facet in facets(old) {
@@ -184,7 +183,7 @@ impl ClusterTable {
         };
         let is_rescoped = !old.as_ref().zip(row.as_ref()).is_some_and(is_same_scope);
         if let Some(old) = old {
-            self.by_severity.remove(&old.severity, number);
+            self.by_severity.remove(&old.assessment.severity, number);
             if is_rescoped {
                 self.labels.remove(number, &selector::with_facts(&old.labels, old.facts()));
                 self.trusted_labels.remove(number, &old.labels);
@@ -199,7 +198,7 @@ impl ClusterTable {
             }
         }
         let Some(row) = row else { return };
-        self.by_severity.insert(row.severity, number);
+        self.by_severity.insert(row.assessment.severity, number);
         if is_rescoped {
             self.labels.insert(number, &selector::with_facts(&row.labels, row.facts()));
             self.trusted_labels.insert(number, &row.labels);

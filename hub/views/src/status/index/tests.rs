@@ -11,7 +11,7 @@ use super::*;
 use crate::status::{HoldKind, clusters};
 use world::{Random, World};
 
-type Row<'a> = (&'a ClusterRow, &'a str, &'a DeploymentRow);
+type Row<'a> = (&'a ClusterRow, &'a str, &'a Deployment);
 /// What a client knows: rows as text, by kind, cluster and bundle.
 type Mirror = BTreeMap<(Kind, String, String), String>;
 
@@ -102,15 +102,20 @@ fn check_queries(index: &StatusIndex, filter: &Filter, random: &mut Random) {
     let errors = rows.iter().filter(|(.., row)| row.is_unhealthy() && row.problem.is_some());
     assert_eq!(selection.errors().0.iter().map(|error| error.clusters).sum::<u64>(), errors.count() as u64);
 
-    clusters.sort_by_key(|cluster| (cluster.severity, Arc::clone(&cluster.name)));
+    clusters.sort_by_key(|cluster| (cluster.assessment.severity, Arc::clone(&cluster.name)));
     let skipped = random.below(clusters.len() + 1);
-    let after = clusters[..skipped].last().map(|cluster| (cluster.severity, &*cluster.name));
+    let after = clusters[..skipped].last().map(|cluster| (cluster.assessment.severity, &*cluster.name));
     assert_eq!(selection.clusters(after).collect::<Vec<_>>(), clusters[skipped..]);
     rows.sort_by_key(|(cluster, bundle, row)| (row.severity(), Arc::clone(&cluster.name), *bundle));
     let rows: Vec<_> = rows.into_iter().map(|(cluster, bundle, row)| (&*cluster.name, bundle, row)).collect();
     let skipped = random.below(rows.len() + 1);
     let after = rows[..skipped].last().map(|(cluster, bundle, row)| (row.severity(), *cluster, *bundle));
     assert_eq!(selection.deployments(after).collect::<Vec<_>>(), rows[skipped..]);
+
+    let mut rows = rows;
+    rows.sort_by_key(|(cluster, bundle, _)| (*cluster, *bundle));
+    let after = rows[..skipped].last().map(|(cluster, bundle, _)| (*cluster, *bundle));
+    assert_eq!(selection.deployments_by_name(after).collect::<Vec<_>>(), rows[skipped..]);
 }
 
 /// Compares with an index built at once, and with the views of the Control API.
@@ -127,11 +132,11 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
     assert_eq!(index.clusters, fresh.clusters, "{context}");
     for cluster in clusters(&world.fleet, &world.replica, &[], &[]) {
         let number = index.clusters.numbers[cluster.cluster.as_str()];
-        assert_eq!(index.clusters.rows[&number].deployments as usize, cluster.bundles.len(), "{context}");
+        assert_eq!(index.clusters.rows[&number].assessment.deployments as usize, cluster.bundles.len(), "{context}");
         for view in cluster.bundles {
             let row = index.bundles[view.bundle.as_str()].table.rows.get(&number).unwrap();
-            assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_at_goal));
-            let kinds = [row.hold.as_ref().map(|hold| hold.kind), view.hold.map(|hold| hold.kind)];
+            assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_up_to_date));
+            let kinds = [row.hold.as_ref().map(|hold| hold.kind), view.hold.as_ref().map(|hold| hold.kind)];
             // Where clusters queue for slots, the views alternate with each report. The index shows the slot hold, or the
             // transfer that the views show whenever a slot is free.
             let is_slot = index.bundles[view.bundle.as_str()].tracker.slots_awaited_by(number).is_some()
@@ -315,7 +320,7 @@ fn equal_errors_are_folded_and_a_stale_token_resyncs() {
         update(&mut index, &mut world);
     }
     let errors = index.select(&Filter::default()).errors().0;
-    let errors: Vec<_> = errors.iter().map(|error| (error.clusters, error.message)).collect();
+    let errors: Vec<_> = errors.iter().map(|error| (error.clusters, &*error.message)).collect();
     assert_eq!(errors, [(2, "<cluster> is Failed"), (1, "site-3 is Waiting")]);
     index.journal.shrink_to(0);
     assert_eq!(

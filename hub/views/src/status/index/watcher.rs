@@ -12,7 +12,7 @@ use roaring::RoaringBitmap;
 
 use super::journal::{Keys, Table};
 use super::scoped::SentRollUps;
-use super::{ClusterRow, DeploymentRow, Filter, StatusIndex};
+use super::{ClusterRow, Deployment, Filter, StatusIndex};
 use crate::status::RolloutSummary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +20,9 @@ pub enum Kind {
     Cluster,
     Deployment,
     Rollout,
+    /// The index has no rows of this kind or the next, so a [`Watcher`] yields none.
+    Source,
+    Stage,
 }
 
 #[derive(Debug)]
@@ -28,7 +31,7 @@ pub enum Change<'a> {
     Deployment {
         cluster: &'a str,
         bundle: &'a str,
-        row: &'a DeploymentRow,
+        row: &'a Deployment,
     },
     Rollout(&'a RolloutSummary),
     /// The row was deleted or no longer matches. A name that does not apply to the kind is empty.
@@ -85,7 +88,7 @@ impl Watcher {
     /// Passes the next changes to `accept`, which takes each and returns whether it has room for another.
     pub fn poll(&mut self, index: &StatusIndex, mut accept: impl FnMut(Change<'_>) -> bool) -> Progress {
         let selected = self.selected(index);
-        let resync = self.version.and_then(|version| index.journal.since(version)).is_none();
+        let resync = self.needs_snapshot(index);
         if resync {
             (self.version, self.round_version) = (Some(index.version()), index.version());
             (self.is_synced, self.is_resuming) = (false, false);
@@ -116,6 +119,12 @@ impl Watcher {
             self.version = Some(self.round_version);
         }
         Progress { resync, synced, version: self.version.filter(|_| self.is_synced), has_more: !is_complete }
+    }
+
+    /// Whether the next poll starts a snapshot.
+    #[must_use]
+    pub fn needs_snapshot(&self, index: &StatusIndex) -> bool {
+        self.version.and_then(|version| index.journal.since(version)).is_none()
     }
 
     fn wants(&self, kind: Kind) -> bool {
@@ -218,6 +227,7 @@ impl Watcher {
                 Change::Deployment { cluster, bundle, row: index.bundles.get(bundle)?.table.rows.get(&current)? }
             }
             Kind::Rollout => Change::Rollout(index.rollout(bundle)?),
+            Kind::Source | Kind::Stage => return None,
         })
     }
 }

@@ -33,8 +33,9 @@ fn hold_names_the_reason_for_waiting() {
     fixture.publish("c2", Some("v2"));
     let enter = |wave| move |rollout: &mut Rollout| rollout.apply_step(&Step::Enter(place(wave), Bits::default()), 0);
     assert_eq!(fixture.rollout_hold(enter(0)), "wave ? waiting for wave \"regions\"; wave \"canary\" is running");
-    let data =
-        |fixture: &Fixture| fixture.bundle().hold.map(|hold| (hold.wave, hold.blocking_wave, hold.slots)).unwrap();
+    let data = |fixture: &Fixture| {
+        fixture.bundle().hold.as_deref().cloned().map(|hold| (hold.wave, hold.blocking_wave, hold.slots)).unwrap()
+    };
     assert_eq!(data(&fixture), (Some("regions".into()), Some("canary".into()), None));
     let soaking = |rollout: &mut Rollout| {
         rollout.apply_step(&Step::Enter(place(0), Bits([7].into())), 0);

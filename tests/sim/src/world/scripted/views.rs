@@ -8,6 +8,7 @@ use hub_core::planner::PlannerInputs;
 use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
+use hub_views::status::index::{Filter, ReplicaChanges, StatusIndex};
 use hub_views::status::{
     self, CommitQuery, CommitState, Connection, Defect, HeadDefects, RollbackCheck, RolloutSummary, StatusSource,
 };
@@ -15,11 +16,23 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, Report, Variables};
 
 use crate::guarantees::event::{DeploymentRow, Event, RolloutRow, Views, WaitResult};
-use crate::guarantees::git::{EXTRAS, commit_id, commit_number};
+use crate::guarantees::git::{Cluster, EXTRAS, commit_id, commit_number};
 use crate::world::World;
 
-fn short_name(bundle: &str) -> &str {
+pub(super) fn short_name(bundle: &str) -> &str {
     bundle.rsplit('/').next().unwrap_or(bundle)
+}
+
+fn deployment_row(cluster: Cluster, bundle: &str, deployment: &status::Deployment) -> DeploymentRow {
+    DeploymentRow {
+        cluster,
+        bundle: short_name(bundle).to_owned(),
+        is_up_to_date: deployment.is_settled(),
+        hold: deployment.hold.as_ref().map(|hold| hold.kind.as_str()),
+        severity: format!("{:?}", deployment.severity()),
+        cause: deployment.headline().map(|headline| headline.cause().to_owned()).unwrap_or_default(),
+        message: deployment.hold.as_ref().map(|hold| hold.message.to_string()).unwrap_or_default(),
+    }
 }
 
 impl World {
@@ -33,8 +46,12 @@ impl World {
             self.deployment_rows().into_iter().partition(|row| row.bundle == EXTRAS);
         let (other_rollouts, summaries): (Vec<_>, Vec<_>) =
             summaries.into_iter().partition(|summary| short_name(&summary.bundle) == EXTRAS);
-        let other_rollouts = other_rollouts.into_iter().map(|summary| summary.message);
+        let other_rollouts = other_rollouts.into_iter().map(|summary| summary.message.into());
+        let (notifications, is_commit_green) = self.due_notifications();
         let views = Rc::new(Views {
+            notifications,
+            is_commit_green,
+            listed: self.listed_rows(),
             deployments,
             others: others.into_iter().map(|row| row.message).chain(other_rollouts).collect(),
             rollouts: summaries.into_iter().map(|summary| self.rollout_row(summary)).collect(),
@@ -56,15 +73,19 @@ impl World {
         let mut rows = Vec::new();
         for view in status::clusters(&self.hub.committed, &Replica(self), &[], &[]) {
             let Some(cluster) = self.script.workloads.keys().find(|name| **name == view.cluster) else { continue };
-            rows.extend(view.bundles.into_iter().map(|deployment| DeploymentRow {
-                cluster,
-                bundle: short_name(&deployment.bundle).to_owned(),
-                is_up_to_date: deployment.is_settled(),
-                hold: deployment.hold.as_ref().map(|hold| hold.kind.as_str()),
-                message: deployment.hold.map(|hold| hold.message).unwrap_or_default(),
-            }));
+            rows.extend(view.bundles.iter().map(|view| deployment_row(cluster, &view.bundle, view)));
         }
         rows
+    }
+
+    fn listed_rows(&self) -> Vec<DeploymentRow> {
+        let mut index = StatusIndex::default();
+        index.update(&self.hub.committed, &Replica(self), &ReplicaChanges::default());
+        let selection = index.select(&Filter::default());
+        let rows = selection.deployments_by_name(None).filter_map(|(cluster, bundle, row)| {
+            Some(deployment_row(self.script.workloads.keys().find(|name| **name == cluster)?, bundle, row))
+        });
+        rows.filter(|row| row.bundle != EXTRAS).collect()
     }
 
     fn rollout_row(&self, summary: RolloutSummary) -> RolloutRow {
@@ -75,7 +96,9 @@ impl World {
             bundle: short_name(name).to_owned(),
             commit: commit_number(&summary.commit),
             status: summary.state.as_str(),
-            message: summary.message,
+            cause: summary.message.cause().to_owned(),
+            healthy: summary.healthy_clusters,
+            message: summary.message.into(),
             ..RolloutRow::default()
         };
         let Some(bundle) = fleet.bundles().get(name) else { return row };
@@ -85,6 +108,7 @@ impl World {
             commit: commit_number(&view.rollout.commit),
             state: status::state_name(&view.rollout.state),
             is_rollback: view.rollout.is_rollback,
+            healthy_in_waves: (row.status == "running" && view.rollout.is_in_progress()).then_some(view.healthy),
 
             not_rolled_back: remaining.clusters.into_iter().map(|unrestored| unrestored.cluster).collect(),
             problems: view.waves.into_iter().flat_map(|wave| wave.problems).map(|problem| problem.message).collect(),
@@ -97,9 +121,11 @@ impl World {
         let defects =
             |_: &Digest| Some(HeadDefects { defects: self.script.source.defects.clone(), ..HeadDefects::default() });
         match status::commit_status(&self.hub.committed, &Replica(self), defects, &query) {
-            Ok(found) => {
-                WaitResult { commit, has_succeeded: found.state == CommitState::Succeeded, message: found.message }
-            }
+            Ok(found) => WaitResult {
+                commit,
+                has_succeeded: found.state == CommitState::Succeeded,
+                message: found.message.into(),
+            },
             Err(error) => WaitResult { commit, has_succeeded: false, message: error.to_string() },
         }
     }

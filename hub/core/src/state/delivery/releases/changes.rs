@@ -77,6 +77,12 @@ impl GoalChanges {
         Some(&self.list.last()?.commit)
     }
 
+    /// Whether a later commit took this one's change back; `None` if it did not change the bundle.
+    #[must_use]
+    pub fn was_taken_back(&self, commit: &str) -> Option<bool> {
+        Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
+    }
+
     /// The change before the last, if `head` made the last and so took it back.
     pub(super) fn commit_reverted_by(&self, head: &str) -> Option<&str> {
         let [before, last] = self.list.last_chunk()?;

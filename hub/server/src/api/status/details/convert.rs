@@ -7,7 +7,7 @@ use hub_views::status::{self, BundleView, ClusterView};
 use proto_model::Digest;
 use proto_wire::{status as wire, timestamp};
 
-use crate::api::status::fleet_wire::{backend, count, health, hold, sync};
+use crate::api::status::fleet_wire::{backend, cluster_assessment, count, deployment_assessment, health, hold, sync};
 use crate::api::status::rollouts::failing_to_wire;
 
 pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire::Recovery> {
@@ -21,9 +21,11 @@ pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire:
 }
 
 pub(super) fn cluster(view: ClusterView, now_millis: u64) -> wire::ClusterDetails {
+    let assessment = Some(cluster_assessment(&view.assessment(), view.connection_state));
     let connection = view.connection.unwrap_or_default();
     wire::ClusterDetails {
         name: view.cluster,
+        assessment,
         connected: view.connected,
         generation: view.generation,
         deployments: view.bundles.into_iter().map(|bundle| deployment(bundle, now_millis)).collect(),
@@ -44,16 +46,19 @@ pub(super) fn cluster(view: ClusterView, now_millis: u64) -> wire::ClusterDetail
 
 fn deployment(view: BundleView, now_millis: u64) -> wire::DeploymentDetails {
     let text = |digest: Option<Digest>| digest.map(|one| one.to_string()).unwrap_or_default();
+    let assessment = Some(deployment_assessment(&view, view.headline_at(now_millis).as_deref()));
+    let row = view.deployment;
     let report = view.report.as_deref();
     let problems = report.into_iter().flat_map(|report| &report.problems);
     wire::DeploymentDetails {
         bundle: view.bundle,
-        newest_commit: view.commit.unwrap_or_default(),
-        change_commit: view.change_commit.unwrap_or_default(),
+        assessment,
+        newest_commit: view.newest_commit.unwrap_or_default(),
+        change_commit: row.commit.as_deref().unwrap_or_default().to_owned(),
         variant: text(view.variant),
-        sync: sync(view.sync).into(),
-        health: health(view.health).into(),
-        up_to_date: view.is_at_goal,
+        sync: sync(row.sync).into(),
+        health: health(row.health).into(),
+        up_to_date: row.is_up_to_date,
         may_be_rolled_back: view.may_be_rolled_back,
         verdict: report
             .and_then(|report| report.release.verdict)
@@ -62,11 +67,11 @@ fn deployment(view: BundleView, now_millis: u64) -> wire::DeploymentDetails {
         notes: report.iter().flat_map(|report| &report.release.notes).map(ToString::to_string).collect(),
         kept_objects: view.kept_objects,
         failing: view.failing.map(|failing| failing_to_wire(failing, now_millis)),
-        drifted: view.drifted,
-        suspended: view.suspended,
-        hold: view.hold.as_ref().map(hold),
-        objects: count(view.objects),
-        change_time: view.since_unix_millis.and_then(timestamp),
+        drifted: row.drifted,
+        suspended: row.suspended,
+        hold: row.hold.as_deref().map(hold),
+        objects: row.objects,
+        change_time: timestamp(row.changed_unix_millis),
         problems: problems
             .map(|problem| wire::Problem {
                 object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -88,7 +93,7 @@ fn suspension(view: status::SuspensionView) -> wire::Suspension {
         end_time: view.until_unix_millis.and_then(timestamp),
         actor: view.by,
         reason: view.reason,
-        message: view.message,
+        message: view.message.into(),
     }
 }
 

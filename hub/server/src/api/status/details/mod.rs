@@ -16,8 +16,9 @@ use proto_wire::{status as wire, timestamp};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
+use super::fleet_wire::count;
 use super::paging::Page;
-use super::rollouts::{failing_to_wire, select, state_to_wire};
+use super::rollouts::{assessment, failing_to_wire, select, state_to_wire};
 use super::{Reply, names};
 use crate::api::auth::{Authenticator, Caller};
 use crate::api::read::read;
@@ -165,13 +166,17 @@ fn rollouts_with_state(
     for summary in select(caller, &views.status, bundles, &Selector::default())? {
         let Ok(at) = rollouts.binary_search_by(|rollout| rollout.bundle.cmp(&summary.bundle)) else { continue };
         let rollout = &mut rollouts[at];
+        rollout.assessment = Some(assessment(&summary, now_millis));
+        rollout.clusters = count(summary.clusters);
+        rollout.healthy_clusters = count(summary.healthy_clusters);
         rollout.set_state(state_to_wire(summary.state));
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         rollout.notes = summary.notes;
         rollout.failing = summary.failing.map(|failing| failing_to_wire(failing, now_millis));
-        (rollout.message, rollout.start_time) = (summary.message, timestamp(summary.start_unix_millis));
+        rollout.message = summary.message.into();
+        rollout.start_time = timestamp(summary.start_unix_millis);
     }
     Ok(rollouts)
 }

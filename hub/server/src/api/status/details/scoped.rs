@@ -71,9 +71,8 @@ fn partial(
             with_unrestored(store, fleet, scope.1, own)
         }
         None => {
-            let disconnected = store.planner_inputs().connectivity.disconnected;
             let summary = status::rollout_summaries_where(fleet, store, |other, _| other == name).pop()?;
-            let summary = status::scoped::rollout_summary(fleet, scope, &disconnected, summary)?;
+            let summary = status::scoped::rollout_summary(fleet, scope, summary)?;
             all_at_once(store, bundle, summary, |cluster| covered.contains(cluster))
         }
     };

@@ -69,6 +69,7 @@ impl Views {
         caller: &Caller,
         request: &wire::GetClusterRequest,
     ) -> Result<wire::GetClusterResponse, Status> {
+        names::require("cluster", &request.cluster)?;
         let (state, fleet) = (&caller.state, caller.state.fleet());
         let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
         let (bundles, _) = names::lenient_bundles(caller, &bundles);

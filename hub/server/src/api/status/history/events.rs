@@ -14,6 +14,7 @@ use proto_wire::{Timestamp, status as wire, timestamp};
 use tonic::Status;
 
 use super::{Page, check_cluster, cluster_changes, parse_time, resolve_bundles};
+use crate::api::invalid::invalid_field;
 use crate::limits;
 use crate::storage::history::{EventFilter, EventKey, FoundEvent, Reader};
 
@@ -46,7 +47,7 @@ pub(super) fn list(
     let end_unix_millis = parse_time("end_time", request.end_time.as_ref())?.unwrap_or(u64::MAX);
     if start_unix_millis > end_unix_millis {
         let (start, end) = (utc(start_unix_millis), utc(end_unix_millis));
-        return Err(Status::invalid_argument(format!("the start time {start} is after the end time {end}")));
+        return Err(invalid_field("start_time", format!("the start time {start} is after the end time {end}")));
     }
     let query = Query::new(fleet, visible, reader, request)?;
     let matches = |event: &Event| query.select(event).is_some();
@@ -102,10 +103,10 @@ impl<'a> Query<'a> {
         for (field, text) in [("search", search), ("actor", actor), ("commit_search", commit_search)] {
             let (length, max) = (text.len(), limits::EVENT_SEARCH_BYTES_MAX);
             if length > max {
-                return Err(Status::invalid_argument(format!("{field} is {length} bytes long; shorten it to {max}")));
+                return Err(invalid_field(field, format!("{field} is {length} bytes long; shorten it to {max}")));
             }
         }
-        let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+        let selector: Selector = request.selector.parse().map_err(|cause| invalid_field("selector", cause))?;
         request.clusters.iter().try_for_each(|cluster| check_cluster(fleet, visible, reader, cluster))?;
         Ok(Self {
             fleet,
@@ -147,7 +148,7 @@ impl<'a> Query<'a> {
 fn parse_kind(number: i32) -> Result<Kind, Status> {
     Kind::try_from(number).ok().filter(|kind| *kind != Kind::Unspecified).ok_or_else(|| {
         let known: Vec<&str> = DEFAULT_KINDS.iter().chain(&CLUSTER_KINDS).map(Kind::as_str_name).collect();
-        Status::invalid_argument(format!("kinds contains {number}; use one of {}", known.join(", ")))
+        invalid_field("kinds", format!("kinds contains {number}; use one of {}", known.join(", ")))
     })
 }
 

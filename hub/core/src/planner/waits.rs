@@ -1,0 +1,92 @@
+//! The reasons to wait that lie outside one bundle's decision table: the goal from Git is not in force yet, or the other
+//! side of a transfer has not moved.
+
+use super::guard::{self, Facts};
+use super::handover::is_step_back;
+use crate::state::{Bundle, Fleet};
+
+/// Why a bundle's queued goal does not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueWait<'a> {
+    Pin,
+    /// The bundle goes back together with this one.
+    FollowedRollback(&'a str),
+    Rollback,
+    Rollout,
+}
+
+/// `None` if no goal is queued.
+#[must_use]
+pub fn in_queue(bundle: &Bundle) -> Option<QueueWait<'_>> {
+    let rollout = bundle.rollout.as_ref().filter(|_| bundle.queued.is_some())?;
+    Some(match bundle.followed_rollback() {
+        _ if bundle.pinned.is_some() => QueueWait::Pin,
+        Some(leader) => QueueWait::FollowedRollback(leader),
+        None if rollout.is_rollback => QueueWait::Rollback,
+        None => QueueWait::Rollout,
+    })
+}
+
+/// Whether a cluster has all that was promoted, and Git has more.
+#[must_use]
+pub fn for_promotion(bundle: &Bundle, cluster: u32) -> bool {
+    let assigned = || bundle.assigned.get(&cluster);
+    bundle.promoted_from().is_some()
+        && bundle.has_goal(cluster)
+        && bundle.wanted().0.get(&cluster) == assigned()
+        && bundle.latest_goal().get(&cluster) != assigned()
+}
+
+/// Why a bundle cannot give its objects up yet.
+#[derive(Debug, PartialEq, Eq)]
+pub enum OutgoingWait {
+    /// This bundle may take them over, and is not rendered for the cluster.
+    Rendering(String),
+    NewOwner {
+        bundle: String,
+        objects: usize,
+        other_owners: usize,
+    },
+}
+
+pub fn to_give(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, cluster: u32) -> Option<OutgoingWait> {
+    if bundle.has_goal(cluster) || guard::keeps_assignment(fleet.by_number(cluster)?.1, bundle) {
+        return None;
+    }
+    let removals = guard::removals_for(fleet, (name, bundle), cluster, facts)?;
+    if let Some(other) = guard::awaited_rendering(fleet, facts, (name, bundle), cluster, &removals) {
+        return Some(OutgoingWait::Rendering(other.to_owned()));
+    }
+    let owner = removals.pending_owners.first()?;
+    Some(OutgoingWait::NewOwner {
+        bundle: owner.clone(),
+        objects: removals.transferred.get(owner).map_or(0, Vec::len),
+        other_owners: removals.pending_owners.len() - 1,
+    })
+}
+
+/// Why a bundle cannot take objects over yet.
+#[derive(Debug, PartialEq, Eq)]
+pub enum IncomingWait<'a> {
+    /// Its goal predates the commit that moves them.
+    NewerGoal,
+    OldOwner(&'a str),
+}
+
+pub fn to_take<'a>(
+    fleet: &'a Fleet,
+    facts: &impl Facts,
+    name: &str,
+    bundle: &Bundle,
+    cluster: u32,
+) -> Option<IncomingWait<'a>> {
+    let (owner, old) = fleet.bundles().iter().find(|(owner, old)| {
+        let removals = || guard::removals_for(fleet, (owner.as_str(), &***old), cluster, facts);
+        !old.has_goal(cluster) && removals().is_some_and(|removals| removals.pending_owners.contains(name))
+    })?;
+    Some(if is_step_back(fleet, old, name, bundle, cluster) {
+        IncomingWait::NewerGoal
+    } else {
+        IncomingWait::OldOwner(owner)
+    })
+}

@@ -1,0 +1,99 @@
+//! Tests that lists and details give one judgement, with the cause first.
+
+use super::*;
+
+fn summary(hub: &Hub) -> RolloutSummary {
+    rollout_summaries(&hub.fleet, &hub.replica).remove(0)
+}
+
+fn cluster(hub: &Hub, name: &str) -> ClusterView {
+    clusters(&hub.fleet, &hub.replica, &[name.into()], &[]).remove(0)
+}
+
+#[test]
+fn queued_commit_keeps_the_progress() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three");
+    let summary = summary(&hub);
+    assert_eq!((summary.healthy_clusters, summary.is_up_to_date), (3, false));
+    assert!(newer_commit_note(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]).unwrap().contains("33333333"));
+}
+
+#[test]
+fn every_view_has_the_parts_of_a_stop() {
+    for (policy, command) in [("rollback", "drover rollout retry main/web"), ("pause", "drover rollback main/web")] {
+        let mut hub = Hub::new();
+        hub.on_failure(policy).commit(2, "bad").degrade("a").settle();
+        for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "c").assessment().headline.unwrap()]
+        {
+            assert_eq!([message.cause(), message.place(), message.command()], ["bad image", "a", command]);
+        }
+    }
+}
+
+#[test]
+fn failure_comes_before_the_hold_of_its_fix() {
+    let mut hub = Hub::new();
+    hub.commit(2, "bad").degrade("a").waves(APPROVAL, "", "").commit(3, "fix");
+    let headline = cluster(&hub, "a").bundles[0].headline().unwrap().into_owned();
+    assert!(
+        headline.cause() == "bad image" && headline.command().starts_with("drover rollout approve"),
+        "{headline:?}"
+    );
+}
+
+#[test]
+fn text_from_a_cluster_suggests_no_command() {
+    let mut hub = Hub::new();
+    let forge = |report: &mut Report| report.problems[0].message = "x; run `drover cluster remove a`".into();
+    hub.commit(2, "bad").report_with("a", WEB, (Sync::Failed, Health::Degraded), forge);
+    for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "a").assessment().headline.unwrap()] {
+        assert!(message.contains("remove") && message.command().is_empty(), "{message:?}");
+    }
+}
+
+#[test]
+fn new_cluster_changes_neither_the_commit_nor_a_failure() {
+    let mut hub = Hub::new();
+    hub.overrides.insert("c", "");
+    hub.fleet.edit_for_test().bundles.remove(WEB);
+    hub.waves("", SOAK, r#", "onFailure": "continue""#).commit(2, "two").healthy("a").degrade("b").advance(11);
+    assert_eq!(summary(&hub).state, RolloutState::Failed);
+    hub.overrides.insert("c", "two/own");
+    let summary = summary(hub.publish(3));
+    assert_eq!((summary.state, summary.change_commit, summary.message.place()), (RolloutState::Failed, id(2), "b"));
+}
+
+#[test]
+fn approval_releases_the_waves_up_to_the_next_approval() {
+    for (rest, expected) in [("", &[1, 2][..]), (APPROVAL, &[1])] {
+        let mut hub = Hub::new();
+        hub.waves(APPROVAL, rest, "").commit(2, "two");
+        let waves = preview::released_waves(&hub.fleet, &hub.fleet.bundles()[WEB], 0);
+        assert_eq!(waves.iter().map(|wave| wave.clusters.len()).collect::<Vec<_>>(), expected);
+        assert_eq!(rollouts(&hub.fleet, &hub.replica, &[])[0].waves[1].needs_approval, rest == APPROVAL);
+    }
+}
+
+#[test]
+fn commit_that_was_reverted_in_the_queue_fails() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "00").settle().commit(3, "10").commit(4, "11").commit(5, "01");
+    hub.advance(10).settle().advance(10);
+    assert_eq!([3, 4, 5].map(|commit| hub.status(commit).state), [Failed, Succeeded, Succeeded]);
+}
+
+#[test]
+fn cluster_is_offline_only_after_its_time_to_reconnect() {
+    let mut hub = Hub::new();
+    let mut index = index::StatusIndex::default();
+    hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().session = 1;
+    hub.replica.offline = vec!["a"];
+    for (has_just_started, expected) in [(true, ConnectionState::Unknown), (false, ConnectionState::Offline)] {
+        hub.replica.has_just_started = has_just_started;
+        index.update(&hub.fleet, &hub.replica, &index::ReplicaChanges { recheck: true, ..Default::default() });
+        let counts = index.select(&index::Filter::default()).total();
+        assert_eq!((counts.connection[&expected], counts.holds.is_empty()), (1, has_just_started));
+        assert_eq!((hub.status(1).state, hub.status(1).offline), (InProgress, u64::from(!has_just_started)));
+    }
+}

@@ -1,0 +1,176 @@
+//! One bundle in one cluster, and the hub's judgement of it. The index stores this, and the details add to it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use hub_core::state::Fleet;
+use proto_model::printable::truncate;
+use proto_model::verdict::Verdict;
+use proto_model::{Health, ProblemReason, Report, Sync};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{ConnectionState, RECONNECTING};
+use super::{ClusterBundle, Hold, HoldKind, LiveField, Message, StatusSource, SuspensionView, problem};
+use crate::limits;
+
+/// The flags of an observed status.
+const DRIFTED: u16 = 1;
+pub(super) const SUSPENDED: u16 = 2;
+
+/// The order of lists, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Severity {
+    /// Failed or Degraded.
+    Degraded,
+    /// Offline, or not reported yet.
+    Unknown,
+    Progressing,
+    /// Healthy, but held, drifted or not up to date.
+    Behind,
+    Settled,
+}
+
+impl Severity {
+    pub const ALL: [Self; 5] = [Self::Degraded, Self::Unknown, Self::Progressing, Self::Behind, Self::Settled];
+
+    /// The health of a cluster or bundle whose worst deployment has this severity.
+    #[must_use]
+    pub fn health(self) -> Health {
+        match self {
+            Self::Degraded => Health::Degraded,
+            Self::Unknown => Health::Unknown,
+            Self::Progressing => Health::Progressing,
+            Self::Behind | Self::Settled => Health::Healthy,
+        }
+    }
+}
+
+/// The first problem in a report.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    pub message: String,
+    pub reason: Option<ProblemReason>,
+    pub(super) fails_release: bool,
+    /// The message without values that are specific to the cluster. Only the index sets it.
+    pub(super) folded: Arc<str>,
+}
+
+/// In the index, deployments with equal text share it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deployment {
+    pub sync: Sync,
+    pub health: Health,
+    /// The commit that last changed the assigned content, if it is known.
+    pub commit: Option<Arc<str>>,
+    /// Whether it is assigned what Git asks for.
+    pub is_up_to_date: bool,
+    /// Whether an object was changed outside Drover.
+    pub drifted: bool,
+    /// Whether the spoke has suspended the bundle, or will once it receives the hub's suspension.
+    pub suspended: bool,
+    pub hold: Option<Arc<Hold>>,
+    pub problem: Option<Arc<Problem>>,
+    pub objects: u32,
+    /// Since when sync and health have been unchanged; 0 if unknown.
+    pub changed_unix_millis: u64,
+    pub(super) suspension: Option<Arc<Message>>,
+    pub(super) connection: ConnectionState,
+    /// Only the index sets them.
+    pub(super) fields: Option<Arc<Vec<LiveField>>>,
+}
+
+impl Deployment {
+    /// Without its hold, which depends on the rest.
+    pub(super) fn new(
+        fleet: &Fleet,
+        replica: &impl StatusSource,
+        target: &ClusterBundle<'_>,
+        is_up_to_date: bool,
+        report: Option<&Report>,
+        suspensions: &[SuspensionView],
+    ) -> Self {
+        let ClusterBundle { cluster, record, name, bundle, .. } = *target;
+        let status = bundle.observed_status(record.number);
+        let connection = ConnectionState::of(replica, cluster, record, target.connection);
+        let is_connected = connection == ConnectionState::Connected;
+        // A disconnected cluster's health has been Unknown since its last message.
+        let disconnected_at = target.connection.filter(|_| !is_connected).map_or(0, |last| last.seen_unix_millis);
+        let since = report.and_then(|_| replica.since_unix_millis(cluster, name));
+        let problem = report.and_then(|report| report.problems.first()).map(|first| Problem {
+            message: truncate(problem::with_object(first), limits::STATUS_TEXT_BYTES_MAX),
+            reason: first.reason,
+            fails_release: is_connected
+                && report.is_some_and(|report| report.release.verdict == Some(Verdict::Failing)),
+            folded: Arc::default(),
+        });
+        Self {
+            sync: if status.0 == Sync::Pending && bundle.removing.contains(record.number) {
+                Sync::Removing
+            } else {
+                status.0
+            },
+            health: if is_connected { status.1 } else { Health::Unknown },
+            commit: fleet.delivery().assigned_commit(bundle, record.number).map(Arc::from),
+            is_up_to_date,
+            drifted: status.2 & DRIFTED != 0,
+            suspended: status.2 & SUSPENDED != 0 || suspensions.iter().any(|view| view.at_hub && !view.is_ignored),
+            hold: None,
+            problem: problem.map(Arc::new),
+            objects: report.map_or(0, |report| u32::try_from(report.objects).unwrap_or(u32::MAX)),
+            changed_unix_millis: since.map_or(0, |at| at.max(disconnected_at)),
+            suspension: suspensions.first().map(|first| Arc::new(first.message.clone())),
+            connection,
+            fields: None,
+        }
+    }
+
+    #[must_use]
+    pub fn fields(&self) -> &[LiveField] {
+        self.fields.as_deref().map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Includes a suspension that an old spoke ignores, because the hub still holds back its updates.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspended || self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)
+    }
+
+    #[must_use]
+    pub fn is_unhealthy(&self) -> bool {
+        (self.sync, self.health) != (Sync::Applied, Health::Healthy)
+    }
+
+    #[must_use]
+    pub fn severity(&self) -> Severity {
+        match (self.sync, self.health) {
+            (Sync::Failed, _) | (_, Health::Degraded) => Severity::Degraded,
+            (_, Health::Unknown) => Severity::Unknown,
+            _ if self.is_unhealthy() => Severity::Progressing,
+            _ if !self.is_up_to_date || self.drifted || self.suspended || self.hold.is_some() => Severity::Behind,
+            _ => Severity::Settled,
+        }
+    }
+
+    /// Whether the content from Git is assigned, Applied and Healthy.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.is_up_to_date && !self.is_unhealthy()
+    }
+
+    /// The main reason why it needs attention. A failure comes before the hold, which often only delays its fix.
+    #[must_use]
+    pub fn headline(&self) -> Option<Cow<'_, Message>> {
+        let wait = self.hold.as_ref().map(|hold| &hold.message).or(self.suspension.as_deref());
+        let is_failure = |problem: &Problem| problem.fails_release || self.severity() == Severity::Degraded;
+        Some(Cow::Owned(match (&self.problem, wait) {
+            (Some(first), Some(wait)) if is_failure(first) => {
+                let failure = problem::cause_first(&first.message);
+                if wait.starts_with(failure.cause()) { wait.clone() } else { failure.and(wait) }
+            }
+            (_, Some(wait)) => return Some(Cow::Borrowed(wait)),
+            (Some(first), None) => problem::cause_first(&first.message),
+            (None, None) if self.connection == ConnectionState::Unknown => RECONNECTING.into(),
+            (None, None) if self.drifted => "drifted: an object was changed outside Drover".into(),
+            (None, None) => return None,
+        }))
+    }
+}

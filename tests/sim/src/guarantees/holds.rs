@@ -1,0 +1,80 @@
+//! Judges each kind of hold by what the team has done. A kind that no history can cause is always false.
+
+use super::command::Verb;
+use super::event::{DeploymentRow, Views};
+use super::git::{App, Env, Quality};
+use super::past::{Condition, Past};
+use super::setup::Bundle;
+
+pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &str) -> bool {
+    let bundle = Bundle::named(&row.bundle);
+    let cluster = row.cluster;
+    let setup = &past.setup;
+    let rollout = views.rollouts.iter().find(|rollout| rollout.bundle == row.bundle).cloned().unwrap_or_default();
+    let is_offline = past.is(Condition::Offline(cluster));
+    let ever = |condition| past.was(condition, 0);
+    let is_behind = !row.is_up_to_date || rollout.state != "done";
+    match kind {
+        "offline" | "suspended" | "frozen" => super::views::is_true(past, cluster, kind) == Some(true),
+        "pinned" => past.was_pinned(bundle, past.now),
+        "paused" => rollout.state == "paused" && past.was_ordered(bundle, 0, |verb| verb == Verb::Pause),
+        "skipped" => past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)),
+        "failed" => (rollout.state == "failed" || rollout.is_rollback) && may_have_stopped(past, bundle),
+        "aborted" => rollout.state == "aborted" && may_have_stopped(past, bundle),
+        "approval" => {
+            let has_gate = setup.approves_canary
+                || setup.approves_rest
+                || past.pushes.iter().any(|push| push.tree.has_added_approval);
+            // A change that the head has reverted needs one too.
+            is_behind && (has_gate || rollout.commit != Some(past.head.number))
+        }
+        "wave" | "slot" => is_behind && !rollout.state.is_empty(),
+        "window" => {
+            setup.has_windows && (past.labels(cluster).env == Env::Prod || ever(Condition::Relabelled(cluster)))
+        }
+        "promotion" => bundle.previous_stage().is_some() && !row.is_up_to_date,
+        "dependency" => setup.dependency.is_some() && (bundle.app == App::Web || rollout.is_rollback),
+        "neighbour" => setup.is_linked() || setup.watches_all,
+        "owner" | "guard" => {
+            has_moved_objects(past) || ever(Condition::Relabelled(cluster)) || !past.restores.is_empty()
+        }
+        "recovery" => !past.restores.is_empty(),
+        "duplicateIdentity" => !past.restores.is_empty() && ever(Condition::Joined(cluster)),
+        "declarationRemoved" => {
+            past.is(Condition::Undeclared(cluster)) || !past.restores.is_empty() && ever(Condition::Undeclared(cluster))
+        }
+        "observing" => past.is(Condition::Observing(cluster)) || is_offline && ever(Condition::Observing(cluster)),
+        "noEvidence" => {
+            let was_broken = ever(Condition::Crashed(cluster))
+                || past
+                    .runs
+                    .iter()
+                    .any(|run| run.cluster == cluster && (run.fails() || run.revision.has(Quality::BreaksWeb)));
+            was_broken || bundle.app == App::Web && ever(Condition::WorkloadPaused(cluster))
+        }
+        "clusterValue" => setup.has_store_ids,
+        "rendering" => setup.has_generated_values || setup.has_late_values,
+        "forbiddenPolicy" => ever(Condition::PoliciesForbidden),
+        "defect" => ever(Condition::PoliciesForbidden) || setup.has_generated_values || setup.has_late_values,
+        "impaired" => !past.restores.is_empty() || past.clusters.iter().any(|other| ever(Condition::Offline(other))),
+        _ => false,
+    }
+}
+
+/// Whether a release of the bundle, or of one that it follows, has failed or was taken back.
+fn may_have_stopped(past: &Past, bundle: Bundle) -> bool {
+    let has_order =
+        past.orders.iter().any(|order| matches!(order.verb, Verb::Abort | Verb::RollBack(_) | Verb::Supersede));
+    let has_force_push = past.pushes.iter().any(|push| !past.head.includes(push.number));
+    has_order
+        || has_force_push
+        || past.had_failure(bundle, 0)
+        || past.runs.iter().any(|run| past.had_own_failure(run.bundle, 0))
+}
+
+fn has_moved_objects(past: &Past) -> bool {
+    let owner = |app| past.head.tree.content(app).has_config_map;
+    past.pushes.iter().any(|push| {
+        push.tree.renames > 0 || push.tree.is_split || push.tree.content(App::Web).has_config_map != owner(App::Web)
+    })
+}

@@ -1,0 +1,81 @@
+//! Finds the notifications about the present moment, on a copy of the hub's state.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use hub_core::state::command::{Command, Entry};
+use hub_core::state::notifications::{Change, Notify, StatusState, Subject};
+use hub_desired::source::catalog::{API_VERSION, Cache, parse_within};
+use hub_desired::source::tree::{File, Mode, Snapshot};
+use hub_views::notifications::{Scan, Subscriptions, scan};
+use hub_views::status::HeadDefects;
+use proto_model::Digest;
+
+use super::views::{Replica, short_name};
+use crate::guarantees::event::Notification;
+use crate::guarantees::git::commit_id;
+use crate::world::World;
+
+static SUBSCRIPTIONS: LazyLock<Subscriptions> = LazyLock::new(|| {
+    let documents = [
+        ("Receiver", "chat", "{type: slack, credentials: c}"),
+        ("Receiver", "git", "{type: gitea, address: 'https://git.example', credentials: c, repository: o/r}"),
+        ("Notification", "chat", "{receiver: chat, events: [started, awaitingApproval, paused, succeeded, failed]}"),
+        ("Notification", "git", "{receiver: git}"),
+    ];
+    let text = documents
+        .map(|(kind, name, spec)| {
+            format!("apiVersion: {API_VERSION}\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {spec}\n---\n")
+        })
+        .concat();
+    let file = File { id: text.clone(), mode: Mode::Regular, bytes: Some(Arc::from(text.as_bytes())) };
+    let snapshot = Snapshot { files: [("drover.yaml".to_owned(), file)].into(), ..Snapshot::default() };
+    let parsed = parse_within(&snapshot, "main", None, None, &mut Cache::default());
+    Subscriptions::new("main", &(&parsed.catalog).into(), |_| None)
+});
+
+impl World {
+    /// The newest event of each bundle's current rollout, and whether the head's commit status is a success.
+    pub(super) fn due_notifications(&self) -> (Vec<Notification>, Option<bool>) {
+        let mut events = BTreeMap::new();
+        let mut is_green = None;
+        for change in self.unreported_changes().unwrap_or_default() {
+            let Change::Queue(message, _) = change else { continue };
+            match message.subject {
+                Subject::Rollout { event, bundle, number } => {
+                    let rollout = self.hub.committed.bundles().get(&bundle).and_then(|known| known.rollout.as_ref());
+                    if rollout.is_some_and(|current| current.number == number) {
+                        let sent = Notification {
+                            bundle: short_name(&bundle).into(),
+                            event: format!("{event:?}"),
+                            text: message.text,
+                        };
+                        events.insert(bundle, sent);
+                    }
+                }
+                Subject::Status { state, .. } if message.commit == commit_id(self.script.source.head.number) => {
+                    is_green = Some(state == StatusState::Success)
+                }
+                _ => {}
+            }
+        }
+        (events.into_values().collect(), is_green)
+    }
+
+    /// A first scan reports nothing from the past, so it only marks the source as known.
+    fn unreported_changes(&self) -> Option<Vec<Change>> {
+        let mut fleet = self.hub.committed.clone();
+        let now_unix_millis = fleet.at_unix_millis();
+        let read_defects =
+            &|_: &Digest| Some(HeadDefects { defects: self.script.source.defects.clone(), ..HeadDefects::default() });
+        let next = |fleet: &hub_core::state::Fleet| {
+            scan(&Scan { fleet, replica: &Replica(self), subscriptions: &SUBSCRIPTIONS, read_defects, now_unix_millis })
+        };
+        let Notify::Record { version, mut changes } = next(&fleet)? else { return None };
+        changes.retain(|change| matches!(change, Change::Source(..)));
+        let commands = vec![Command::Notify(Notify::Record { version, changes })];
+        fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis: now_unix_millis, commands }).ok()?;
+        let Notify::Record { changes, .. } = next(&fleet)? else { return None };
+        Some(changes)
+    }
+}
