@@ -169,7 +169,7 @@ impl<'a> RolloutHolds<'a> {
             ),
             Reason::Reverted => {
                 // A force-push may have dropped the commit from a stage's candidates.
-                let anyway = if bundle.promoted_from().is_none() || bundle.can_approve_by_commit(&rollout.commit) {
+                let anyway = if bundle.can_approve_by_commit(&rollout.commit) {
                     format!("to deploy it anyway, run `drover rollout approve {name} --commit {:.12}`", rollout.commit)
                 } else {
                     format!("see `drover rollout describe {name}`")
