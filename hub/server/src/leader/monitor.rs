@@ -57,6 +57,7 @@ pub(super) struct RolloutMonitor {
 struct Absence {
     number: u32,
     state: ConnectionState,
+    /// Set if its spoke is known to have left.
     connection: Option<Connection>,
 }
 
@@ -105,19 +106,18 @@ impl RolloutMonitor {
         let mut absences = Vec::new();
         self.absent.retain(|name, number| {
             let connection = status.connection(name);
+            let is_awaited = status.awaits_reconnect(name);
             let ago = |last: &Connection| unix_millis().saturating_sub(last.seen_unix_millis);
             let state = match &connection {
                 Some(last) if last.connected => return false,
-                Some(last) if status.remote().is_loss_of_replica(last.seen_unix_millis) => {
-                    ConnectionState::Disconnected(Some(ago(last)))
-                }
-                Some(last) => ConnectionState::Gone(ago(last)),
+                Some(last) if !is_awaited => ConnectionState::Gone(ago(last)),
+                Some(last) if status.remote().was_just_lost(name) => ConnectionState::Disconnected(Some(ago(last))),
                 None if self.seen.get(name).is_some_and(|known| known.last_seen.is_some()) => {
                     ConnectionState::Gone(u64::MAX)
                 }
-                None => ConnectionState::Gone(mono_millis - *self.unknown_since.entry(*number).or_insert(mono_millis)),
+                _ => ConnectionState::Gone(mono_millis - *self.unknown_since.entry(*number).or_insert(mono_millis)),
             };
-            absences.push(Absence { number: *number, state, connection });
+            absences.push(Absence { number: *number, state, connection: connection.filter(|_| !is_awaited) });
             true
         });
         let absent: RoaringBitmap = absences.iter().map(|absence| absence.number).collect();
@@ -136,13 +136,8 @@ impl RolloutMonitor {
         let suspected = std::mem::take(&mut self.departing);
         let mut departures = Vec::new();
         for Absence { number, state, connection } in self.absences(status, mono_millis) {
-            let is_due = match state {
-                ConnectionState::Gone(_) if connection.is_some() => true,
-                ConnectionState::Gone(ago) | ConnectionState::Disconnected(Some(ago)) => {
-                    ago >= limits::SILENCE_GRACE_SECS * 1_000
-                }
-                _ => false,
-            };
+            let is_due = connection.is_some()
+                || matches!(state, ConnectionState::Gone(ago) if ago >= limits::SILENCE_GRACE_SECS * 1_000);
             let known = fleet.by_number(number).map(|(_, known)| known);
             let Some(known) = known.filter(|known| is_due && known.last_seen.is_none()) else { continue };
             self.departing.insert(number, known.session);

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proto_model::{Digest, Report};
 use proto_wire::peer::Readiness;
 
-use super::{ChangeLog, SourceState};
+use super::{ChangeLog, RECONNECT_GRACE, SourceState};
 use crate::runtime::unix_millis;
 
 /// One replica's status for one cluster.
@@ -53,6 +53,8 @@ struct ReplicaStatus {
     clusters: HashMap<String, ClusterSnapshot>,
     /// How many of `clusters` are connected.
     streams: u64,
+    /// The clusters that were connected when the replica became unreachable, with that time.
+    lost: HashMap<String, Instant>,
     /// Set only for the leader.
     sources: Option<BTreeMap<String, SourceState>>,
     /// `None` while the replica is unreachable.
@@ -64,8 +66,6 @@ struct ReplicaStatus {
     /// Its clock in its last message, and when that arrived. A jump of this replica's clock thus shows at once.
     clock: Option<(u64, Instant)>,
     readiness: Option<Readiness>,
-    /// When it last became unreachable with connected spokes.
-    lost_unix_millis: u64,
 }
 
 fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
@@ -90,6 +90,7 @@ impl RemoteStatus {
         let status = all.entry(replica).or_default();
         let mut is_complete = true;
         for (name, update) in clusters {
+            status.lost.remove(&name);
             let mut old = status.clusters.remove(&name);
             status.streams -= stream_count(old.as_ref());
             let (mut new, mut reports) = match (update, &mut old) {
@@ -144,11 +145,6 @@ impl RemoteStatus {
         self.replicas.lock().get(&replica)?.readiness.clone()
     }
 
-    /// Whether a connection that was last seen at this time ended because its replica became unreachable.
-    pub(crate) fn is_loss_of_replica(&self, seen_unix_millis: u64) -> bool {
-        seen_unix_millis > 0 && self.replicas.lock().values().any(|status| status.lost_unix_millis == seen_unix_millis)
-    }
-
     /// The highest fleet level that a replica supports; `None` if it is unreachable.
     pub(crate) fn level(&self, replica: u64) -> Option<u32> {
         let all = self.replicas.lock();
@@ -178,13 +174,20 @@ impl RemoteStatus {
             if std::mem::take(&mut status.streams) == 0 {
                 return;
             }
-            status.lost_unix_millis = unix_millis();
             for (name, one) in status.clusters.iter_mut().filter(|(_, one)| one.connection.connected) {
                 self.change_log.cluster(name);
+                status.lost.insert(name.clone(), Instant::now());
                 one.connection.connected = false;
-                one.connection.seen_unix_millis = status.lost_unix_millis;
+                one.connection.seen_unix_millis = unix_millis();
             }
         }
+    }
+
+    /// Whether the cluster's latest session has just ended together with its replica.
+    pub(crate) fn was_just_lost(&self, cluster: &str) -> bool {
+        let Some(replica) = self.with_cluster(cluster, |replica, _| replica) else { return false };
+        let all = self.replicas.lock();
+        all.get(&replica).and_then(|status| status.lost.get(cluster)).is_some_and(|at| at.elapsed() < RECONNECT_GRACE)
     }
 
     /// Drops a replica that was removed from the hub.
@@ -196,6 +199,7 @@ impl RemoteStatus {
 
     pub(crate) fn forget_cluster(&self, cluster: &str) {
         for status in self.replicas.lock().values_mut() {
+            status.lost.remove(cluster);
             status.streams -= stream_count(status.clusters.remove(cluster).as_ref());
         }
     }

@@ -24,6 +24,7 @@ pub(super) fn deployments(status: &Json) -> Vec<DeploymentRow> {
         is_up_to_date: bundle["up_to_date"] == true,
         hold: bundle["hold"]["kind"].as_str().map(|kind| &*kind.to_owned().leak()),
         message: text(&bundle["hold"]["message"]),
+        ..DeploymentRow::default()
     };
     items(&status["clusters"])
         .flat_map(|cluster| items(&cluster["bundles"]).map(move |bundle| row(cluster, bundle)))
@@ -43,6 +44,7 @@ pub(super) fn rollouts(list: &Json) -> Vec<RolloutRow> {
             is_rollback: rollout["is_rollback"] == true,
             not_rolled_back: items(&rollout["not_rolled_back"]).map(|left| text(&left["cluster"])).collect(),
             problems: issues.map(|issue| text(&issue["message"])).collect(),
+            ..RolloutRow::default()
         }
     };
     items(&list["rollouts"]).map(row).collect()
