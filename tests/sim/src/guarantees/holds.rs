@@ -56,7 +56,11 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         "rendering" => setup.has_generated_values || setup.has_late_values,
         "forbiddenPolicy" => ever(Condition::PoliciesForbidden),
         "defect" => ever(Condition::PoliciesForbidden) || setup.has_generated_values || setup.has_late_values,
-        "impaired" => !past.restores.is_empty() || past.clusters.iter().any(|other| ever(Condition::Offline(other))),
+        "impaired" => {
+            setup.runs_in_real_time
+                || !past.restores.is_empty()
+                || past.clusters.iter().any(|other| ever(Condition::Offline(other)))
+        }
         _ => false,
     }
 }
