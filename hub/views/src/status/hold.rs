@@ -409,7 +409,17 @@ fn at_goal(
     }
     of_freeze(fleet, target, view)
         .or_else(|| of_state(target, view))
+        .or_else(|| left_out_of_pin(target))
         .or_else(|| (!view.is_up_to_date).then(|| holds.queued_goal_hold(target)).flatten())
+}
+
+/// The cluster still runs what an operator has rolled back elsewhere.
+fn left_out_of_pin(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (_, attribution) =
+        target.bundle.pinned.as_ref().filter(|_| target.bundle.awaits_restore(target.record.number))?;
+    let message = Message::new("not rolled back, because the pinned release has nothing for this cluster")
+        .advise(&format!("push a fix, and run `drover rollback {} --unpin`", target.name));
+    Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
 }
 
 fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {

@@ -54,3 +54,28 @@ fn first_values_add_no_revision_and_a_rollback_lends_none() {
     roll_back(&mut hub);
     assert_eq!(runs(&hub), each(["one/a", "one/b", ""]));
 }
+
+#[test]
+fn rollback_restores_what_a_cluster_kept_while_it_lacked_a_value() {
+    let mut hub = Hub::new();
+    hub.overrides.insert("c", "withheld");
+    hub.on_failure("pause").commit(2, "two").settle();
+    hub.overrides.insert("c", "own");
+    hub.commit(3, "three").settle();
+    assert_eq!(runs(&hub), each(["three", "three", "own"]));
+    roll_back(&mut hub);
+    assert_eq!(runs(&hub), each(["two", "two", "one"]));
+}
+
+#[test]
+fn cluster_that_a_rollback_left_out_says_so() {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "withheld");
+    hub.on_failure("pause").commit(1, "one").settle();
+    hub.overrides.insert("c", "own");
+    hub.commit(2, "two").settle();
+    roll_back(&mut hub);
+    assert_eq!(runs(&hub), each(["one", "one", "own"]));
+    let hold = clusters(&hub.fleet, &hub.replica, &[], &[])[2].bundles[0].hold.clone().unwrap();
+    assert!(hold.message.to_string().starts_with("not rolled back"), "{hold:?}");
+}

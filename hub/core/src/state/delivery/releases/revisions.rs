@@ -198,6 +198,21 @@ impl Delivery {
         Some(goal)
     }
 
+    /// The pair that a cluster kept while revision `id` was withheld from it, if that came from a completed revision.
+    pub(in crate::state::delivery) fn kept_during(&self, bundle: &Bundle, id: &Digest, cluster: u32) -> Option<Pair> {
+        let mut content = self.newest_content(bundle, cluster);
+        let mut has_reached = false;
+        for revision in bundle.revisions.iter().rev() {
+            has_reached |= revision.id == *id;
+            if has_reached && !content?.0.is_withheld() {
+                let has_completed = bundle.revisions.completed().any(|completed| completed.id == revision.id);
+                return has_completed.then_some(content?.0);
+            }
+            content = revision.undo.apply_to(cluster, content);
+        }
+        None
+    }
+
     /// A cluster's variant in the last revision that completed.
     pub(super) fn completed_variant(&self, bundle: &Bundle, cluster: u32) -> Option<Digest> {
         let completed = bundle.revisions.completed().next()?;

@@ -235,7 +235,9 @@ impl DeliveryView<'_> {
             let wanted = self.delivery.pair_of(bundle.wanted().0.get(&cluster).copied());
             let assigned = self.delivery.assigned(bundle, cluster);
             let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| peers.earlier_pair(wanted?));
-            let restored = restored.filter(|_| !known.is_undeclared());
+            let has_record = assigned.is_some() && bundle.keeps_track_record();
+            let kept = || self.delivery.kept_during(bundle, to, cluster).filter(|_| has_record);
+            let restored = restored.or_else(kept).filter(|_| !known.is_undeclared());
             // Its objects return to the bundle that had them then.
             if restored.is_none() && bundle.is_origin(to) && bundle.was_installed_by_transfer(cluster) {
                 continue;
