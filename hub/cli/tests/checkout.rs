@@ -80,6 +80,16 @@ fn plan_compares_with_the_upstream_branch() {
 }
 
 #[test]
+fn plan_of_a_subdirectory_warns() {
+    let repo = Repo::new(1, &[config_map("settings", json!({}))]);
+    let warns = |source: &str| {
+        let output = repo.output(env!("CARGO_BIN_EXE_drover"), &format!("plan --against main --source {source}"));
+        String::from_utf8_lossy(&output.stderr).contains("lacks bundles or clusters")
+    };
+    assert_eq!([warns("."), warns("app")], [false, true]);
+}
+
+#[test]
 fn lint_points_at_misspelt_variables_but_not_at_those_of_scripts() {
     let data = json!({"typo": "${levle|int} ${clustr.name}", "script": "${LEVEL} ${label} $${levl} ${level} ${levl"});
     let notes = Repo::new(1, &[config_map("settings", data)]).run(env!("CARGO_BIN_EXE_drover"), "lint .");

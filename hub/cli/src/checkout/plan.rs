@@ -83,6 +83,13 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
         }
         None => (None, Worktree::load_after(&arguments.source, &as_on_hub, &before, &renderer)?),
     };
+    if !repo.path.is_empty() && [&before, &after].iter().all(|tree| declares_no_fleet(tree)) {
+        output::write_stderr(&format!(
+            "warning: {} lacks bundles or clusters, so this plan cannot show what the hub will deploy; run it in the \
+             directory that the hub reads, or pass that with --source",
+            repo.path
+        ));
+    }
     let plan = plan::plan(&before, &after);
     let live = match checker {
         Some(checker) => Some(Box::pin(checker.run(&before, &after, &plan)).await?),
@@ -112,6 +119,10 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
     }
     describe_role(&role, &after);
     Ok(exit_code(&plan, arguments.exit_code))
+}
+
+fn declares_no_fleet(tree: &Worktree) -> bool {
+    tree.clusters().is_empty() || tree.catalog().bundles.is_empty()
 }
 
 fn changed_freezes(before: &Worktree, after: &Worktree) -> Vec<String> {
