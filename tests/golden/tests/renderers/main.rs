@@ -67,6 +67,7 @@ fn main() -> ExitCode {
             bad_value_of_a_provider_holds_no_other_cluster;
         values:
             binds_every_document, false_is_false, finds_types_in_schemas_and_subcharts,
+            switches_a_dependency_without_a_default,
             values_only_leaves_scripts_alone;
         paths:
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,

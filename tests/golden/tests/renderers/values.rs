@@ -51,6 +51,20 @@ pub(crate) fn finds_types_in_schemas_and_subcharts() -> Result<()> {
     ])
 }
 
+pub(crate) fn switches_a_dependency_without_a_default() -> Result<()> {
+    for (switch, values) in
+        [("condition: 'a.b,cache'", "cache: ${debug}"), ("tags: [extra]", "tags: {extra: '${debug}'}")]
+    {
+        let sample = Sample::new(&spec("debug: false"))?;
+        let dependency = format!("{{name: inner, version: 1.0.0, {switch}}}");
+        sample.chart("app", "1.0.0", &dependency, "{{ len .Subcharts }} subcharts")?;
+        sample.chart("app/charts/inner", "1.0.0", "", "inner")?;
+        sample.write("app/own.yaml", values)?;
+        sample.check(&[&has("app", "0 subcharts")])?;
+    }
+    Ok(())
+}
+
 pub(crate) fn values_only_leaves_scripts_alone() -> Result<()> {
     let own = spec("NAMESPACE: {default: shop, valuesOnly: true}");
     let sample = Sample::new(&own)?;

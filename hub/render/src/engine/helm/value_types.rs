@@ -34,6 +34,9 @@ impl<'a> ValueTypes<'a> {
     /// `path` has the keys and list indexes of a value of the top-level chart.
     pub(super) fn at(&mut self, path: &[String]) -> Option<ValueType> {
         let readers = self.readers("", path);
+        if readers.iter().any(|(folder, path)| self.switches_dependency(folder, path)) {
+            return Some(ValueType::Boolean);
+        }
         let in_schemas = readers
             .iter()
             .find_map(|(folder, path)| in_schema(self.documents(folder, "values.schema.json").first()?, path));
@@ -42,6 +45,21 @@ impl<'a> ValueTypes<'a> {
                 self.documents(folder, "values.yaml").iter().rev().find_map(|document| in_defaults(document, path))
             };
             readers.iter().find_map(&mut defaults)
+        })
+    }
+
+    /// Whether a value is a `condition` or a tag of a chart's dependency. Helm ignores text there.
+    fn switches_dependency(&mut self, folder: &str, path: &[String]) -> bool {
+        let condition = path.join(".");
+        let is_switched = |dependency: &Json| {
+            let mut conditions = dependency["condition"].as_str().unwrap_or_default().split(',');
+            let has_tag = |tag: &String| dependency["tags"].as_array().into_iter().flatten().any(|one| one == tag);
+            !condition.is_empty() && conditions.any(|one| one.trim() == condition)
+                || matches!(path, [key, tag] if key == "tags" && has_tag(tag))
+        };
+        ["Chart.yaml", "requirements.yaml"].iter().any(|name| {
+            let lists = self.documents(folder, name).iter().filter_map(|document| document["dependencies"].as_array());
+            lists.flatten().any(is_switched)
         })
     }
 
