@@ -11,7 +11,8 @@ use super::rollout_progress::{
     Availability, Progress, compare, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
 };
 use super::rollout_stop::{
-    active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content, with_more,
+    active_rollout, deciding_record, describe_failure, recorded_stop, records, stop_with_clusters,
+    wants_rejected_content, with_more,
 };
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
@@ -91,7 +92,16 @@ impl Position<'_> {
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
             assigned |= compare(bundle, bundle.goal.iter()).1;
         }
-        let last_done = records(fleet, bundle).into_iter().rfind(|record| record.state == State::Done);
+        let records = records(fleet, bundle);
+        // A revert has no rollout if a rollback has already restored its content.
+        if records.iter().all(|record| record.commit != self.head())
+            && let Some(own) = bundle.revisions.iter().rfind(|revision| revision.commit == self.head())
+        {
+            let pairs = fleet.delivery().retained_pairs(bundle, GoalId::Revision(own.id));
+            let has_pair = |(cluster, pair): &(u32, _)| fleet.assigned(bundle, *cluster) == Some(*pair);
+            assigned.extend(pairs.into_iter().filter(has_pair).map(|(cluster, _)| cluster));
+        }
+        let last_done = records.into_iter().rfind(|record| record.state == State::Done);
         if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
             let proven = compare(bundle, bundle.proven.iter()).1;
             // A rollback leaves the clusters alone that its target had not reached.
@@ -252,9 +262,11 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             .find(|record| position.is_included_in(&record.commit))
             .filter(|first| position.is_before(&first.commit))?;
         self.fleet.delivery().earlier_stages(bundle).find_map(|name| {
-            let records = records(self.fleet, self.fleet.bundles().get(name)?);
+            let stage = self.fleet.bundles().get(name)?;
+            let records = records(self.fleet, stage);
             let is_attempt = |record: &RolloutRecord| !record.is_rollback && !record.state.is_refused();
             let at = records.iter().rposition(|record| is_attempt(record) && record.commit == position.head())?;
+            let at = deciding_record(stage, &records, at);
             let stop = recorded_stop(self.fleet, name, &records, at).filter(|stop| stop.rollback_cause.is_some())?;
             Some(
                 stop.message
@@ -320,7 +332,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         if !position.is_included_in(&last.commit) && (!is_shared || is_left_out) {
             return None;
         }
-        if let Some(stop) = recorded_stop(self.fleet, name, &records, at) {
+        if let Some(stop) = recorded_stop(self.fleet, name, &records, deciding_record(bundle, &records, at)) {
             return Some(stop.message);
         }
         // A cluster that joins starts another rollout of the same content, which must not hide tolerated failures.

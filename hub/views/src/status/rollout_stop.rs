@@ -201,6 +201,26 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
     }
 }
 
+/// The rollout whose outcome `records[at]` shares. That is a later one if its rollback went back beyond both, as it does
+/// after a cluster has joined, and nobody has deployed either again.
+pub(super) fn deciding_record(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> usize {
+    let age = |record: &RolloutRecord| bundle.revisions.iter().position(|one| Some(one.id) == record.revision);
+    let Some(own) = records.get(at).filter(|record| record.state == State::Done).and_then(age) else { return at };
+    let (mut last_attempt, mut undone) = (at, None::<usize>);
+    for (index, record) in records.iter().enumerate().skip(at + 1).filter(|(_, record)| !record.state.is_refused()) {
+        let newest_undone = undone.and_then(|undone| age(records.get(undone)?));
+        match age(record) {
+            Some(target) if record.is_rollback && target < own => undone = undone.or(Some(last_attempt)),
+            Some(again) if Some(again) <= newest_undone => undone = None,
+            _ => {}
+        }
+        if !record.is_rollback {
+            last_attempt = index;
+        }
+    }
+    undone.unwrap_or(at)
+}
+
 /// The operator who started the rollback `records[at]`. `None` if it was automatic, or if the audit log no longer
 /// reaches back that far.
 #[must_use]

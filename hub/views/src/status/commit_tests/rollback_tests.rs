@@ -272,3 +272,30 @@ fn summary_names_the_hold_of_a_healthy_cluster_that_is_behind() {
     let mut hub = Hub::with_tag();
     hub.suspend("a").commit(2, "one/1.1").settle().assert_state(RolloutState::Incomplete, "suspended");
 }
+
+#[test]
+fn commit_stays_rolled_back_if_a_cluster_joined_before_the_rollback() {
+    let rolled_back = || {
+        let mut hub = Hub::empty(LEVEL);
+        hub.overrides.insert("c", "");
+        hub.on_failure("pause").commit(1, "one").settle().commit(2, "two").settle();
+        hub.overrides.clear();
+        hub.publish(3).settle().roll_back().settle().assert_runs(["one"; 3]);
+        hub
+    };
+    let status = rolled_back().commit(4, "fix").act(RolloutAction::Unpin).settle().status(2);
+    assert!(status.state == Failed && status.message.contains("rolled back by ann"), "{status:?}");
+    let mut hub = rolled_back();
+    let to = hub.target(&id(3)).unwrap();
+    hub.act(RolloutAction::RollBack { to }).settle().assert_runs(["two"; 3]);
+    assert_eq!(hub.commit(4, "three").act(RolloutAction::Unpin).settle().status(2).state, Succeeded);
+}
+
+#[test]
+fn revert_after_a_rollback_stays_succeeded_while_the_next_commit_waits() {
+    let mut hub = Hub::new();
+    hub.on_failure("pause").commit(2, "two").settle().roll_back().settle();
+    assert_eq!(hub.commit(3, "one").act(RolloutAction::Unpin).settle().status(3).state, Succeeded);
+    hub.waves("", APPROVAL, "").commit(4, "three").settle().assert_runs(["three", "one", "one"]);
+    assert_eq!(hub.status(3).state, Succeeded, "{:?}", hub.status(3));
+}
