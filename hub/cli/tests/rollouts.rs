@@ -242,7 +242,7 @@ fn no_state_or_command_is_cut_at_100_columns() {
         rollout::Rollout { status: Some("awaiting_approval".into()), message, waves, ..running_rollout() };
     assess(&mut rollout, 0);
     let list = rollouts::list_table(&[rollout.clone(), rollout.clone()]).text(display);
-    for (text, command) in [(list, command), (rollouts::text(&rollout, display), "`drover rollout approve`")] {
+    for text in [list, rollouts::text(&rollout, display)] {
         assert!(text.matches("awaiting approval").count() == 2 && text.matches(command).count() == 1, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
     }

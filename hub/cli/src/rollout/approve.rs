@@ -75,7 +75,7 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         |commit: &str| [deployed, rollout.shown_commit().unwrap_or_default()].iter().any(|id| id.starts_with(commit));
     if let Some(commit) = commit.filter(|commit| commit.is_empty() || !is_deployed(commit)) {
         let message = format!(
-            "the rollout of {} is deploying commit {}, not {commit}; review it with `drover rollout diff`",
+            "the rollout of {0} is deploying commit {1}, not {commit}; review it with `drover rollout diff {0}`",
             rollout.bundle,
             short(deployed)
         );

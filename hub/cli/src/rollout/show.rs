@@ -153,7 +153,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     }
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "UPDATED", "UPDATING", "FAILED", "OFFLINE", ""]);
-    rollout.waves.iter().for_each(|wave| table.push(row(wave, display)));
+    rollout.waves.iter().for_each(|wave| table.push(row(&rollout.bundle, wave, display)));
     text.push_str(&table.text(display));
     let issues = issues_table(rollout);
     if rollout.waves.iter().any(|wave| !wave.issues.is_empty()) {
@@ -338,7 +338,7 @@ fn bar(wave: &Wave, display: DisplayOptions) -> String {
     repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", width - healthy - busy)
 }
 
-fn row(wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
+fn row(bundle: &str, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let approvals = || format!("approved {}", wave.approvers.iter().map(attribution).collect::<Vec<_>>().join(" and "));
     let note = match &*wave.status {
@@ -346,9 +346,11 @@ fn row(wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
         "soaking" if wave.metric_gate.is_some() => "waiting for metrics".into(),
         "soaking" => format!("{} left", format_duration(wave.soak_remaining_secs)),
         "awaiting_approval" => match wave.approvals_required {
-            Some(required) if wave.approvers.is_empty() => format!("0 of {required}; run `drover rollout approve`"),
+            Some(required) if wave.approvers.is_empty() => {
+                format!("0 of {required}; run `drover rollout approve {bundle}`")
+            }
             Some(required) => format!("{} of {required}: {}", wave.approvers.len(), approvals()),
-            None => "run `drover rollout approve`".into(),
+            None => format!("run `drover rollout approve {bundle}`"),
         },
         "running" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),
         "running" if wave.awaiting_window > 0 => format!("{} waiting for a maintenance window", wave.awaiting_window),
@@ -365,6 +367,6 @@ fn row(wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
         number(wave.updating, Tone::Busy),
         number(wave.failed, Tone::Bad),
         number(wave.offline, Tone::Faint),
-        Cell::from(note),
+        Cell::message(note, Tone::Plain),
     ]
 }
