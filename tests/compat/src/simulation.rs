@@ -251,7 +251,7 @@ fn ca_rotation(cluster: &str, session: SessionId, operator: impl Fn(OperatorActi
     ]
 }
 
-fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
+fn unsimulated_commands(fleet: Fleet) -> Result<Log> {
     let name = fleet.sources().keys().next().context("no source")?.clone();
     let cluster = fleet.clusters().keys().next().context("no cluster")?.clone();
     let operator = |deed: OperatorAction| {
@@ -315,8 +315,13 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         source("other"),
         Command::Forget { source: "other".into() },
     ];
+    log_of(fleet, rotation.into_iter().chain(commands))
+}
+
+/// Applies each command in an entry of its own.
+fn log_of(mut fleet: Fleet, commands: impl Iterator<Item = Command>) -> Result<Log> {
     let mut log = Log::new(&fleet);
-    for command in rotation.into_iter().chain(commands) {
+    for command in commands {
         let entry = Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
