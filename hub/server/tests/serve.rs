@@ -439,7 +439,9 @@ async fn stale_data_directory_stops_planning() {
     // date.
     let mut stream = spoke.connect(&world).await.unwrap();
     assert_eq!(stream.refusal().await, Refusal::ForeignFence);
-    assert!(world.status().await.clusters[0].hold.contains("not connected"), "not quarantined");
+    // Just after a restart, an absent spoke does not count as offline yet.
+    let hold = world.status().await.clusters[0].hold.clone();
+    assert!(["", "the spoke is not connected"].contains(&&*hold), "quarantined: {hold}");
     let next = world.commit(&[("web/web.yaml", &config_map("web", "three"))]);
     world.status_until(|status| status.sources[0].commit == next).await;
     assert_eq!(world.running().metrics().planning_stopped.get(), 1);

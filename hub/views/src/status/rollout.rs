@@ -266,7 +266,8 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             return "it has left the wave".into();
         }
         if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
-            return "the spoke is not connected".into();
+            let is_unknown = self.memory.awaits_reconnect(name);
+            return if is_unknown { super::cluster::RECONNECTING } else { "the spoke is not connected" }.into();
         }
         if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
             return "the spoke was offline when its wave started".into();

@@ -189,11 +189,11 @@ impl<'a> RolloutHolds<'a> {
             }
             Reason::Impaired => {
                 let cause =
-                    "the rollout is on hold because clusters disconnected together and the hub may be the cause";
+                    "the rollout waits for clusters that disconnected together, as they do when the hub restarts";
                 hold(
                     HoldKind::Impaired,
                     None,
-                    format!("{cause}; if the hub is healthy, run `drover rollout resume {name}`"),
+                    format!("{cause}; if that lasts and the hub is healthy, run `drover rollout resume {name}`"),
                 )
             }
             Reason::Offline => {
