@@ -35,7 +35,9 @@ pub(crate) enum CommandError {
     #[error("the hub is stopping; try again")]
     Stopped,
     /// The command may or may not have been applied.
-    #[error("the hub has no leader: it has no quorum, or an election is in progress; see `drover hub status`")]
+    #[error(
+        "the hub has no leader: it has no quorum, or an election is in progress; try again, or see `drover hub status`"
+    )]
     NoLeader,
     /// Fleet rejected the command; the message is for operators.
     #[error("{0}")]

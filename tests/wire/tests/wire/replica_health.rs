@@ -115,7 +115,9 @@ fn freezes_windows_and_history_return_after_a_wrong_year() -> Result<()> {
     }
     await_both(&hub)?;
     await_output(&hub, "get audit", 0, "set the log's time back from")?;
-    hub.fleet.drover(&["unfreeze", "--all", "--reason", "resolved"])?;
+    let freezes = hub.fleet.drover(&["get", "freezes"])?;
+    let name = freezes.lines().find(|line| line.contains("incident")).and_then(|line| line.split(' ').next());
+    hub.fleet.drover(&["unfreeze", name.unwrap_or_default(), "--reason", "resolved"])?;
     hub.fleet.repo.git(&["rm", "-q", "freeze.drover.yaml"])?;
     deploy(&hub, "release-2", &["a", "b"])?;
     await_output(&hub, "events -o json", 0, "resolved")
