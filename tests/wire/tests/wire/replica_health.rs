@@ -49,6 +49,12 @@ fn set_clock(hub: &Replicas, replica: usize, clock_millis: i64) -> Result<()> {
     hub.fault_injector()?.set(replica, FaultConfig { clock_millis, ..FaultConfig::default() })
 }
 
+fn end_manual_freeze(hub: &Replicas) -> Result<()> {
+    let freezes = hub.fleet.drover(&["get", "freezes"])?;
+    let name = freezes.split_whitespace().find(|word| word.starts_with("manual-")).unwrap_or_default();
+    hub.fleet.drover(&["unfreeze", name, "--reason", "resolved"]).map(drop)
+}
+
 /// Scrapes the first replica. promtool tests the rules' delays, which are left out here.
 fn prometheus(hub: &Replicas) -> Result<Prometheus> {
     let rules = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/monitoring/alerts.yaml"))?;
@@ -66,7 +72,9 @@ fn a_hung_disk_a_wrong_clock_and_a_missing_backup_are_reported_and_strand_no_clu
     await_output(&hub, "hub status", 0, "Last backup: none recorded")?;
     hub.fleet.drover(&["hub", "backup", &hub.fleet.dir().join("backup").to_string_lossy()])?;
     await_output(&hub, "hub status", 0, "Last backup: 2")?;
-    wait_for("no alerts", || Ok(prometheus.query("ALERTS")?.is_empty()))?;
+    // The replicas that are not scraped count as down.
+    let alerts = "ALERTS{alertname=~'DroverHub(BackupOld|ClockSkew|ReplicaStalled)'}";
+    wait_for("no alerts", || Ok(prometheus.query(alerts)?.is_empty()))?;
 
     hub.fleet.drover(&["freeze", "--all", "--for", "3h", "--reason", "sale"])?;
     deploy(&hub, "release-2", &[])?;
@@ -77,7 +85,7 @@ fn a_hung_disk_a_wrong_clock_and_a_missing_backup_are_reported_and_strand_no_clu
     set_clock(&hub, 1, 0)?;
     await_output(&hub, "explain a", 0, "sale")?;
     ensure!(!holds(&hub, "a", "release-2")?, "the freeze has ended");
-    hub.fleet.drover(&["unfreeze", "--all"])?;
+    end_manual_freeze(&hub)?;
 
     hub.fault_injector()?.set(1, FaultConfig { sync_millis: i64::MAX, ..FaultConfig::default() })?;
     deploy(&hub, "release-3", &["a", "b"])?;
@@ -115,9 +123,7 @@ fn freezes_windows_and_history_return_after_a_wrong_year() -> Result<()> {
     }
     await_both(&hub)?;
     await_output(&hub, "get audit", 0, "set the log's time back from")?;
-    let freezes = hub.fleet.drover(&["get", "freezes"])?;
-    let name = freezes.lines().find(|line| line.contains("incident")).and_then(|line| line.split(' ').next());
-    hub.fleet.drover(&["unfreeze", name.unwrap_or_default(), "--reason", "resolved"])?;
+    end_manual_freeze(&hub)?;
     hub.fleet.repo.git(&["rm", "-q", "freeze.drover.yaml"])?;
     deploy(&hub, "release-2", &["a", "b"])?;
     await_output(&hub, "events -o json", 0, "resolved")
