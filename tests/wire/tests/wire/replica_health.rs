@@ -126,7 +126,7 @@ fn freezes_windows_and_history_return_after_a_wrong_year() -> Result<()> {
     end_manual_freeze(&hub)?;
     hub.fleet.repo.git(&["rm", "-q", "freeze.drover.yaml"])?;
     deploy(&hub, "release-2", &["a", "b"])?;
-    await_output(&hub, "events -o json", 0, "resolved")
+    await_output(&hub, "get events -o json", 0, "resolved")
 }
 
 #[test]
