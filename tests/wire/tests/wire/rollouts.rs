@@ -108,12 +108,19 @@ fn start_soaking() -> Result<Replicas> {
     Ok(hub)
 }
 
-/// A cluster that disconnects when a replica is lost may have been connected to that replica.
+/// A cluster that disconnects with its replica may still be running.
 #[test]
 fn disconnect_during_replica_loss_holds_rollouts_until_reconnect() -> Result<()> {
     let mut hub = start_soaking()?;
     let is_impaired = |hub: &Replicas| describe(hub).and_then(|rollout| rollout["impaired"].as_bool());
-    hub.kill(hub.leader()? % 3 + 1);
+    let last_session = |number: &usize| {
+        hub.log(*number).lines().filter(|line| line.contains(r#"spoke connected cluster="a""#)).max().map(String::from)
+    };
+    let serving = (1..=3).max_by_key(last_session).context("no replica")?;
+    hub.wait_on_each("a is connected", |status| status["clusters"][0]["connected"] == true)?;
+    // Otherwise the spoke could move to another replica first.
+    tests_tools::sys::send_signal(hub.fleet.spoke_pid("a").context("no spoke")?, libc::SIGSTOP)?;
+    hub.kill(serving);
     hub.fleet.kill_spoke("a");
     wait_for("the hub to report itself impaired", || Ok(is_impaired(&hub) == Some(true)))?;
     hub.fleet.start_spoke("a")?;
