@@ -169,7 +169,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// Whether a build replaces an archive. Helm packs the top-level chart's local dependencies anew every time.
+    /// Whether a build replaces an archive. Helm repackages the top-level chart's local dependencies every time.
     fn is_outdated(&self, parent: &Parent<'_>, archive: &ChartMetadata) -> bool {
         let named = || parent.metadata.dependencies.iter().filter(|entry| entry.name == archive.name);
         let is_local = |entry| self.local_folder(parent, entry).is_some();
@@ -280,7 +280,7 @@ impl Assembly<'_> {
     }
 }
 
-/// `helm package` writes each Chart.yaml anew, without an empty list. Helm treats the subcharts of such a chart differently.
+/// `helm package` rewrites each Chart.yaml, without an empty list. Helm treats the subcharts of such a chart differently.
 fn drop_empty_dependencies(chart_file: &mut Arc<[u8]>) {
     let mut metadata = read_chart_file(chart_file).map(|root| root.to_json()).unwrap_or_default();
     if metadata["dependencies"].as_array().is_some_and(Vec::is_empty) {
