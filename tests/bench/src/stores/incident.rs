@@ -25,6 +25,7 @@ const BACKUPS: usize = 3;
 const BUNDLE: &str = "main/pos-dev";
 /// Fewer than the rollouts in a history.
 const ROLLBACKS_MAX: usize = 16;
+const WORST_OF: usize = 50;
 
 /// Rolls the first stage back and forth between two commits.
 struct Operator<'a> {
@@ -69,14 +70,21 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
         others.wait_until("have reconnected", TIMEOUT, |all| Ok(all.counts()?.sessions >= sessions))
     };
     compare("while the fleet reconnects", operator.during(PAUSE * 4, reconnect)?);
-    subject.wait_quiet()?;
-    let large_commit = || {
-        let commit = repository::commit(&fleet.repo, &repository::every_bundle("second"))?;
-        retry(PAUSE, || check_published(&subject.hub.context, subject.hub.address()?, &commit))
-    };
-    compare("while a commit to 27 bundles loads", operator.during(PAUSE, large_commit)?);
-    let rolling_out = || others.wait_holding("app-21-0", "second", TIMEOUT);
-    compare("while that commit rolls out", operator.during(PAUSE * 4, rolling_out)?);
+    let (mut measured, mut worst) = (0, 0.0_f64);
+    while measured < WORST_OF {
+        let version = format!("after-{measured}");
+        subject.wait_quiet()?;
+        let large_commit = || {
+            let commit = repository::commit(&fleet.repo, &repository::every_bundle(&version))?;
+            retry(PAUSE, || check_published(&subject.hub.context, subject.hub.address()?, &commit))
+        };
+        compare("while a commit to 27 bundles loads", operator.during(PAUSE, large_commit)?);
+        let times = operator.during(PAUSE * 2, || others.wait_holding("app-21-0", &version, TIMEOUT))?;
+        measured += times.count();
+        worst = worst.max(times.percentile(100));
+        compare("while that commit rolls out", times);
+    }
+    show(&[(&format!("    the worst of {measured}"), format!("{:.1}; the target is 20", worst / idle.median()))]);
     Ok(())
 }
 
