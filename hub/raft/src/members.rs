@@ -88,10 +88,14 @@ impl<M: Machine> Raft<M> {
         self.change(ChangeMembers::AddVoterIds([id].into())).await
     }
 
-    /// Removes a replica permanently. The last voter cannot be removed.
+    /// Removes a replica permanently. The last voter cannot be removed. A repeated call succeeds.
     pub async fn remove(&self, id: u64) -> Result<(), ChangeError> {
         let members = self.members();
-        let member = members.iter().find(|member| member.id == id).ok_or(ChangeError::Unknown(id))?;
+        let Some(member) = members.iter().find(|member| member.id == id) else {
+            // A replica leaves the list before its removal is applied. An empty change waits for that.
+            self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await?;
+            return if self.was_removed(id) { Ok(()) } else { Err(ChangeError::Unknown(id)) };
+        };
         let ids = BTreeSet::from([id]);
         if !member.votes {
             return self.change(ChangeMembers::RemoveNodes(ids)).await;

@@ -72,16 +72,14 @@ async fn a_removed_replica_stops() {
     hub.propose(1).await;
     let leads = hub.leader().await.id();
     let removed = *hub.dirs.keys().find(|id| **id != leads).unwrap();
-    hub.change(async |leader| match leader.remove(removed).await {
-        Err(ChangeError::Unknown(_)) => Ok(()),
-        other => other,
-    })
-    .await;
+    for _ in 0..2 {
+        hub.change(async |leader| leader.remove(removed).await).await;
+    }
     let mut stopped = hub.replica(removed).stopped();
     let reason = timeout(TIMEOUT, stopped.wait_for(Option::is_some)).await.expect("it ends").unwrap().clone();
     assert!(reason.unwrap().contains("removed from the hub"));
     let leader = hub.leader().await;
-    assert_eq!((leader.members().len(), leader.remove(removed).await), (2, Err(ChangeError::Unknown(removed))));
+    assert_eq!((leader.members().len(), leader.remove(u64::MAX).await), (2, Err(ChangeError::Unknown(u64::MAX))));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
