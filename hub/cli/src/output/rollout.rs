@@ -191,6 +191,9 @@ pub struct ClusterIssue {
     /// Present and true if the cluster is pulling the release's images, or cannot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pulling: bool,
+    /// Present and true if the cluster's wave has come but cannot update it now, as when it is suspended or offline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
     /// Present and true if the cluster reports a failure, and still has time to recover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failing: bool,
@@ -409,6 +412,7 @@ impl From<status::ClusterIssue> for ClusterIssue {
             failed: issue.failed,
             awaited: issue.awaited,
             pulling: issue.pulling,
+            held: issue.held,
             failing: issue.failing,
             message: issue.message,
         }

@@ -153,7 +153,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     }
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "UPDATED", "UPDATING", "FAILED", "OFFLINE", ""]);
-    rollout.waves.iter().for_each(|wave| table.push(row(&rollout.bundle, wave, display)));
+    rollout.waves.iter().for_each(|wave| table.push(row(rollout, wave, display)));
     text.push_str(&table.text(display));
     let issues = issues_table(rollout);
     if rollout.waves.iter().any(|wave| !wave.issues.is_empty()) {
@@ -204,6 +204,7 @@ fn issue_state(issue: &ClusterIssue) -> Cell {
         () if issue.failed => Cell::new("failed", Tone::Bad),
         () if issue.failing => Cell::new("failing", Tone::Bad),
         () if issue.awaited => Cell::new("waiting", Tone::Busy),
+        () if issue.held => Cell::new("held", Tone::Faint),
         () if issue.pulling => Cell::new("pulling", Tone::Busy),
         () => Cell::new("updating", Tone::Busy),
     }
@@ -338,7 +339,14 @@ fn bar(wave: &Wave, display: DisplayOptions) -> String {
     repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", width - healthy - busy)
 }
 
-fn row(bundle: &str, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
+/// The hub's command names the commit. An older hub gives none.
+fn approval_command(rollout: &Rollout) -> String {
+    let headline = rollout.assessment.headline.as_ref().filter(|_| rollout.shown_state() == "awaiting_approval");
+    let suggested = headline.and_then(|headline| headline.command.clone());
+    suggested.unwrap_or_else(|| format!("drover rollout approve {}", rollout.bundle))
+}
+
+fn row(rollout: &Rollout, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let approvals = || format!("approved {}", wave.approvers.iter().map(attribution).collect::<Vec<_>>().join(" and "));
     let note = match &*wave.status {
@@ -347,10 +355,10 @@ fn row(bundle: &str, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
         "soaking" => format!("{} left", format_duration(wave.soak_remaining_secs)),
         "awaiting_approval" => match wave.approvals_required {
             Some(required) if wave.approvers.is_empty() => {
-                format!("0 of {required}; run `drover rollout approve {bundle}`")
+                format!("0 of {required}; run `{}`", approval_command(rollout))
             }
             Some(required) => format!("{} of {required}: {}", wave.approvers.len(), approvals()),
-            None => format!("run `drover rollout approve {bundle}`"),
+            None => format!("run `{}`", approval_command(rollout)),
         },
         "running" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),
         "running" if wave.awaiting_window > 0 => format!("{} waiting for a maintenance window", wave.awaiting_window),

@@ -150,6 +150,7 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
                     @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
                     @else if one.failing { (state::FAILING) }
                     @else if one.awaited { (badge(Tone::Off, "offline", "Waiting")) }
+                    @else if one.held { (badge(Tone::Off, "offline", "Held")) }
                     @else if one.pulling { (badge(Tone::Busy, "progressing", "Pulling images")) }
                     @else { (badge(Tone::Busy, "progressing", "Updating")) }
                 }

@@ -326,7 +326,8 @@ impl Holds {
     }
 
     /// The clusters that their wave goes on without.
-    pub(super) fn left_behind(&self) -> RoaringBitmap {
+    #[must_use]
+    pub fn left_behind(&self) -> RoaringBitmap {
         self.union(|reason| reason.stops(self.goal_route) && self.leaves_behind(reason))
     }
 

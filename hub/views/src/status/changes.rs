@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_core::state::backfill::GoalId;
+use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
 use hub_desired::goal::Pair;
 use proto_model::hook::{Event, Hook, Timing};
@@ -87,11 +89,13 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     let completed = bundle.rollout.is_none().then(|| fleet.delivery().last_completed_pairs(bundle)).flatten();
     let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
     let clusters: BTreeSet<u32> = bundle.goal.keys().chain(bundle.assigned.keys()).chain(moved).copied().collect();
+    let superseded = superseded_pairs(fleet, bundle);
     let transition = |cluster: u32| {
         let (assigned, after) = (fleet.assigned(bundle, cluster), fleet.goal(bundle, cluster));
         let before = match (&bundle.rollout, assigned) {
             // `previous_pairs` reaches back over unfinished rollouts, whose content this cluster may have.
             _ if assigned != after => assigned,
+            _ if let Some(pair) = superseded.get(&cluster) => Some(*pair),
             (Some(rollout), _) => match rollout.previous_pairs.get(&cluster) {
                 Some(previous) => previous.and_then(|pair| fleet.pairs().pair(pair)),
                 None => assigned,
@@ -112,6 +116,23 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
         .map(transition)
         .filter(is_known)
         .collect()
+}
+
+/// The content that clusters got from the unfinished rollouts which the current one has replaced.
+fn superseded_pairs(fleet: &Fleet, bundle: &Bundle) -> BTreeMap<u32, Pair> {
+    let mut pairs = BTreeMap::new();
+    let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return pairs };
+    let earlier = bundle.history.iter().rev().filter(|record| record.number < rollout.number);
+    for record in earlier.take_while(|record| record.state != State::Done && !record.is_rollback) {
+        let Some(id) = record.revision.filter(|id| Some(*id) != rollout.revision) else { continue };
+        let content = fleet.delivery().retained_pairs(bundle, GoalId::Revision(id));
+        for (cluster, pair) in
+            content.into_iter().filter(|(cluster, pair)| record.reached.contains(*cluster) && !pair.is_withheld())
+        {
+            pairs.entry(cluster).or_insert(pair);
+        }
+    }
+    pairs
 }
 
 /// A withheld goal has no objects, which must not look like their deletion.

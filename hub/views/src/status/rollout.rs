@@ -12,6 +12,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::rollout_holds::{RolloutHolds, with_readable_state};
+use super::rollout_progress::{Availability, broken_earlier};
 use super::{StatusSource, failing};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
@@ -84,6 +85,8 @@ pub struct ClusterProblem {
     pub is_awaited: bool,
     /// Whether it is pulling images, and is not updated yet.
     pub is_pulling: bool,
+    /// Whether its wave has come but cannot update it now, and none of the above applies.
+    pub is_held: bool,
     pub message: String,
 }
 
@@ -91,11 +94,24 @@ pub struct ClusterProblem {
 #[must_use]
 pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> Vec<RolloutView> {
     let holds = RolloutHolds::new(fleet, replica.planner_inputs());
+    let availability = &Availability::sampled(fleet, replica, &holds.inputs().connectivity);
     let wanted = fleet.bundles().iter().filter(|(name, _)| only.is_empty() || only.contains(name));
     wanted
         .filter_map(|(name, bundle)| {
             let rollout = bundle.rollout.as_ref()?;
-            Some(ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered: None }.view())
+            Some(
+                ViewBuilder {
+                    fleet,
+                    memory: replica,
+                    turns: &holds,
+                    availability,
+                    name,
+                    bundle,
+                    rollout,
+                    covered: None,
+                }
+                .view(),
+            )
         })
         .collect()
 }
@@ -110,7 +126,9 @@ pub fn rollout_within(
 ) -> Option<RolloutView> {
     let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles().get(name)?);
     let (rollout, covered) = (bundle.rollout.as_ref()?, Some(covered));
-    let mut view = ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered }.view();
+    let availability = &Availability::sampled(fleet, replica, &holds.inputs().connectivity);
+    let mut view =
+        ViewBuilder { fleet, memory: replica, turns: &holds, availability, name, bundle, rollout, covered }.view();
     view.waves.retain(|wave| wave.clusters > 0);
     view.waves.iter_mut().for_each(|wave| wave.slots = wave.slots.min(wave.clusters));
     view.clusters = view.waves.iter().map(|wave| wave.clusters).sum();
@@ -125,9 +143,18 @@ struct ViewBuilder<'a, M> {
     fleet: &'a Fleet,
     memory: &'a M,
     turns: &'a RolloutHolds<'a>,
+    availability: &'a Availability,
     name: &'a str,
     bundle: &'a Bundle,
     rollout: &'a Arc<Rollout>,
+}
+
+/// The clusters as the rollout's summary counts them. The planner's own sets lag behind the connections.
+struct Counted {
+    healthy: RoaringBitmap,
+    failing: RoaringBitmap,
+    failed: RoaringBitmap,
+    offline: RoaringBitmap,
 }
 
 impl<M: StatusSource> ViewBuilder<'_, M> {
@@ -141,7 +168,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let is_healthy =
             |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
         let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
-        let healthy = settled - &inputs.connectivity.disconnected;
+        let healthy = &settled - &inputs.connectivity.disconnected;
         self.turns.set_scope(off_goal.clone());
         let window_closed =
             if rollout.skips_gates() { RoaringBitmap::new() } else { inputs.window_closed(&rollout.policy, &groups) };
@@ -160,13 +187,20 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
         };
-        let failing = failing::clusters(bundle, &inputs.connectivity);
+        let offline =
+            (&self.availability.disconnected & &inputs.connectivity.disconnected) | &inputs.connectivity.offline;
+        let counted = Counted {
+            healthy: settled - &offline,
+            failing: failing::clusters(bundle, &inputs.connectivity),
+            failed: broken_earlier(bundle, self.availability) | &rollout.failed.0,
+            offline,
+        };
         RolloutView {
             bundle: self.name.to_owned(),
             rollout: with_readable_state(bundle, rollout),
             clusters: all().count() as u64,
-            healthy: healthy.len(),
-            waves: groups.keys().map(|group| self.wave(group, &failing, &rollout_inputs)).collect(),
+            healthy: counted.healthy.len(),
+            waves: groups.keys().map(|group| self.wave(group, &counted, &rollout_inputs)).collect(),
             has_queued_goal: bundle.queued.is_some(),
             pinned: bundle.pinned.clone(),
             is_impaired: inputs.connectivity.halts(rollout),
@@ -174,24 +208,15 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         }
     }
 
-    fn wave(&self, group: &WaveGroup, failing: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> WaveView {
+    fn wave(&self, group: &WaveGroup, counted: &Counted, inputs: &RolloutInputs<'_>) -> WaveView {
         let rollout = self.rollout;
         let mut members = inputs.groups.get(group).cloned().unwrap_or_default();
         self.covered.into_iter().for_each(|covered| members &= covered);
         let (state, slots) = rollout::wave_state(rollout, inputs, group);
-        let healthy = &members & inputs.healthy;
+        let healthy = &members & &counted.healthy;
         let in_flight = (&members & &rollout.moved.0) - inputs.off_goal - &healthy;
-        let failed = &members & &rollout.failed.0;
-        let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
-        self.covered.into_iter().for_each(|covered| awaited &= covered);
-        let pulling: RoaringBitmap =
-            members.iter().filter(|cluster| self.unfinished_pull(*cluster).is_some()).collect();
-        let mut problems: Vec<u32> = (&in_flight | &failed | &awaited | &pulling).iter().collect();
-        // List failed clusters first, because operators look for them.
-        problems.sort_by_key(|cluster| {
-            let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
-            (!failed.contains(*cluster), !failing.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
-        });
+        let failed = &members & &counted.failed;
+        let (problems, problems_more) = self.problems((group, &members), &in_flight, counted, inputs);
         let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
         WaveView {
             title: title(&rollout.policy, group),
@@ -206,9 +231,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             clusters: members.len(),
             healthy: healthy.len(),
             in_flight: (&in_flight - &failed).len(),
-            failing: in_flight.intersection_len(failing),
+            failing: (&in_flight - &failed).intersection_len(&counted.failing),
             failed: failed.len(),
-            offline: members.intersection_len(&inputs.connectivity.offline),
+            offline: members.intersection_len(&counted.offline),
             window_closed: if state == WaveState::InProgress {
                 ((&members & inputs.off_goal)
                     & ((inputs.window_closed - &inputs.connectivity.offline) - &inputs.holds.of(Reason::Guard)))
@@ -223,12 +248,8 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             approved: rollout.approval_of(group.wave).cloned(),
             approvals_required: rollout.approvers_of(group.wave).map_or(0, |(required, _)| required.count),
             approvers: rollout.approvers_of(group.wave).map(|(_, given)| given.to_vec()).unwrap_or_default(),
-            problems: problems
-                .iter()
-                .take(NAMED_MAX)
-                .filter_map(|at| self.problem(*at, &awaited, failing, inputs))
-                .collect(),
-            problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
+            problems,
+            problems_more,
             metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
                 .filter(|_| rollout.current.as_ref() == Some(group))
                 .map(str::to_owned),
@@ -239,25 +260,48 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         self.rollout.prepulls.progress.get(&cluster).filter(|progress| !progress.is_complete())
     }
 
-    fn problem(
+    /// The clusters of a wave that need attention, and the number of those that are not named.
+    fn problems(
         &self,
-        cluster: u32,
-        awaited: &RoaringBitmap,
-        failing: &RoaringBitmap,
+        (group, members): (&WaveGroup, &RoaringBitmap),
+        in_flight: &RoaringBitmap,
+        Counted { failing, failed, offline, .. }: &Counted,
         inputs: &RolloutInputs<'_>,
-    ) -> Option<ClusterProblem> {
-        let (name, _) = self.fleet.by_number(cluster)?;
-        Some(ClusterProblem {
-            cluster: name.to_owned(),
-            has_failed: self.rollout.failed.contains(cluster),
-            is_failing: failing.contains(cluster),
-            is_awaited: awaited.contains(cluster),
-            is_pulling: self.unfinished_pull(cluster).is_some(),
-            message: match failing.contains(cluster) && !self.rollout.blocked.contains(cluster) {
-                true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster).into(),
-                false => self.problem_message(name, cluster, inputs),
-            },
-        })
+    ) -> (Vec<ClusterProblem>, u64) {
+        let rollout = self.rollout;
+        let failed = members & failed;
+        let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
+        self.covered.into_iter().for_each(|covered| awaited &= covered);
+        let pulling: RoaringBitmap =
+            members.iter().filter(|cluster| self.unfinished_pull(*cluster).is_some()).collect();
+        let active = in_flight | &failed | &awaited | &pulling;
+        let held = match rollout.state == State::Running && rollout.current.as_ref() == Some(group) {
+            true => ((inputs.holds.left_behind() | offline) & members & inputs.off_goal) - &active,
+            false => RoaringBitmap::new(),
+        };
+        let mut listed: Vec<u32> = active.iter().collect();
+        // List failed clusters first, because operators look for them.
+        listed.sort_by_key(|cluster| {
+            let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
+            (!failed.contains(*cluster), !failing.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
+        });
+        listed.extend(&held);
+        let problem = |&cluster: &u32| {
+            let (name, _) = self.fleet.by_number(cluster)?;
+            Some(ClusterProblem {
+                cluster: name.to_owned(),
+                has_failed: failed.contains(cluster),
+                is_failing: failing.contains(cluster),
+                is_awaited: awaited.contains(cluster),
+                is_pulling: pulling.contains(cluster),
+                is_held: held.contains(cluster),
+                message: match failing.contains(cluster) && !rollout.blocked.contains(cluster) {
+                    true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster).into(),
+                    false => self.problem_message(name, cluster, inputs),
+                },
+            })
+        };
+        (listed.iter().take(NAMED_MAX).filter_map(problem).collect(), listed.len().saturating_sub(NAMED_MAX) as u64)
     }
 
     /// A cluster's problem, from its spoke's report if there is one.

@@ -543,7 +543,6 @@ pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
     Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
 }
 
-/// Includes the commit if it is known, so that the command cannot approve a newer release.
 pub(super) fn approval_hint(target: &ClusterBundle<'_>, rollout: &Rollout) -> Message {
     approval_hint_for(target, rollout, rollout.current.as_ref().map(|group| group.wave))
 }
@@ -565,11 +564,16 @@ fn approval_hint_for(target: &ClusterBundle<'_>, rollout: &Rollout, wave: Option
         return waiting
             .advise(&format!("warning: the head has reverted this change; see `drover rollout describe {bundle}`"));
     }
-    let is_named = |commit: &&str| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit);
-    waiting.ended_by(match rollout.commit.get(..10).filter(is_named) {
-        Some(commit) => format!("drover rollout approve {bundle} --commit {commit}"),
-        None => format!("drover rollout approve {bundle}"),
-    })
+    waiting.ended_by(approval_command(bundle, target.bundle, rollout))
+}
+
+/// Includes the commit if it is known, so that the command cannot approve a newer release.
+pub(super) fn approval_command(name: &str, bundle: &Bundle, rollout: &Rollout) -> String {
+    let is_named = |commit: &&str| rollout.is_in_progress() && bundle.can_approve_by_commit(commit);
+    match rollout.commit.get(..10).filter(is_named) {
+        Some(commit) => format!("drover rollout approve {name} --commit {commit}"),
+        None => format!("drover rollout approve {name}"),
+    }
 }
 
 pub(super) fn slot_message(slots: u64) -> String {

@@ -1,7 +1,7 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
-use hub_core::state::rollout::Rollout;
+use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
@@ -102,6 +102,21 @@ impl Progress {
             None => self.ready.clone(),
         }
     }
+}
+
+/// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.
+pub(super) fn broken_earlier(bundle: &Bundle, availability: &Availability) -> RoaringBitmap {
+    let last = bundle.history.back().filter(|last| last.state == State::Done && !last.is_rollback);
+    let repeats =
+        |rollout: &&Rollout| rollout.revision.is_some() && rollout.revision == last.and_then(|last| last.revision);
+    let Some(rollout) = active_rollout(bundle).filter(|rollout| rollout.state == State::Running).filter(repeats) else {
+        return RoaringBitmap::new();
+    };
+    let broken = (bundle.apply_failed() | &*bundle.with_health(Health::Degraded))
+        - bundle.passing()
+        - &availability.disconnected;
+    let had_release = |cluster: &u32| bundle.has_goal(*cluster) && rollout.previous_pairs.get(cluster) != Some(&None);
+    broken.into_iter().filter(had_release).collect()
 }
 
 /// Returns the clusters that are in `goal` or have an assignment, and those that are assigned their pair in `goal`.

@@ -7,13 +7,12 @@ use hub_core::state::{Bundle, Candidate, Fleet};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
-use proto_model::Health;
 
 use super::application::{describe_suspicion, is_suspected};
 use super::failing::{Failing, FailingClusters};
 use super::rollout_progress::{
-    Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
-    describe_hold, describe_soak, describe_window_wait,
+    Availability, Progress, awaited_clusters, broken_earlier, count_clusters, describe_awaited, describe_clusters,
+    describe_gate_hold, describe_hold, describe_soak, describe_window_wait,
 };
 use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
 use super::{Defect, Message, Severity, StatusSource, defects};
@@ -214,7 +213,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
             healthy_clusters: self.progress.on_release(self.bundle).len(),
             unrendered_clusters: unrendered,
             disconnected: Bits(&self.availability.disconnected & &self.progress.all),
-            failed_clusters: self.progress.failed.len(),
+            failed_clusters: self.progress.failed.union_len(&broken_earlier(self.bundle, self.availability)),
             start_unix_millis: start.unwrap_or_default(),
             end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
         }
@@ -247,23 +246,10 @@ impl<S: StatusSource> Summarizer<'_, S> {
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
             });
         }
-        operator_wait(fleet, name, bundle).or_else(|| Some((RolloutState::Failed, self.earlier_failure()?)))
-    }
-
-    /// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.
-    fn earlier_failure(&self) -> Option<Message> {
-        let Self { fleet, replica, name, bundle, .. } = *self;
-        let rollout = self.rollout.filter(|rollout| rollout.state == State::Running && rollout.revision.is_some())?;
-        bundle
-            .history
-            .back()
-            .filter(|last| last.revision == rollout.revision && last.state == State::Done && !last.is_rollback)?;
-        let broken = (bundle.apply_failed() | &*bundle.with_health(Health::Degraded))
-            - bundle.passing()
-            - &self.availability.disconnected;
-        let had_release =
-            |cluster: &u32| bundle.has_goal(*cluster) && rollout.previous_pairs.get(cluster) != Some(&None);
-        describe_clusters(fleet, replica, (name, bundle), &broken.into_iter().filter(had_release).collect())
+        operator_wait(fleet, name, bundle).or_else(|| {
+            let broken = broken_earlier(bundle, self.availability);
+            Some((RolloutState::Failed, describe_clusters(fleet, replica, (name, bundle), &broken)?))
+        })
     }
 
     /// The state of a rollout that needs no operator.
@@ -393,7 +379,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let mut message = Message::new(format!("{wave} {waiting}"));
     // A reverted commit is not recommended. Its warning has the way out.
     if super::approval_warning(fleet, name, bundle).is_none() {
-        message = message.ended_by(format!("drover rollout approve {name}"));
+        message = message.ended_by(super::rollout_holds::approval_command(name, bundle, rollout));
     }
     Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
 }

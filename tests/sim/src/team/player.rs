@@ -220,8 +220,8 @@ impl Player {
         for _ in 0..self.repeats_max() * self.setup.apps().len() {
             self.look_after_windows();
             let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval");
-            let extras =
-                self.views.others.iter().any(|message| message.contains("`drover rollout approve main/extras`"));
+            let commands = ["`drover rollout approve main/extras`", "`drover rollout approve main/extras --commit"];
+            let extras = self.views.others.iter().any(|message| commands.iter().any(|one| message.contains(one)));
             let bundle = waiting.map(|row| row.bundle.clone()).or(extras.then(|| EXTRAS.to_owned()));
             let approval = bundle.map(|bundle| Command::Steer { verb: Verb::APPROVE, bundle });
             if !approval.is_some_and(|command| self.world.run_as_colleague(command, false)) {

@@ -62,6 +62,7 @@ fn new_cluster_changes_neither_the_commit_nor_a_failure() {
     hub.overrides.insert("c", "two/own");
     let summary = summary(hub.publish(3));
     assert_eq!((summary.state, summary.change_commit, summary.message.place()), (RolloutState::Failed, id(2), "b"));
+    assert_eq!((summary.failed_clusters, rollouts(&hub.fleet, &hub.replica, &[])[0].waves[1].failed), (1, 1));
 }
 
 #[test]
@@ -96,4 +97,48 @@ fn cluster_is_offline_only_after_its_time_to_reconnect() {
         assert_eq!((counts.connection[&expected], counts.holds.is_empty()), (1, has_just_started));
         assert_eq!((hub.status(1).state, hub.status(1).offline), (InProgress, u64::from(!has_just_started)));
     }
+}
+
+#[test]
+fn every_view_suggests_the_approval_of_one_commit() {
+    let mut hub = Hub::new();
+    hub.waves("", APPROVAL, "").commit(2, "two").settle();
+    for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "c").assessment().headline.unwrap()] {
+        assert_eq!(message.command(), "drover rollout approve main/web --commit 2222222222");
+    }
+}
+
+#[test]
+fn running_wave_names_its_suspended_and_offline_clusters() {
+    let mut hub = Hub::new();
+    hub.policy = r#"{"waves": [{"soak": "10m"}]}"#.into();
+    hub.operate(OperatorAction::Suspend { cluster: "b".into(), bundle: None, duration_millis: 0 });
+    hub.offline(&["c"]).commit(2, "two").healthy("a");
+    let wave = rollouts(&hub.fleet, &hub.replica, &[]).remove(0).waves.remove(0);
+    let held: Vec<_> = wave.problems.iter().map(|one| (&*one.cluster, one.is_held)).collect();
+    assert_eq!(held, [("b", true), ("c", true)]);
+    assert!(wave.problems[0].message.contains("suspended"), "{wave:?}");
+}
+
+#[test]
+fn waves_count_a_disconnected_cluster_as_the_summary_does() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two").healthy("a");
+    hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().session = 1;
+    hub.replica.offline = vec!["a"];
+    hub.replica.inputs.connectivity.disconnected.insert(0);
+    for (has_just_started, healthy) in [(true, 1), (false, 0)] {
+        hub.replica.has_just_started = has_just_started;
+        let wave = rollouts(&hub.fleet, &hub.replica, &[]).remove(0).waves.remove(0);
+        assert_eq!((summary(&hub).healthy_clusters, wave.healthy, wave.offline), (healthy, healthy, 1 - healthy));
+    }
+}
+
+#[test]
+fn diff_after_a_supersede_starts_from_what_each_cluster_had() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two").healthy("a").commit(3, "three").act(RolloutAction::Supersede);
+    assert!(hub.assigns(["three", "one", "one"]));
+    let transitions = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles()[WEB]);
+    assert_eq!(transitions.iter().map(|one| one.before.unwrap()).collect::<Vec<_>>(), ["two", "one", "one"].map(pair));
 }

@@ -81,7 +81,7 @@ impl Hub {
 fn reports_each_step_of_a_rollout_once() {
     let mut hub = Hub::notifying();
     hub.waves("", APPROVAL, "").commit(2, "two").expect(&["main/web at commit 22222222 started"], &["2 Pending"]);
-    hub.healthy("a").expect(&["is waiting for approval: `drover rollout approve main/web`"], &[]);
+    hub.healthy("a").expect(&["is waiting for approval: `drover rollout approve main/web --commit 2222222222`"], &[]);
     hub.advance(5).expect(&[], &[]);
     hub.act(RolloutAction::Approve { wave: 1 }).act(RolloutAction::Pause).expect(&["was paused by ann: why"], &[]);
     hub.act(RolloutAction::Resume).healthy("b").expect(&[], &[]);

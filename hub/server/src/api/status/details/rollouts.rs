@@ -211,6 +211,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         message: one.message,
         awaited: one.is_awaited,
         pulling: one.is_pulling,
+        held: one.is_held,
         failing: one.is_failing,
     });
     Wave {
@@ -245,6 +246,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         message: status::cause_of_status(one.reason()),
         awaited: false,
         pulling: false,
+        held: false,
         failing: false,
     };
     let wave = |wave: &hub_core::state::WaveRecord| PastWave {
