@@ -40,7 +40,7 @@ pub enum CommitQueryError {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommitState {
-    /// The hub has not accepted the commit.
+    /// The hub has not accepted the commit, or no longer knows how it fared.
     #[default]
     Unknown,
     InProgress,
@@ -301,6 +301,9 @@ impl<'a> Findings<'a> {
             (CommitState::InProgress, format!("{offline} offline or not joined; {max_offline} tolerated").into())
         } else if deployments_ready == 0 {
             (CommitState::InProgress, "all selected clusters are offline or not joined".into())
+        } else if let Some(bundle) = self.bundles.iter().find(|bundle| bundle.is_forgotten) {
+            let cause = "the commit is older than the bundle's history, so the hub cannot tell whether it arrived";
+            (CommitState::Unknown, Message::new(cause).advise("wait for a newer commit").labelled(bundle.name))
         } else {
             (CommitState::Succeeded, "deployed and healthy".into())
         };

@@ -123,7 +123,7 @@ impl Position<'_> {
 
 /// One bundle's progress with a commit, in the selected clusters.
 pub(super) struct BundleOutcome<'a> {
-    name: &'a str,
+    pub(super) name: &'a str,
     bundle: &'a Bundle,
     pub(super) deployments: u64,
     pub(super) ready: u64,
@@ -135,6 +135,8 @@ pub(super) struct BundleOutcome<'a> {
     /// Set while the commit awaits promotion to this bundle.
     promotion: Option<String>,
     pub(super) failure: Option<Message>,
+    /// Whether the commit is too old to rule out a failure.
+    pub(super) is_forgotten: bool,
     /// Whether the bundle has clusters that the caller must not learn of.
     is_partial: bool,
 }
@@ -218,13 +220,8 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names().get(&reverted.min()?)?;
-            Some(
-                with_more(
-                    format!("a later commit reverted the change before it reached {cluster}"),
-                    reverted.len() - 1,
-                )
-                .into(),
-            )
+            let cause = format!("a later commit reverted the change before it reached {cluster}");
+            Some(with_more(cause, reverted.len() - 1).into())
         };
         let failure = recorded
             .or_else(current)
@@ -248,6 +245,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             soak,
             promotion: None,
             failure,
+            is_forgotten: is_replaced && !all.is_empty() && commit_reverts::is_forgotten(self.fleet, position, bundle),
             is_partial: false,
         }
     }

@@ -49,6 +49,8 @@ pub(super) fn reached_after_revert(
         if let Some(own) = contents(fleet, position, bundle, record) {
             found |= undone(own) & reached;
         } else if bundle.changes.was_taken_back(position.head()).is_some() {
+            let is_in_record = |commit: &str| position.is_included_in(commit) && includes(position, record, commit);
+            found |= bundle.changes.with_variables_back(position.head(), is_in_record, &reached);
             let mut earlier = fleet.delivery().earlier_stages(bundle).filter_map(|name| fleet.bundles().get(name));
             if earlier
                 .find_map(|stage| contents(fleet, position, stage, record))
@@ -69,13 +71,34 @@ fn is_forgotten_revert(position: &Position<'_>, bundle: &Bundle) -> bool {
         && bundle.revisions.completed().all(|revision| revision.commit != position.head())
 }
 
+/// Whether the commit changed the bundle so many releases ago that a rollback or a revert of it would not show.
+pub(super) fn is_forgotten(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle) -> bool {
+    let own = position.head();
+    let lacks_rollout = |bundle: &Bundle| {
+        bundle.history.len() >= limits::RELEASES_KEPT
+            && bundle.history.iter().all(|one| one.is_rollback || position.is_before(&one.commit))
+    };
+    let lacks_release = |bundle: &Bundle| {
+        bundle.releases.len() >= limits::RELEASES_KEPT
+            && bundle.releases.front().is_some_and(|one| position.is_included_in(&one.commit))
+    };
+    let earlier = fleet.delivery().earlier_stages(bundle).filter_map(|name| fleet.bundles().get(name));
+    let mut stages = earlier.map(|stage| &**stage).chain([bundle]);
+    stages.any(|stage| lacks_rollout(stage) || lacks_release(stage))
+        && bundle.changes.was_taken_back(own).is_some()
+        && bundle.changes.last_commit() != Some(own)
+        && bundle.revisions.completed().all(|revision| revision.commit != own)
+        && records(fleet, bundle).iter().all(|record| record.commit != own)
+}
+
+fn includes(position: &Position<'_>, record: &RolloutRecord, commit: &str) -> bool {
+    position.source.heads.iter().rev().skip_while(|head| **head != record.commit).any(|head| head == commit)
+}
+
 fn contents(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle, next: &RolloutRecord) -> Option<Contents> {
-    let heads = &position.source.heads;
-    let end = heads.iter().rposition(|head| *head == next.commit)?;
-    let is_in_next = |commit: &str| heads.iter().take(end + 1).any(|head| head == commit);
     let around = |commits: Vec<&str>| {
         let own = commits.iter().position(|commit| *commit == position.head())?;
-        Some([own.checked_sub(1)?, own, commits.iter().rposition(|commit| is_in_next(commit))?])
+        Some([own.checked_sub(1)?, own, commits.iter().rposition(|commit| includes(position, next, commit))?])
     };
     if let Some(places) = around(bundle.revisions.iter().map(|revision| &*revision.commit).collect()) {
         let pairs = |at: usize| {

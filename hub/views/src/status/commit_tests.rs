@@ -153,7 +153,7 @@ impl StatusSource for Replica {
 }
 
 fn id(commit: u8) -> String {
-    commit.to_string().repeat(40)
+    if commit < 10 { commit.to_string().repeat(40) } else { format!("{commit:a<40}") }
 }
 
 /// The part after a slash stands for the variables.

@@ -142,3 +142,22 @@ fn diff_after_a_supersede_starts_from_what_each_cluster_had() {
     let transitions = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles()[WEB]);
     assert_eq!(transitions.iter().map(|one| one.before.unwrap()).collect::<Vec<_>>(), ["two", "one", "one"].map(pair));
 }
+
+#[test]
+fn variable_that_was_reverted_in_the_queue_fails() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "two/x").settle();
+    hub.commit(3, "two/y").commit(4, "four/y").commit(5, "four/x").commit(6, "six/x").advance(10).settle().advance(10);
+    assert_eq!([3, 4, 5, 6].map(|commit| hub.status(commit).state), [Failed, Succeeded, Succeeded, Succeeded]);
+}
+
+#[test]
+fn failed_commit_does_not_succeed_once_the_history_has_lost_it() {
+    let mut hub = Hub::new();
+    hub.on_failure("rollback").commit(2, "bad").degrade("a").settle();
+    for commit in 10..35 {
+        hub.commit(commit, commit.to_string().leak()).settle();
+        assert_ne!(hub.status(2).state, Succeeded, "after commit {commit}");
+    }
+    assert_eq!([2, 20, 34].map(|commit| hub.status(commit).state), [Unknown, Succeeded, Succeeded]);
+}

@@ -41,10 +41,19 @@ struct GoalChange {
     image_policies: BTreeSet<String>,
     /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
     fingerprint: u64,
+    /// The same for the variables alone.
+    variables: u64,
     is_reverted: bool,
     /// The clusters that it changed, if those are only a few of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     only: Option<Bits>,
+}
+
+/// The amounts that one change adds to the fingerprints.
+#[derive(Clone, Copy)]
+struct Difference {
+    pairs: u64,
+    variables: u64,
 }
 
 /// A commit that changed two bundles.
@@ -81,6 +90,22 @@ impl GoalChanges {
     #[must_use]
     pub fn was_taken_back(&self, commit: &str) -> Option<bool> {
         Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
+    }
+
+    /// Those of `clusters` whose variables a commit changed, if all are as before in the last change that is included.
+    pub fn with_variables_back(
+        &self,
+        commit: &str,
+        is_included: impl Fn(&str) -> bool,
+        clusters: &RoaringBitmap,
+    ) -> RoaringBitmap {
+        let later = self.list.iter().rfind(|change| is_included(&change.commit)).map(|change| change.variables);
+        let mut steps = self.list.iter().zip(self.list.iter().skip(1));
+        let step = steps.find(|(_, own)| own.commit == commit);
+        match step.filter(|(before, own)| own.variables != before.variables && later == Some(before.variables)) {
+            Some((_, own)) => own.only.as_ref().map_or_else(|| clusters.clone(), |only| clusters & &only.0),
+            None => RoaringBitmap::new(),
+        }
     }
 
     /// The change before the last, if `head` made the last and so took it back.
@@ -178,8 +203,9 @@ impl GoalChanges {
     }
 
     /// A commit can change the goal several times, as its renderings arrive.
-    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: u64, mut only: Option<Bits>) {
-        let fingerprint = self.list.last().map_or(0, |last| last.fingerprint).wrapping_add(difference);
+    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: Difference, mut only: Option<Bits>) {
+        let fingerprint = self.list.last().map_or(0, |last| last.fingerprint).wrapping_add(difference.pairs);
+        let variables = self.list.last().map_or(0, |last| last.variables).wrapping_add(difference.variables);
         let repeated = self.list.pop_if(|last| last.commit == commit);
         if let Some(first) = &repeated {
             only = only.zip(first.only.as_ref()).map(|(now, first)| Bits(now.0 | &first.0));
@@ -191,27 +217,37 @@ impl GoalChanges {
                 change.is_reverted = index > same;
             }
         }
-        self.list.push(GoalChange { commit: commit.into(), image_policies, fingerprint, is_reverted: false, only });
+        self.list.push(GoalChange {
+            commit: commit.into(),
+            image_policies,
+            fingerprint,
+            variables,
+            is_reverted: false,
+            only,
+        });
         self.list.drain(..self.list.len().saturating_sub(CHANGES_MAX));
     }
 }
 
 impl Delivery {
     /// `None` if no cluster that is in both goals differs.
-    fn difference(&self, before: &Column<u32>, now: &Column<u32>) -> Option<u64> {
-        let hash = |cluster: u32, pair: u32| {
-            let word = |bytes: [u8; 32]| bytes.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
-            let mixed = self
-                .pairs
-                .pair(pair)
-                .map_or(0, |Pair { variant, variables }| word(variant.0).wrapping_mul(word(variables.0) | 1));
-            mixed.wrapping_mul(2 * u64::from(cluster) + 1)
-        };
+    fn difference(&self, before: &Column<u32>, now: &Column<u32>) -> Option<Difference> {
+        let word = |bytes: [u8; 32]| bytes.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         let differences = before.diff(now).filter_map(|change| {
             let DiffItem::Update { old: (cluster, old), new: (_, new) } = change else { return None };
-            Some(hash(*cluster, *new).wrapping_sub(hash(*cluster, *old)))
+            let [old, new] = [old, new].map(|pair| self.pairs.pair(*pair));
+            let step = |hash: &dyn Fn(Pair) -> u64| {
+                new.map_or(0, hash).wrapping_sub(old.map_or(0, hash)).wrapping_mul(2 * u64::from(*cluster) + 1)
+            };
+            Some(Difference {
+                pairs: step(&|pair| word(pair.variant.0).wrapping_mul(word(pair.variables.0) | 1)),
+                variables: step(&|pair| word(pair.variables.0)),
+            })
         });
-        differences.reduce(u64::wrapping_add)
+        differences.reduce(|sum, one| Difference {
+            pairs: sum.pairs.wrapping_add(one.pairs),
+            variables: sum.variables.wrapping_add(one.variables),
+        })
     }
 }
 
