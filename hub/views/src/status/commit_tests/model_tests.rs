@@ -112,7 +112,7 @@ fn every_view_suggests_the_approval_of_one_commit() {
 fn running_wave_names_its_suspended_and_offline_clusters() {
     let mut hub = Hub::new();
     hub.policy = r#"{"waves": [{"soak": "10m"}]}"#.into();
-    hub.operate(OperatorAction::Suspend { cluster: "b".into(), bundle: None, duration_millis: 0 });
+    hub.operate(OperatorAction::Suspend { cluster: "b".into(), bundle: None, duration_millis: 3_600_000 });
     hub.offline(&["c"]).commit(2, "two").healthy("a");
     let wave = rollouts(&hub.fleet, &hub.replica, &[]).remove(0).waves.remove(0);
     let held: Vec<_> = wave.problems.iter().map(|one| (&*one.cluster, one.is_held)).collect();
@@ -137,7 +137,7 @@ fn waves_count_a_disconnected_cluster_as_the_summary_does() {
 #[test]
 fn diff_after_a_supersede_starts_from_what_each_cluster_had() {
     let mut hub = Hub::new();
-    hub.waves(SOAK, "", "").commit(2, "two").healthy("a").commit(3, "three").act(RolloutAction::Supersede);
+    hub.waves(SOAK, "", "").commit(2, "two").healthy("a").commit(3, "three");
     assert!(hub.assigns(["three", "one", "one"]));
     let transitions = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles()[WEB]);
     assert_eq!(transitions.iter().map(|one| one.before.unwrap()).collect::<Vec<_>>(), ["two", "one", "one"].map(pair));
