@@ -133,10 +133,14 @@ impl Replicas {
 
     /// Initializes the data directory of a new replica from a replica token.
     pub fn join_with(&mut self, number: usize, token: &str) -> Result<()> {
+        self.join_on_port(number, token, "0")
+    }
+
+    fn join_on_port(&mut self, number: usize, token: &str, port: &str) -> Result<()> {
         let dir = self.dir(number);
         let address = match &mut self.injector {
             Some(injector) => injector.network.open(number, &dir)?,
-            None => "127.0.0.1:0".to_owned(),
+            None => format!("127.0.0.1:{port}"),
         };
         let mut join = self.fleet.command("drover-hub");
         join.args(["join", "--advertise", &address, "--dir"]).arg(dir);
@@ -168,6 +172,13 @@ impl Replicas {
 
     /// Destroys three replicas, restores the first from a backup, and adds the others again on their ports.
     pub fn restore_all(&mut self, backup: &Path) -> Result<()> {
+        self.start_restore(backup)?;
+        self.wait_for("all replicas vote", |all| all.len() == 3 && all.iter().all(|one| one["role"] != "learner"))?;
+        self.update_context_addresses()
+    }
+
+    /// Like [`Self::restore_all`], without waiting for the new replicas to catch up.
+    pub fn start_restore(&mut self, backup: &Path) -> Result<()> {
         let mut ports = Vec::new();
         for number in 1..=3 {
             self.kill(number);
@@ -184,13 +195,12 @@ impl Replicas {
             if number > 1 {
                 let token =
                     wait_for_value("a replica token", || Ok(self.fleet.drover(&["hub", "add"])), Result::is_ok)??;
-                self.join_with(number, token.trim())?;
+                self.join_on_port(number, token.trim(), &port)?;
             }
             std::fs::write(self.dir(number).join("port"), port)?;
             self.start_replica(number)?;
         }
-        self.wait_for("all replicas vote", |all| all.len() == 3 && all.iter().all(|one| one["role"] != "learner"))?;
-        self.update_context_addresses()
+        Ok(())
     }
 
     /// The exit code of `drover`, and its stdout or else its stderr.

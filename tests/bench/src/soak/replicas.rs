@@ -63,7 +63,7 @@ impl ReplicaSet {
     }
 
     pub(super) fn restore(&mut self, backup: &std::path::Path) -> Result<()> {
-        self.processes.restore_all(backup)?;
+        self.processes.start_restore(backup)?;
         self.context = serde_json::from_slice(&std::fs::read(self.processes.fleet.context())?)?;
         NUMBERS.into_iter().try_for_each(|number| self.wait_ready(number))
     }
