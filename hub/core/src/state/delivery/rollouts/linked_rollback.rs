@@ -9,7 +9,7 @@
 //! | merged `worker` into `web` | installs `worker` again, although Git no longer has it |
 //! | renamed the folder `shop` to `web` | installs `shop` again, and removes `web` |
 //!
-//! **Invariant:** nothing is withdrawn in a bundle that follows. Its goal from Git starts again when the other's rollback is
+//! **Invariant:** nothing is withdrawn in a bundle that follows, unless it has failed too. Its goal from Git starts again when the other's rollback is
 //! over, and then waits for that bundle's fix wherever they exchange objects.
 
 use std::collections::BTreeMap;

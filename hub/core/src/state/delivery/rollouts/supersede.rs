@@ -638,7 +638,8 @@ impl Rollout {
         matches!(self.state, State::Running | State::Failed(_) | State::Paused(_))
     }
 
-    /// A copy in the state `Failed`, if it has failed. From level 11, a pause does not hide that.
+    /// A copy in the state `Failed`, if it has failed. From level 11, that includes one that is over its failure budget but
+    /// paused, or that the planner has yet to stop.
     pub(super) fn as_failed(&self) -> Option<Self> {
         let failures = (&self.failed.0 - &self.accepted_failures.0 - &self.skipped.0).intersection_len(&self.members.0);
         let is_strict = self.policy.on_failure != OnFailure::Continue && !self.skips_gates();
@@ -646,7 +647,7 @@ impl Rollout {
         let has_failed = is_over_budget || failures > 0 && self.gate_failure().is_some();
         match self.state {
             State::Failed(_) => Some(self.clone()),
-            State::Paused(_) if has_failed && self.turns.is_some() => {
+            State::Paused(_) | State::Running if has_failed && self.turns.is_some() => {
                 Some(Self { state: State::Failed(self.current.clone()?), ..self.clone() })
             }
             _ => None,
