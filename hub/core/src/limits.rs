@@ -51,6 +51,10 @@ pub const GUARD_WINDOW_SECS: u64 = 24 * 3600;
 /// How often the leader records elapsed time in the log while a rollout is timing something. A leader change loses at
 /// most this much of a soak.
 pub const CLOCK_CHECKPOINT_SECS: u64 = 30;
+/// Entries of queued commands and reports between two plans. That many record the reports for one full entry of moves.
+pub const BACKLOG_ENTRIES_PER_PLAN: u32 = 16;
+/// Rollout timers stop once the leader has been unable to empty its queue of commands and reports for this long.
+pub const BACKLOG_SECS_MAX: u64 = 5;
 /// How often the leader looks for rollouts that wait in a cycle. It supersedes one that it finds twice in a row.
 pub const DEADLOCK_CHECK_SECS: u64 = 60;
 /// Time without contact after which a cluster counts as silent.

@@ -8,6 +8,8 @@
 
 pub(crate) mod clock;
 mod entry_size;
+mod report_queue;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,12 +32,14 @@ use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
 use crate::leader::proposals::entry_size::{encoded_bytes, moves_bytes, shrink};
+use crate::leader::proposals::report_queue::ReportQueue;
+use crate::leader::proposals::turns::Turns;
 use crate::leader::suspension_expiry::SuspensionTimers;
 use crate::leader::wall_clock::{Reading, Trust, is_log_ahead};
 
 #[derive(Debug, Default)]
 pub struct ProposalQueue {
-    reports: BTreeMap<(String, String), (SessionId, Report)>,
+    reports: ReportQueue,
     commands: VecDeque<Command>,
     /// They go before `commands`, so that a rollback or freeze waits for no large publish and no reconnecting fleet.
     requests: VecDeque<OperatorRequest>,
@@ -51,8 +55,7 @@ pub struct ProposalQueue {
     replan: BTreeSet<String>,
     /// Bundles that wait for a transfer or a body. Any other change may unblock them.
     waiting: BTreeSet<String>,
-    /// Whether moves go first in the next entry, so that a steady flow of reports and commands cannot starve them.
-    moves_next: bool,
+    turns: Turns,
     stopped: bool,
     suspension_timers: SuspensionTimers,
     deadlocks: DeadlockBreaker,
@@ -136,13 +139,9 @@ impl ProposalQueue {
         Self { all_dirty: true, ..Self::default() }
     }
 
-    /// Queues a report, keeping the newest per cluster and bundle. Replicas resend reports until they appear in
-    /// `Fleet`, so one from an earlier session can arrive late.
+    /// Queues a report, keeping the newest per cluster and bundle.
     pub fn report(&mut self, cluster: String, session: SessionId, report: Report) {
-        let pair = (cluster, report.bundle.clone());
-        if self.reports.get(&pair).is_none_or(|(known, _)| *known <= session) {
-            self.reports.insert(pair, (session, report));
-        }
+        self.reports.push(cluster, session, report);
     }
 
     /// Queues a command. Commands keep their order and may share an entry. An operator's request has its own entry, and
@@ -226,7 +225,7 @@ impl ProposalQueue {
             && !self.clock.is_due()
     }
 
-    /// The next entry to propose, if any. Commands and moves alternate and never share an entry, because moves must be
+    /// The next entry to propose, if any. Commands and moves take turns and never share an entry, because moves must be
     /// planned from a `Fleet` that already includes the commands.
     pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
@@ -241,7 +240,7 @@ impl ProposalQueue {
             self.all_dirty = true;
             return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, transitions)), invalid_moves });
         }
-        let moves_first = std::mem::take(&mut self.moves_next);
+        let moves_first = self.turns.moves_go_first(!self.requests.is_empty());
         if moves_first {
             let moves = self.take_moves(fleet, facts, hub, &mut invalid_moves);
             if !moves.is_empty() {
@@ -249,7 +248,10 @@ impl ProposalQueue {
             }
         }
         let mut commands = self.take_commands(fleet, facts, at_unix_millis);
-        self.moves_next = !commands.is_empty();
+        self.turns.record_entry(&commands, self.has_backlog());
+        if !self.has_backlog() {
+            self.clock.backlog_since = None;
+        }
         if commands.is_empty() && !moves_first {
             commands = self.take_moves(fleet, facts, hub, &mut invalid_moves);
         }
@@ -275,6 +277,12 @@ impl ProposalQueue {
             let request = Command::Operator(request);
             self.mark_dirty(fleet, &request);
             return vec![request];
+        }
+        if self.turns.reports_go_first
+            && let Some(observations) = self.take_reports(fleet, facts, limits::ENTRY_BYTES_MAX.saturating_sub(bytes))
+        {
+            out.push(Command::Observe(observations));
+            return out;
         }
         while let Some(command) = self.commands.pop_front() {
             let size = encoded_bytes(&command);
@@ -361,13 +369,14 @@ impl ProposalQueue {
         let mut index: BTreeMap<String, u32> = BTreeMap::new();
         let mut items = Vec::new();
         while items.len() < limits::OBSERVATIONS_PER_ENTRY_MAX {
-            let Some(((_, name), _)) = self.reports.first_key_value() else { break };
+            let Some(name) = self.reports.next_bundle() else { break };
             let name_bytes = if index.contains_key(name) { 0 } else { name.len() + 4 };
             let Some(left) = free_bytes.checked_sub(OBSERVATION_BYTES + name_bytes) else { break };
-            let Some(((cluster, name), (session, report))) = self.reports.pop_first() else { break };
+            let Some((cluster, session, report)) = self.reports.pop() else { break };
             let Some(item) = observe(fleet, &cluster, session, &report) else {
                 continue;
             };
+            let name = report.bundle;
             let next = u32::try_from(index.len()).unwrap_or(u32::MAX);
             let bundle = *index.entry(name.clone()).or_insert(next);
             let has_rollout = fleet.bundles().get(&name).is_some_and(|bundle| bundle.rollout.is_some());
@@ -397,6 +406,7 @@ impl ProposalQueue {
         hub: &Guard,
         invalid_moves: &mut Vec<guard::InvalidMove>,
     ) -> Vec<Command> {
+        self.turns.record_plan();
         self.plan(fleet, facts, hub);
         let (mut out, mut bytes, mut moved) = (Vec::new(), 256, 0);
         let mut cache = RemovalCache::new(fleet, facts);

@@ -29,14 +29,27 @@ type ReportKey = (String, String);
 struct PendingReport {
     session: SessionId,
     report: Arc<Report>,
-    /// When and to which leader it was last sent.
-    sent: Option<(Instant, u64)>,
+    sent: Option<Sent>,
+}
+
+#[derive(Clone, Copy)]
+struct Sent {
+    leader: u64,
+    at: Instant,
+    /// Doubles each time, because a leader that is behind still has the report in its queue.
+    retry_after: Duration,
 }
 
 impl PendingReport {
     fn is_due(&self, to: u64, now: Instant) -> bool {
-        let interval = Duration::from_secs(limits::RELAY_RETRY_SECS);
-        self.sent.is_none_or(|(at, leader)| leader != to || now >= at + interval)
+        self.sent.is_none_or(|sent| sent.leader != to || now >= sent.at + sent.retry_after)
+    }
+
+    fn mark_sent(&mut self, leader: u64, at: Instant) {
+        let [shortest, longest] = [limits::RELAY_RETRY_SECS, limits::RELAY_RETRY_SECS_MAX].map(Duration::from_secs);
+        let earlier = self.sent.filter(|sent| sent.leader == leader);
+        let retry_after = earlier.map_or(shortest, |sent| longest.min(2 * sent.retry_after));
+        self.sent = Some(Sent { leader, at, retry_after });
     }
 }
 
@@ -103,7 +116,7 @@ impl Relay {
             }
             for key in part {
                 if let Some(one) = self.pending.get_mut(key) {
-                    one.sent = Some((Instant::now(), to));
+                    one.mark_sent(to, Instant::now());
                 }
             }
         }

@@ -160,7 +160,11 @@ impl<'a> LeaderTerm<'a> {
             self.push(departures, None);
         }
         let now = self.read_clock();
+        let was_overloaded = self.queue.is_overloaded();
         let due_millis = self.queue.poll_timers(fleet, now, mono_millis).unwrap_or(u64::MAX);
+        if has_rollouts && self.queue.is_overloaded() && !was_overloaded {
+            info!("the log is behind the spokes' reports, so soaks and deadlines wait until it has caught up");
+        }
         // Cap the wait, because the wall clock may be changed in the meantime.
         let max_wait = if has_rollouts { monitor::INTERVAL } else { monitor::IDLE_INTERVAL };
         self.next_tick =

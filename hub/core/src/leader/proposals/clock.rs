@@ -18,6 +18,8 @@ pub(super) struct Clock {
     now: u64,
     /// The monotonic time up to which fleet time has been proposed; `None` before this leader's first poll.
     proposed_until: Option<u64>,
+    /// The monotonic time since which commands or reports have been queued without a break.
+    pub(super) backlog_since: Option<u64>,
     /// The fleet time at which each bundle must be planned again.
     pub(super) again_at: BTreeMap<String, u64>,
 }
@@ -78,6 +80,17 @@ impl ProposalQueue {
         self.dirty.extend(affected.map(|(name, _)| name.clone()));
     }
 
+    /// Whether the log is so far behind that a cluster's success or failure may be waiting in this queue. Fleet time
+    /// stops then, so that neither a deadline nor a soak ends without it.
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        self.clock.backlog_since.is_some_and(|since| self.clock.now - since >= limits::BACKLOG_SECS_MAX * 1_000)
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.commands.is_empty() || !self.reports.is_empty()
+    }
+
     #[must_use]
     pub fn inputs(&self) -> &PlannerInputs {
         &self.inputs
@@ -85,9 +98,11 @@ impl ProposalQueue {
 
     /// Records the monotonic time and returns the milliseconds until a rollout must be evaluated again.
     pub(super) fn poll_rollout_timers(&mut self, fleet: &Fleet, now_mono_millis: u64) -> Option<u64> {
+        self.clock.now = self.clock.now.max(now_mono_millis);
+        self.clock.backlog_since = self.has_backlog().then(|| self.clock.backlog_since.unwrap_or(self.clock.now));
+        let is_stopped = self.inputs.connectivity.is_impaired || self.is_overloaded();
         let clock = &mut self.clock;
-        clock.now = clock.now.max(now_mono_millis);
-        if clock.proposed_until.is_none() || self.inputs.connectivity.is_impaired || !any_rollout_needs_clock(fleet) {
+        if clock.proposed_until.is_none() || is_stopped || !any_rollout_needs_clock(fleet) {
             clock.proposed_until = Some(clock.now);
         }
         let now = fleet.clock_millis() + clock.elapsed();

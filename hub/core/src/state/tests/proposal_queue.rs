@@ -61,6 +61,49 @@ fn steady_commands_do_not_starve_moves() {
 }
 
 #[test]
+fn backlog_of_commands_starves_neither_reports_nor_moves() {
+    let mut hub = Hub::new(&["a"]);
+    let [first, second] = [1, 2].map(|count| hub.facts.variant("ConfigMap", &names(count)));
+    hub.publish("c1", &[("web", first), ("db", first)]);
+    join(&mut hub, "a");
+    let report = Report { bundle: "main/db".into(), generation: hub.generation("a"), ..hub.healthy_report(&first) };
+    hub.queue.report("a".into(), hub.session("a"), report);
+    for command in hub.commands("c2", &[("web", second), ("db", first)], &["a"]) {
+        hub.queue.push(command);
+    }
+    // Each is refused, and so takes an entry of its own.
+    (0..100).for_each(|_| hub.queue.push(attach("nobody", 1)));
+    for _ in 0..=limits::BACKLOG_ENTRIES_PER_PLAN {
+        let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
+        drop(hub.fleet.apply(&next.entry));
+    }
+    assert_eq!(hub.bundle("db").health(0), Health::Healthy);
+    assert!(hub.bundle("web").is_at_goal() && !hub.queue.is_empty());
+}
+
+#[test]
+fn reports_of_the_first_clusters_do_not_starve_the_last() {
+    let all = Vec::from_iter((0..1_500).map(|number| format!("c{number:04}")));
+    let all = Vec::from_iter(all.iter().map(String::as_str));
+    let mut hub = Hub::new(&[]);
+    let declared = all.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
+    while let Some(command) = publish::declare(&hub.fleet, "main", &declared) {
+        hub.queue.push(command);
+        hub.run();
+    }
+    let pair = hub.facts.variant("ConfigMap", &names(1));
+    hub.commands("c1", &[("web", pair)], &all).into_iter().for_each(|command| hub.queue.push(command));
+    hub.run();
+    for health in [Health::Progressing, Health::Degraded] {
+        let report = Report { bundle: "main/web".into(), generation: 1, health, ..hub.healthy_report(&pair) };
+        all.iter().for_each(|name| hub.queue.report((*name).into(), hub.session(name), report.clone()));
+        let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
+        hub.fleet.apply(&next.entry).unwrap();
+    }
+    assert_eq!(hub.bundle("web").health(hub.fleet.clusters()["c1499"].number), Health::Degraded);
+}
+
+#[test]
 fn queued_moves_are_replanned_when_their_bundle_changes() {
     let mut hub = Hub::new(&[]);
     let all: Vec<String> = (0..3_000).map(|n| format!("c{n}")).collect();

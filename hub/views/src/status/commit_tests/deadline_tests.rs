@@ -99,3 +99,16 @@ fn running_rollout_gets_the_new_rules_with_the_level() {
     assert!(!hub.waves(SOAK, "", "").commit(2, "two").crash(true).advance(5).has_failed());
     assert!(hub.apply(Command::Level(LEVEL)).crash(true).advance(2).has_failed());
 }
+
+#[test]
+fn timers_wait_while_the_log_is_behind() {
+    let mut hub = Hub::updating("5m", "");
+    // The leader is too busy to write this command, and any report behind it, for longer than the deadline.
+    hub.queue.push(Command::Rendered { renderings: <_>::default() });
+    for _ in 0..20 {
+        let _ = hub.queue.poll_timers(&hub.fleet, hub.unix_millis, hub.mono_millis);
+        hub.mono_millis += 60_000;
+    }
+    assert!(!hub.advance(0).advance(14).has_failed());
+    assert!(hub.advance(1).has_failed());
+}
