@@ -318,7 +318,7 @@ impl Client {
     fn tls(&self) -> Result<Tls, rustls::Error> {
         let Context { ca, certificate, key, token, .. } = &self.context;
         let identity = (token.is_empty() && !certificate.is_empty()).then(|| Identity::from_pem(certificate, key));
-        Tls::new(Trust::Roots(ca), identity.transpose()?)
+        Tls::new(Trust::Roots(ca), identity.transpose()?).map(Tls::with_priority)
     }
 }
 

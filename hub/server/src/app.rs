@@ -243,7 +243,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, &args, web.as_ref())?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
-    let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive, raise_file_limit()), metrics);
+    let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive, raise_file_limit()), metrics)
+        .with_backlog(services.spokes.backlog());
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.push(tokio::spawn(hub.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&hub.metrics))));
@@ -254,6 +255,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let (spokes, handle) = SpokeRuntime::start().context("start the threads for spokes")?;
+    tasks.push(handle.spawn(Arc::clone(&services.spokes).wake_changed()));
     let acceptor = tokio::spawn(acceptor.with_websocket(websocket).with_spoke_runtime(handle).serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
     Ok(Running { addresses, web, hub, stop, acceptor, leader, tasks, _spokes: spokes, _lock: lock })

@@ -34,6 +34,14 @@ pub const ATTACHES_PER_SEC_MAX: u32 = 500;
 pub const ATTACHES_IN_FLIGHT_MAX: usize = 128;
 /// How long a stream waits for its turn under those limits. Refusing it would cost another TLS handshake.
 pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
+/// New handshakes are deferred while this many spokes wait for the log, and the first has done so for this long.
+pub const BACKLOG_SPOKES_MIN: usize = 256;
+pub const BACKLOG_WAIT_SECS: u64 = 5;
+/// The handshakes that go ahead all the same.
+pub const BACKLOG_HANDSHAKES_PER_SEC: u32 = 10;
+/// Deferred connections that stay open, and for how long. Further ones are closed at once.
+pub const BACKLOG_HELD_CONNECTIONS_MAX: usize = 4_096;
+pub const BACKLOG_HOLD_SECS: u64 = 8;
 /// Enrolments per second and replica.
 pub const ENROLMENTS_PER_SEC_MAX: u32 = 200;
 
@@ -259,8 +267,9 @@ pub const RELAYED_MAX: usize = 256;
 pub const REPLICA_STREAMS_MAX: u32 = 2 * RELAYED_MAX as u32;
 /// Reports in one message to the leader.
 pub const RELAYED_REPORTS_MAX: usize = 500;
-/// Delay before a report that has not appeared in the log is forwarded again.
+/// Delay before a report that has not appeared in the log is forwarded again; doubles each time.
 pub const RELAY_RETRY_SECS: u64 = 5;
+pub const RELAY_RETRY_SECS_MAX: u64 = 60;
 /// Minimum interval between two status sync messages from a replica.
 pub const STATUS_SYNC_MILLIS_MIN: u64 = 250;
 /// Size of one status sync message, without its last cluster. Encoding or decoding one occupies a worker thread.

@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use hub_server::identity::{Authority, Name, Role};
+use hub_server::limits;
 use hub_server::metrics::Metrics;
-use hub_server::tls::{self, Acceptor, Certificate, Limits, Trust};
+use hub_server::tls::{self, Acceptor, Certificate, Limits, SpokeBacklog, Trust};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
@@ -28,6 +29,7 @@ struct Server {
     certificate: Arc<Certificate>,
     address: SocketAddr,
     metrics: Arc<Metrics>,
+    backlog: Arc<SpokeBacklog>,
     stop: watch::Sender<bool>,
 }
 
@@ -41,9 +43,11 @@ async fn server(limits: Limits) -> Server {
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = watch::channel(false);
     let (_, trust) = watch::channel(Trust { config, authority: Arc::clone(&authority) });
-    let acceptor = Acceptor::new(trust, Routes::default(), limits, Arc::clone(&metrics));
+    let backlog = Arc::new(SpokeBacklog::default());
+    let acceptor =
+        Acceptor::new(trust, Routes::default(), limits, Arc::clone(&metrics)).with_backlog(Arc::clone(&backlog));
     tokio::spawn(acceptor.serve(listener, stopped));
-    Server { authority, certificate, address, metrics, stop }
+    Server { authority, certificate, address, metrics, backlog, stop }
 }
 
 fn client(trusted: &Authority, signer: Option<&Authority>) -> TlsConnector {
@@ -112,6 +116,29 @@ async fn closes_idle_client_while_serving_others() {
 }
 
 #[tokio::test]
+async fn long_backlog_defers_handshakes_except_those_of_operators() {
+    let server = server(Limits::default()).await;
+    let since = Instant::now().checked_sub(Duration::from_secs(limits::BACKLOG_WAIT_SECS)).unwrap();
+    let waiting = Vec::from_iter((0..limits::BACKLOG_SPOKES_MIN).map(|_| server.backlog.enter(since)));
+    let spoke = client(&server.authority, None);
+    let mut attempts = tokio::task::JoinSet::new();
+    for _ in 0..100 {
+        let (connector, address) = (spoke.clone(), server.address);
+        attempts.spawn(async move { connect(&connector, address).await.is_ok() });
+    }
+    let operator = proto_dial::Tls::new(proto_dial::Trust::Roots(&server.authority.trusted_pem()), None).unwrap();
+    let operator = operator.with_priority().connector();
+    for _ in 0..20 {
+        assert!(is_served(&mut connect(&operator, server.address).await.unwrap()).await);
+    }
+    let deferred = attempts.join_all().await.into_iter().filter(|has_connected| !has_connected).count();
+    assert!(deferred > 0);
+    assert_eq!(server.metrics.connections_refused.get(), deferred as u64);
+    drop(waiting);
+    assert!(is_served(&mut connect(&spoke, server.address).await.unwrap()).await);
+}
+
+#[tokio::test]
 async fn new_handshake_evicts_an_idle_one() {
     let limits = Limits { handshake: 10 * TIMEOUT, handshakes: 2, ..Limits::default() };
     let server = server(limits).await;
@@ -168,7 +195,7 @@ async fn one_spoke_has_a_limited_number_of_connections() {
         is_served(&mut stream).await.then_some(stream)
     };
     let mut streams = Vec::new();
-    for _ in 0..hub_server::limits::CONNECTIONS_PER_SPOKE_MAX {
+    for _ in 0..limits::CONNECTIONS_PER_SPOKE_MAX {
         streams.push(open(&noisy).await.unwrap());
     }
     assert!(open(&noisy).await.is_none());

@@ -23,3 +23,5 @@ pub use websocket::WEBSOCKET_CA_VAR;
 
 /// The name in every hub's certificate. Clients verify this name instead of the address, so addresses can change.
 pub const SERVER_NAME: &str = "drover-hub";
+/// Offered by ALPN beside `h2`, and never selected. A busy hub answers such a handshake before those of spokes.
+pub const PRIORITY_PROTOCOL: &[u8] = b"drover-priority";

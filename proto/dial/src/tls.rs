@@ -17,10 +17,10 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::SERVER_NAME;
 use crate::address::Address;
 use crate::error::{Error, Step, timed_out};
 use crate::tunnel::Transport;
+use crate::{PRIORITY_PROTOCOL, SERVER_NAME};
 
 pub(crate) const CHECK_CLOCK: &str = "check the clocks of this machine and of the hub";
 const CHECK_SERVER: &str = "the server is not this hub; check the address, and that load balancers and proxies pass \
@@ -69,6 +69,13 @@ impl Tls {
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self(Arc::new(config)))
+    }
+
+    /// For operators and replicas; see [`PRIORITY_PROTOCOL`].
+    #[must_use]
+    pub fn with_priority(mut self) -> Self {
+        Arc::make_mut(&mut self.0).alpn_protocols.push(PRIORITY_PROTOCOL.to_vec());
+        self
     }
 
     #[must_use]

@@ -12,7 +12,7 @@ use imbl::ordmap::DiffItem;
 #[derive(Default)]
 pub(super) struct ClusterChanges {
     seen: OrdMap<String, Cluster>,
-    /// Whether clusters have joined or changed their profile since goals were last due.
+    /// Whether clusters have joined, resynced or changed their profile since goals were last due.
     has_joins: bool,
     /// Joins alone do not make goals due before this time.
     paused_until: Option<Instant>,
@@ -35,9 +35,10 @@ impl ClusterChanges {
             match change {
                 DiffItem::Add(_, new) => self.has_joins |= facts(new).is_some(),
                 DiffItem::Remove(_, old) => has_changed |= facts(old).is_some(),
-                // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
-                    has_changed |= facts(old) != facts(new) || old.resynced_in != new.resynced_in;
+                    has_changed |= facts(old) != facts(new);
+                    // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
+                    self.has_joins |= old.resynced_in != new.resynced_in;
                     self.has_joins |= self.used_facts.iter().any(|key| old.facts().get(key) != new.facts().get(key))
                         || self.uses_variables && old.reported_variables() != new.reported_variables();
                 }

@@ -30,12 +30,17 @@ use crate::storage::BodyCache;
 /// The sampling interval while a rollout is active.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(limits::DEPARTURE_SECS);
+const PAUSE_FACTOR: u32 = 20;
+/// Well below the time after which a cluster counts as silent.
+const INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct RolloutMonitor {
     tracker: LivenessTracker,
     sampled_at: Option<Instant>,
     departures_at: Option<Instant>,
+    /// How long the last look at the absent clusters took.
+    absences_cost: Duration,
     /// The sessions that seemed to have ended at that time, by cluster.
     departing: BTreeMap<u32, u64>,
     seen: OrdMap<String, Cluster>,
@@ -76,7 +81,7 @@ impl RolloutMonitor {
         }
         // Until a sample has a newly declared cluster, the planner takes it for connected and waits for its update.
         let has_new_unenrolled = self.follow_clusters(fleet, status);
-        if !has_new_unenrolled && self.sampled_at.is_some_and(|at| at.elapsed() < INTERVAL) {
+        if !has_new_unenrolled && self.sampled_at.is_some_and(|at| at.elapsed() < self.paced(INTERVAL)) {
             return true;
         }
         self.sampled_at = Some(Instant::now());
@@ -102,7 +107,13 @@ impl RolloutMonitor {
         true
     }
 
+    /// No entry is proposed during a sample, and most of a large fleet is absent just when the log is busiest.
+    fn paced(&self, interval: Duration) -> Duration {
+        interval.max((self.absences_cost * PAUSE_FACTOR).min(INTERVAL_MAX))
+    }
+
     fn absences(&mut self, status: &StatusStore, mono_millis: u64) -> Vec<Absence> {
+        let start = Instant::now();
         let mut absences = Vec::new();
         self.absent.retain(|name, number| {
             let connection = status.connection(name);
@@ -122,12 +133,15 @@ impl RolloutMonitor {
         });
         let absent: RoaringBitmap = absences.iter().map(|absence| absence.number).collect();
         self.unknown_since.retain(|number, _| absent.contains(*number));
+        self.absences_cost = start.elapsed();
         absences
     }
 
     /// The last-seen times that are due for the log. The spokes of a lost or restarted replica first get time to return.
     pub(super) fn departures(&mut self, fleet: &Fleet, status: &StatusStore, mono_millis: u64) -> Option<Command> {
-        if !fleet.supports(Feature::HubRecords) || self.departures_at.is_some_and(|at| at.elapsed() < IDLE_INTERVAL) {
+        if !fleet.supports(Feature::HubRecords)
+            || self.departures_at.is_some_and(|at| at.elapsed() < self.paced(IDLE_INTERVAL))
+        {
             return None;
         }
         self.departures_at = Some(Instant::now());

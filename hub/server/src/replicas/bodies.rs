@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use hub_raft::Member;
 use hub_store::Kind;
 use imbl::OrdMap;
+use parking_lot::Mutex;
 use proto_model::Digest;
 use proto_wire::compress::{compress, decompress};
 use proto_wire::peer::{Body, Digests};
@@ -28,6 +29,14 @@ use crate::storage::{BodyCache, LogReader, gc};
 
 /// Delay before resending bodies to a replica.
 const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
+/// Polling takes at most a quarter of a core.
+const SCAN_PAUSE_FACTOR: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reuse {
+    Recent,
+    Never,
+}
 
 impl Replicas {
     /// Sends newly stored bodies to the other replicas, and returns once a majority of voters has them durably. The
@@ -133,11 +142,20 @@ pub(crate) struct BodySync {
     metrics: Arc<Metrics>,
     stop: StopSignal,
     log: LogReader,
+    /// Locked during a scan, so that callers share it.
+    last_scan: Arc<Mutex<Option<Scan>>>,
+}
+
+/// A search for missing bodies. It reads every variant, which takes seconds in a large fleet.
+struct Scan {
+    missing: usize,
+    /// Until then, callers that poll get its result.
+    reused_until: Instant,
 }
 
 impl BodySync {
     pub(crate) fn new(bodies: Arc<BodyCache>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
-        Self { log: replicas.log(), bodies, replicas, metrics, stop }
+        Self { log: replicas.log(), bodies, replicas, metrics, stop, last_scan: Arc::default() }
     }
 
     /// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.
@@ -154,7 +172,7 @@ impl BodySync {
                     let now = self.log.state().fleet().sources().clone();
                     if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::GC_INTERVAL_SECS) {
                         (checked, sources) = (Instant::now(), now);
-                        self.check_missing().await;
+                        self.scan(Reuse::Never).await;
                     }
                 }
             }
@@ -174,18 +192,28 @@ impl BodySync {
             }
             // A fetched variant names further bodies. Of the rest, retry only those that the log references: a spoke
             // may ask for ones that were collected long ago.
-            self.check_missing().await;
+            self.scan(Reuse::Never).await;
         }
     }
 
     /// Queues the referenced bodies that are missing here for fetching, and returns their number.
     pub(crate) async fn check_missing(&self) -> usize {
-        let (log, bodies) = (self.log.clone(), Arc::clone(&self.bodies));
+        self.scan(Reuse::Recent).await
+    }
+
+    async fn scan(&self, reuse: Reuse) -> usize {
+        let Self { log, bodies, last_scan, .. } = self.clone();
+        let asked = Instant::now();
         let checked = spawn_blocking(move || {
-            let missing = gc::missing(log.state().fleet(), bodies.store());
-            missing.map(|missing| {
+            let mut last = last_scan.lock();
+            if let Some(scan) = last.as_ref().filter(|scan| reuse == Reuse::Recent && asked < scan.reused_until) {
+                return Ok(scan.missing);
+            }
+            let start = Instant::now();
+            gc::missing(log.state().fleet(), bodies.store()).map(|missing| {
                 missing.iter().for_each(|digest| bodies.mark_missing(*digest));
-                missing.len()
+                let reused_until = Instant::now() + start.elapsed() * SCAN_PAUSE_FACTOR;
+                last.insert(Scan { missing: missing.len(), reused_until }).missing
             })
         });
         match checked.await {

@@ -97,6 +97,7 @@ impl PeerConnections {
         let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
         let tls = Identity::from_pem(&certificate, &key)
             .and_then(|identity| Tls::new(Trust::Roots(&authority.trusted_pem()), Some(identity)))
+            .map(Tls::with_priority)
             .map_err(|error| Status::internal(error.to_string()))?;
         let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);
         let configure = |endpoint: Endpoint| {

@@ -44,7 +44,9 @@ pub async fn join(
 }
 
 async fn call_join(address: &str, token: &ReplicaToken, request: JoinRequest) -> Result<JoinResponse, Status> {
-    let tls = Tls::new(Trust::Roots(&token.ca), None).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let tls = Tls::new(Trust::Roots(&token.ca), None)
+        .map(Tls::with_priority)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let dialer = Dialer::new(address, tls, std::time::Duration::from_secs(limits::RELAY_SECS_MAX));
     let channel = Box::pin(dialer.connect(|endpoint| endpoint)).await;
     // The caller adds the address.

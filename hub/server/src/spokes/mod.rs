@@ -40,6 +40,7 @@ use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, FleetState, LogReader};
+use crate::tls::SpokeBacklog;
 
 use outgoing::{Batch, Outgoing};
 
@@ -48,7 +49,7 @@ pub(crate) use log_relay::{LogRelay, LogStream};
 pub(crate) use prepull::Prepuller;
 pub(crate) use registry::SpokeRegistry;
 
-/// Raft's heartbeats queue behind the streams that are woken at once.
+/// A rollback's streams queue behind those that are woken at once.
 const WAKES_PER_TURN: usize = 128;
 
 /// The state shared by all sync streams of this replica.
@@ -64,6 +65,7 @@ pub(crate) struct SpokeServer {
     registry: Arc<SpokeRegistry>,
     attaches: RateLimiter,
     attaching: tokio::sync::Semaphore,
+    backlog: Arc<SpokeBacklog>,
     /// `None` until the root source's catalog has been read.
     admissions: RwLock<Option<Admissions>>,
 }
@@ -94,7 +96,12 @@ impl SpokeServer {
             admissions: RwLock::default(),
             attaches,
             attaching: tokio::sync::Semaphore::new(limits::ATTACHES_IN_FLIGHT_MAX),
+            backlog: Arc::default(),
         }
+    }
+
+    pub(crate) fn backlog(&self) -> Arc<SpokeBacklog> {
+        Arc::clone(&self.backlog)
     }
 
     pub(crate) fn registry(&self) -> Arc<SpokeRegistry> {
@@ -122,22 +129,43 @@ impl SpokeServer {
         outgoing
     }
 
-    /// Watches the log and wakes the streams of the clusters that changed.
+    /// Tells the streams of the events that must not wait for [`Self::wake_changed`].
     pub(crate) async fn dispatch(self: Arc<Self>) {
         tokio::select! {
-            () = self.wake_changed() => {}
+            () = self.wake_rolled_back() => {}
             () = self.evacuate() => {}
             () = admissions::follow(&self) => {}
             () = addresses::announce_changes(&self) => {}
         }
     }
 
-    async fn wake_changed(&self) {
+    async fn wake_rolled_back(&self) {
         let mut applied = self.log.subscribe();
         let mut before = FleetState::of(&applied.borrow_and_update());
         while applied.changed().await.is_ok() {
             let now = FleetState::of(&applied.borrow_and_update());
             self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
+            for change in before.fleet().bundles().diff(now.fleet().bundles()) {
+                if let DiffItem::Update { old: (_, old), new: (_, new) } = change
+                    && new.is_rolling_back()
+                {
+                    let first = old.assigned.changed_keys(&new.assigned).take(WAKES_PER_TURN);
+                    first
+                        .filter_map(|number| now.fleet().names().get(&number))
+                        .for_each(|name| self.registry.wake(name));
+                }
+            }
+            before = now;
+        }
+    }
+
+    /// Watches the log and wakes the streams of the clusters that changed. Run it on the streams' runtime, where each
+    /// yield lets the woken ones work. From another, it would put the whole fleet into the run queue at once.
+    pub(crate) async fn wake_changed(self: Arc<Self>) {
+        let mut applied = self.log.subscribe();
+        let mut before = FleetState::of(&applied.borrow_and_update());
+        while applied.changed().await.is_ok() {
+            let now = FleetState::of(&applied.borrow_and_update());
             let changes: Vec<_> = before.fleet().clusters().diff(now.fleet().clusters()).collect();
             for (count, change) in (1_usize..).zip(changes) {
                 if count.is_multiple_of(WAKES_PER_TURN) {

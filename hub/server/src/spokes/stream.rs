@@ -35,6 +35,8 @@ use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
 use crate::when_woken::WhenWoken;
 
+const READINESS_POLL: Duration = Duration::from_secs(1);
+
 /// Why a stream ends.
 #[derive(Debug)]
 pub(super) enum End {
@@ -67,7 +69,7 @@ pub(super) async fn serve(
     // Short steps are boxed here and below, so that their state does not enlarge every stream's task.
     let attached = Box::pin(async {
         let hello = inbound.hello().await?;
-        let _turn = wait_turn(&server, wait, &out).await?;
+        let _turn = wait_turn(&server, &cluster, wait, &out).await?;
         SpokeStream::attach(&server, &cluster, &peer, hello).await.map(Box::new)
     });
     let end = match attached.await {
@@ -111,12 +113,21 @@ pub(super) async fn serve(
     let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last.map(Batch::of))).await;
 }
 
-async fn wait_turn<'a>(server: &'a SpokeServer, wait: Duration, out: &Out) -> Result<SemaphorePermit<'a>, End> {
+async fn wait_turn<'a>(
+    server: &'a SpokeServer,
+    cluster: &str,
+    wait: Duration,
+    out: &Out,
+) -> Result<SemaphorePermit<'a>, End> {
     if server.replicas.should_redirect_spokes() {
         return Err(End::Refused(Refusal::Retry));
     }
     let turn = async {
         tokio::time::sleep(wait).await;
+        let _waiting = server.backlog.enter(Instant::now());
+        while !can_resync(server, cluster) {
+            tokio::time::sleep(READINESS_POLL).await;
+        }
         server.attaching.acquire().await.ok()
     };
     let mut stop = server.stop.clone();
@@ -127,6 +138,13 @@ async fn wait_turn<'a>(server: &'a SpokeServer, wait: Duration, out: &Out) -> Re
         () = stopping(&mut stop) => Err(End::Redirect),
         () = out.closed() => Err(End::Disconnected),
     }
+}
+
+/// A replica that has just joined a restored hub lacks content, and would record all that the spoke runs as unknown.
+fn can_resync(server: &SpokeServer, cluster: &str) -> bool {
+    let state = server.log.state();
+    let needs_resync = state.fleet().clusters().get(cluster).is_some_and(|known| !state.fleet().is_resynced(known));
+    !needs_resync || server.replicas.is_leader() || server.replicas.readiness().is_ok()
 }
 
 /// Reassembles a spoke's messages from their chunks.
@@ -483,7 +501,9 @@ impl<'a> SpokeStream<'a> {
             }
             Some(SessionEvent::ResyncComplete) => {
                 let resync = std::mem::take(&mut self.resync);
+                let waiting = self.server.backlog.enter(Instant::now());
                 let _turn = self.server.attaching.acquire().await;
+                drop(waiting);
                 let result = Box::pin(resync.finish(self.server, self.cluster, self.id, self.hello_generation));
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {

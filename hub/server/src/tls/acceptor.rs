@@ -10,26 +10,28 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt as _;
 use hub_listener::{BodyBudget, BodyError, Listener, Pool, Slot};
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use proto_dial::PRIORITY_PROTOCOL;
 use proto_dial::tunnel::Transport;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsAcceptor};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::Service as _;
 use tracing::{debug, warn};
 
+use super::backlog::SpokeBacklog;
 use super::spoke_connections::SpokeConnections;
 use super::spoke_quota::{self, SpokeQuota};
 use super::trust::{Trust, outdated};
@@ -101,9 +103,13 @@ enum Socket {
     WebSocket(TcpStream, Option<TlsAcceptor>),
 }
 
-/// A stream after the hub's TLS handshake, with its slot among the anonymous connections if the client has no
-/// certificate. It is boxed, because the connection's task would reserve its size for each function that it passes through.
-type Established = (Box<TlsStream<Transport>>, Option<Slot>);
+/// The streams are boxed, because the connection's task would reserve their size for each function that they pass through.
+enum Handshake {
+    /// With its slot among the anonymous connections if the client has no certificate.
+    Established(Box<TlsStream<Transport>>, Option<Slot>),
+    Deferred(Box<StartHandshake<Transport>>),
+    HealthCheck,
+}
 
 pub struct Acceptor {
     trust: watch::Receiver<Trust>,
@@ -112,6 +118,7 @@ pub struct Acceptor {
     anonymous: Pool,
     per_spoke: SpokeConnections,
     spokes: SpokeQuota,
+    backlog: Arc<SpokeBacklog>,
     metrics: Arc<Metrics>,
     websocket: Option<WebSocketListener>,
     /// Serves replicas and operators.
@@ -129,6 +136,7 @@ impl Acceptor {
             anonymous,
             per_spoke: SpokeConnections::default(),
             spokes: SpokeQuota::of(limits.connections),
+            backlog: Arc::default(),
             metrics,
             websocket: None,
             runtime: Handle::current(),
@@ -144,6 +152,11 @@ impl Acceptor {
     #[must_use]
     pub fn with_spoke_runtime(self, spoke_runtime: Handle) -> Self {
         Self { spoke_runtime, ..self }
+    }
+
+    #[must_use]
+    pub fn with_backlog(self, backlog: Arc<SpokeBacklog>) -> Self {
+        Self { backlog, ..self }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
@@ -183,8 +196,7 @@ impl Acceptor {
         let _ = tokio::time::timeout(Duration::from_secs(limits::DRAIN_SECS_MAX), drained).await;
     }
 
-    /// `None` after a health check.
-    async fn handshake(&self, socket: Socket, trust: &Trust, slot: Slot) -> io::Result<Option<Established>> {
+    async fn handshake(&self, socket: Socket, trust: &Trust, slot: Slot) -> io::Result<Handshake> {
         let (Socket::Direct(tcp) | Socket::WebSocket(tcp, _)) = &socket;
         let _ = tcp.set_nodelay(true);
         let steps = async {
@@ -192,13 +204,18 @@ impl Acceptor {
                 Socket::Direct(socket) => Box::new(socket),
                 Socket::WebSocket(socket, tls) => match Box::pin(websocket::upgrade(socket, tls)).await? {
                     Some(tunnel) => tunnel,
-                    None => return Ok(None),
+                    None => return Ok(Handshake::HealthCheck),
                 },
             };
-            let stream = TlsAcceptor::from(Arc::clone(&trust.config)).accept(transport).await?;
+            let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), transport).await?;
+            let has_priority = start.client_hello().alpn().into_iter().flatten().any(|name| name == PRIORITY_PROTOCOL);
+            if !has_priority && self.backlog.defers(slot.origin(), Instant::now()) {
+                return Ok(Handshake::Deferred(Box::new(start)));
+            }
+            let stream = start.into_stream(Arc::clone(&trust.config)).await?;
             let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
             let anonymous = if is_anonymous { Some(self.anonymous.admit(slot.origin()).await) } else { None };
-            Ok::<_, io::Error>(Some((Box::new(stream), anonymous)))
+            Ok::<_, io::Error>(Handshake::Established(Box::new(stream), anonymous))
         };
         // The time in the queue does not count against the timeout.
         slot.wait_for_turn().await;
@@ -206,19 +223,34 @@ impl Acceptor {
         ended.ok_or_else(|| io::Error::other("closed to make room for another handshake"))??
     }
 
+    /// `None` if there is no connection to serve.
+    async fn establish(
+        &self,
+        socket: Socket,
+        address: SocketAddr,
+        trust: &Trust,
+        slot: Slot,
+    ) -> Option<(Box<TlsStream<Transport>>, Option<Slot>)> {
+        match self.handshake(socket, trust, slot).await {
+            Ok(Handshake::Established(stream, anonymous)) => return Some((stream, anonymous)),
+            Ok(Handshake::HealthCheck) => {}
+            Ok(Handshake::Deferred(_unanswered)) => {
+                self.metrics.connections_refused.inc();
+                self.backlog.hold().await;
+            }
+            Err(error) => {
+                self.metrics.handshakes_failed.inc();
+                debug!(%address, %error, "TLS handshake failed");
+            }
+        }
+        None
+    }
+
     async fn connection(&self, socket: Socket, address: SocketAddr, slot: Slot, stop: watch::Receiver<bool>) {
         let mut changes = self.trust.clone();
         let trust = changes.borrow_and_update().clone();
         // Boxed, so that an established connection does not keep the memory of its handshake.
-        let (stream, anonymous) = match Box::pin(self.handshake(socket, &trust, slot)).await {
-            Ok(Some(established)) => established,
-            Ok(None) => return,
-            Err(error) => {
-                self.metrics.handshakes_failed.inc();
-                debug!(%address, %error, "TLS handshake failed");
-                return;
-            }
-        };
+        let Some((stream, anonymous)) = Box::pin(self.establish(socket, address, &trust, slot)).await else { return };
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let peer = leaf.as_ref().and_then(|leaf| {
             let peer = Peer::of(std::slice::from_ref(leaf), trust.authority.hub_id())?;

@@ -1,6 +1,7 @@
 //! TLS for the hub's gRPC port: the acceptor, the self-renewing server certificate and the client's identity.
 
 mod acceptor;
+mod backlog;
 mod certificate;
 mod spoke_connections;
 mod spoke_quota;
@@ -8,6 +9,7 @@ mod trust;
 mod websocket;
 
 pub use acceptor::{Acceptor, Limits, Remote};
+pub use backlog::SpokeBacklog;
 pub use certificate::{Certificate, config};
 pub use trust::Trust;
 pub use websocket::WebSocketListener;
