@@ -50,6 +50,7 @@ fn running_rollout() -> rollout::Rollout {
         state: "running".into(),
         clusters: 70,
         healthy: 19,
+        failed: 1,
         waves: vec![canary, night, wave("rest", "pending", 10, 0)],
         has_queued: true,
         ..rollout::Rollout::default()
@@ -131,11 +132,11 @@ fn history_table() -> String {
 
 #[test]
 fn recovered_clusters_are_not_listed_as_failed() {
-    let failed_column = |status: &str| {
-        let rollout = rollout::Rollout { status: Some(status.into()), ..running_rollout() };
+    let failed_column = |failed: u64| {
+        let rollout = rollout::Rollout { failed, ..running_rollout() };
         rollouts::list_table(&[rollout]).lines(DISPLAY)[1].split_whitespace().nth(3).map(str::to_owned)
     };
-    assert_eq!((failed_column("failed").as_deref(), failed_column("succeeded").as_deref()), (Some("1"), Some("-")));
+    assert_eq!((failed_column(1).as_deref(), failed_column(0).as_deref()), (Some("1"), Some("-")));
 }
 
 #[test]

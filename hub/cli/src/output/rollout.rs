@@ -76,6 +76,8 @@ pub struct Rollout {
     pub healthy: u64,
     /// Deprecated: use `healthy`.
     pub well: u64,
+    /// Number of clusters that are failed now. The waves also count those that have recovered.
+    pub failed: u64,
     /// Waves and their groups, in rollout order.
     pub waves: Vec<Wave>,
     /// Up to 50 clusters that the last rollback has not restored, worst first.
@@ -484,6 +486,7 @@ impl From<status::RolloutDetails> for Rollout {
             clusters: rollout.clusters.into(),
             healthy: rollout.healthy_clusters.into(),
             well: rollout.healthy_clusters.into(),
+            failed: rollout.failed_clusters.into(),
             waves: rollout.waves.into_iter().map(Into::into).collect(),
             not_rolled_back: rollout.not_rolled_back.into_iter().map(Into::into).collect(),
             not_rolled_back_more: rollout.not_rolled_back_omitted.into(),

@@ -74,15 +74,12 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
     let mut sorted: Vec<&Rollout> = rollouts.iter().collect();
     sorted.sort_by_key(|rollout| rollout.assessment.rank);
     for rollout in sorted {
-        // The waves also count clusters that have recovered since.
-        let failed = rollout.waves.iter().map(|wave| wave.failed).filter(|_| rollout.status_or_state() != "succeeded");
-        let failed: u64 = failed.sum();
         let wave = rollout.waves.iter().find(|wave| !matches!(&*wave.status, "pending" | "done"));
         table.push(vec![
             Cell::from(&rollout.bundle),
             Cell::new(rollout.shown_state().replace('_', " "), tone(rollout.shown_state())),
             Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
-            if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
+            if rollout.failed > 0 { Cell::new(rollout.failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.shown_commit().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
             Cell::message(reason(rollout), Tone::Plain),

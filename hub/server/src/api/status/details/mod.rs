@@ -169,6 +169,7 @@ fn rollouts_with_state(
         rollout.assessment = Some(assessment(&summary, now_millis));
         rollout.clusters = count(summary.clusters);
         rollout.healthy_clusters = count(summary.healthy_clusters);
+        rollout.failed_clusters = count(summary.failed_clusters);
         rollout.set_state(state_to_wire(summary.state));
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
