@@ -297,6 +297,17 @@ fn one_report_derives_few_rows_while_many_wait_for_a_slot() {
 }
 
 #[test]
+fn row_that_changes_during_a_snapshot_is_sent_once() {
+    let (mut world, mut index, _) = rolling_fleet(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    let mut client = Client::new(Filter::default());
+    assert_eq!(client.receive(&index, 100).0, 100, "the clusters");
+    world.report(&updating_cluster(&index), "main/web", Sync::Applied, Health::Healthy);
+    world.settle();
+    update(&mut index, &mut world);
+    assert_eq!(client.catch_up(&index), 200 + 2 + 2, "the rest, and the two clusters that have changed");
+}
+
+#[test]
 fn time_and_unrelated_commits_change_no_row() {
     let (mut world, mut index, _) = rolling_fleet(r#"{"waves": [{"take": 1, "soak": "1h"}, {}]}"#);
     world.report(&updating_cluster(&index), "main/web", Sync::Applied, Health::Healthy);

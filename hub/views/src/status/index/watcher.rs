@@ -68,6 +68,10 @@ pub struct Watcher {
     is_resuming: bool,
     /// The rest of the current round.
     pending: Keys,
+    /// The rows that have changed since they were last sent, as of `followed_version`.
+    changed: Keys,
+    rescoped: RoaringBitmap,
+    followed_version: u64,
     /// The rows that the client has, or may have.
     sent: Keys,
     /// Used only with a scope.
@@ -80,9 +84,20 @@ impl Watcher {
     #[must_use]
     pub fn new(filter: Filter, kinds: BTreeSet<Kind>, resume_from: Option<u64>) -> Self {
         let resume_from = resume_from.filter(|_| filter.scope.is_none());
-        let (is_synced, is_resuming) = (resume_from.is_some(), resume_from.is_some());
-        let (pending, sent, roll_ups) = Default::default();
-        Self { filter, kinds, version: resume_from, round_version: 0, is_synced, is_resuming, pending, sent, roll_ups }
+        Self {
+            filter,
+            kinds,
+            version: resume_from,
+            round_version: 0,
+            is_synced: resume_from.is_some(),
+            is_resuming: resume_from.is_some(),
+            pending: Keys::default(),
+            changed: Keys::default(),
+            rescoped: RoaringBitmap::new(),
+            followed_version: resume_from.unwrap_or_default(),
+            sent: Keys::default(),
+            roll_ups: SentRollUps::default(),
+        }
     }
 
     /// Passes the next changes to `accept`, which takes each and returns whether it has room for another.
@@ -94,7 +109,11 @@ impl Watcher {
             (self.is_synced, self.is_resuming) = (false, false);
             (self.pending, self.sent) = (selected.clone(), Keys::default());
             self.roll_ups = SentRollUps::default();
-        } else if self.pending.0.is_empty() {
+            self.changed = Keys::default();
+            self.followed_version = index.version();
+        }
+        self.follow_journal(index);
+        if !resync && self.pending.0.is_empty() {
             self.start_round(index, &selected);
         }
         let (mut has_room, scoped) = (true, self.filter.scope.as_ref().map(|scope| index.within(scope)));
@@ -102,6 +121,8 @@ impl Watcher {
             let mut taken = 0;
             for number in &numbers {
                 taken += 1;
+                // The row is read now, so the next round need not repeat what has changed during this one.
+                self.changed.remove(&table, number);
                 has_room = self.change(index, &selected, &table, number).is_none_or(|change| match &scoped {
                     Some(scoped) => self.roll_ups.pass(scoped, change, &mut accept),
                     None => accept(change),
@@ -147,19 +168,28 @@ impl Watcher {
         keys
     }
 
-    fn start_round(&mut self, index: &StatusIndex, selected: &Keys) {
-        let (mut changed, mut rescoped) = (Keys::default(), RoaringBitmap::new());
-        for batch in self.version.and_then(|version| index.journal.since(version)).into_iter().flatten() {
+    fn follow_journal(&mut self, index: &StatusIndex) {
+        let mut changed = Keys::default();
+        let mut rescoped = RoaringBitmap::new();
+        for batch in index.journal.since(self.followed_version).into_iter().flatten() {
             batch.keys.0.iter().for_each(|(table, numbers)| changed.extend(table.clone(), numbers.clone()));
             rescoped |= &batch.rescoped;
         }
+        if self.filter.scope.is_some() {
+            add_affected_roll_ups(index, &mut changed, &rescoped);
+        }
+        changed.0.into_iter().for_each(|(table, numbers)| self.changed.extend(table, numbers));
+        self.rescoped |= rescoped;
+        self.followed_version = index.version();
+    }
+
+    fn start_round(&mut self, index: &StatusIndex, selected: &Keys) {
+        let mut changed = mem::take(&mut self.changed);
+        let rescoped = mem::take(&mut self.rescoped);
         if mem::take(&mut self.is_resuming) {
             self.add_possible_membership_changes(index, &mut changed, &rescoped);
             self.sent = selected.clone();
             changed.0.iter().for_each(|(table, numbers)| self.sent.extend(table.clone(), numbers.clone()));
-        }
-        if self.filter.scope.is_some() {
-            add_affected_roll_ups(index, &mut changed, &rescoped);
         }
         for (table, numbers) in &selected.0 {
             self.pending.extend(table.clone(), (numbers & changed.get(table)) | (numbers - self.sent.get(table)));
