@@ -70,7 +70,7 @@ pub struct Deployment {
     pub suspended: bool,
     pub hold: Option<Arc<Hold>>,
     pub problem: Option<Arc<Problem>>,
-    pub objects: u32,
+    pub objects: u16,
     /// Since when sync and health have been unchanged; 0 if unknown.
     pub changed_unix_millis: u64,
     pub(super) suspension: Option<Arc<Message>>,
@@ -78,6 +78,9 @@ pub struct Deployment {
     /// Only the index sets them.
     pub(super) fields: Option<Arc<Vec<LiveField>>>,
 }
+
+// A bundle may hold the objects of several variants while it prunes.
+const _: () = assert!(4 * limits::VARIANT_OBJECTS_MAX <= u16::MAX as usize);
 
 impl Deployment {
     /// Without its hold, which depends on the rest.
@@ -116,7 +119,7 @@ impl Deployment {
             suspended: status.2 & SUSPENDED != 0 || suspensions.iter().any(|view| view.at_hub && !view.is_ignored),
             hold: None,
             problem: problem.map(Arc::new),
-            objects: report.map_or(0, |report| u32::try_from(report.objects).unwrap_or(u32::MAX)),
+            objects: report.map_or(0, |report| u16::try_from(report.objects).unwrap_or(u16::MAX)),
             changed_unix_millis: since.map_or(0, |at| at.max(disconnected_at)),
             suspension: suspensions.first().map(|first| Arc::new(first.message.clone())),
             connection,

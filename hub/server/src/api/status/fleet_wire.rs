@@ -232,7 +232,7 @@ pub(super) fn deployment(cluster: &str, bundle: &str, row: &Deployment) -> wire:
         hold: row.hold.as_deref().map(hold),
         problem: row.problem.as_ref().map(|problem| problem.message.clone()).unwrap_or_default(),
         problem_reason: row.problem.as_ref().and_then(|problem| Some(problem.reason?.to_string())).unwrap_or_default(),
-        objects: row.objects,
+        objects: row.objects.into(),
         assessment: Some(deployment_assessment(row, row.headline().as_deref())),
         change_time: timestamp(row.changed_unix_millis),
         fields: row.fields().iter().map(live_fields::to_wire).collect(),

@@ -1,5 +1,6 @@
 //! Selects, counts, groups and orders rows. Counts come from bitmaps; only the rows of a page are read.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -244,16 +245,21 @@ impl<'a> Selection<'a> {
         counts.connection = connections.filter(|(_, count)| *count > 0).collect();
         let (mut unhealthy, mut commits) = (RoaringBitmap::new(), BTreeMap::<&Arc<str>, u64>::new());
         for SelectedBundle { table, clusters: selected, .. } in bundles {
-            let selected = selected & clusters;
+            let selected =
+                if selected.is_subset(clusters) { Cow::Borrowed(selected) } else { Cow::Owned(selected & clusters) };
+            // Often every row of a bundle is selected, and in a settled fleet all have the same facets.
+            let count_of = |members: &RoaringBitmap| match table.all.len() {
+                all if selected.len() == all => members.len(),
+                all if members.len() == all => selected.len(),
+                _ => members.intersection_len(&selected),
+            };
             counts.deployments += selected.len();
-            counts.up_to_date += selected.difference_len(table.facets.get(&Facet::Outdated));
-            unhealthy |= &selected & table.facets.get(&Facet::Unhealthy);
+            counts.up_to_date += selected.len() - count_of(table.facets.get(&Facet::Outdated));
+            unhealthy |= &*selected & table.facets.get(&Facet::Unhealthy);
             for (facet, members) in &table.facets.0 {
                 let count = match facet {
                     Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Severity(_) => 0,
-                    // In a settled fleet, every row of a bundle has the same facets.
-                    _ if members.len() == table.all.len() => selected.len(),
-                    _ => members.intersection_len(&selected),
+                    _ => count_of(members),
                 };
                 match facet {
                     _ if count == 0 => {}

@@ -70,7 +70,7 @@ fn deployment(view: BundleView, now_millis: u64) -> wire::DeploymentDetails {
         drifted: row.drifted,
         suspended: row.suspended,
         hold: row.hold.as_deref().map(hold),
-        objects: row.objects,
+        objects: row.objects.into(),
         change_time: timestamp(row.changed_unix_millis),
         problems: problems
             .map(|problem| wire::Problem {
