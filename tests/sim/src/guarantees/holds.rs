@@ -3,8 +3,8 @@
 use super::command::Verb;
 use super::event::{DeploymentRow, Views};
 use super::git::{App, Env, Quality};
-use super::past::{Condition, Past};
-use super::setup::Bundle;
+use super::past::{Condition, LATENCY_MILLIS, Past};
+use super::setup::{Bundle, Dependency};
 
 pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &str) -> bool {
     let bundle = Bundle::named(&row.bundle);
@@ -26,19 +26,46 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
                 || setup.approves_rest
                 || past.pushes.iter().any(|push| push.tree.has_added_approval);
             // A change that the head has reverted needs one too.
-            is_behind && (has_gate || rollout.commit != Some(past.head.number))
+            is_behind && (has_gate && bundle.targets(Env::Prod) || rollout.commit != Some(past.head.number))
         }
-        "wave" | "slot" => is_behind && !rollout.state.is_empty(),
+        "wave" => {
+            // Other clusters go first, or the rollout of another commit does.
+            let has_others = bundle.waves().len() > 1 || rollout.commit != Some(past.head.number);
+            is_behind && !rollout.state.is_empty() && (has_others || rollout.is_rollback)
+        }
+        "slot" => {
+            let is_updating = |other: &DeploymentRow| {
+                other.bundle == row.bundle && other.cluster != cluster && !matches!(other.hold, Some("slot" | "wave"))
+            };
+            is_behind && rollout.state == "running" && views.deployments.iter().any(is_updating)
+        }
         "window" => {
-            setup.has_windows && (past.labels(cluster).env == Env::Prod || ever(Condition::Relabelled(cluster)))
+            let times = [past.now.saturating_sub(LATENCY_MILLIS), past.now];
+            let mut labels = past.pushes.iter().map(|push| push.tree.labels(cluster));
+            labels.any(|labels| times.iter().any(|at| setup.is_window_closed(labels, *at)))
         }
         "promotion" => bundle.previous_stage().is_some() && !row.is_up_to_date,
-        "dependency" => setup.dependency.is_some() && (bundle.app == App::Web || rollout.is_rollback),
+        "dependency" => {
+            let db_is_unfinished = views.deployments.iter().any(|other| {
+                let is_near = other.cluster == cluster || setup.dependency == Some(Dependency::SameSite);
+                Bundle::named(&other.bundle).app == App::Db && is_near && !other.is_up_to_date
+            });
+            let db_is_rolling_out = views
+                .rollouts
+                .iter()
+                .any(|other| Bundle::named(&other.bundle).app == App::Db && other.status != "succeeded");
+            let waits_for_db = bundle.app == App::Web && (db_is_unfinished || db_is_rolling_out);
+            setup.dependency.is_some() && (waits_for_db || rollout.is_rollback)
+        }
         "neighbour" => setup.is_linked() || setup.watches_all,
         "owner" | "guard" => {
             has_moved_objects(past) || ever(Condition::Relabelled(cluster)) || !past.restores.is_empty()
         }
-        "recovery" => !past.restores.is_empty(),
+        "recovery" => {
+            // A later stage has no goal until its first promotion since the restore.
+            let may_lack_goal = bundle.previous_stage().is_some();
+            past.is(Condition::HubPaused) || !past.restores.is_empty() && (is_behind || is_offline || may_lack_goal)
+        }
         "duplicateIdentity" => !past.restores.is_empty() && ever(Condition::Joined(cluster)),
         "declarationRemoved" => {
             past.is(Condition::Undeclared(cluster)) || !past.restores.is_empty() && ever(Condition::Undeclared(cluster))
