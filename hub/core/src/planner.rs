@@ -49,7 +49,6 @@ pub use handover::{PendingTransfers, awaits_first_install, connected, is_step_ba
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::check_rollback;
-pub use succession::RevertFinder;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
 pub use wave_progress::WaveProgress;
 pub(crate) use withdrawn::has_moved_objects;

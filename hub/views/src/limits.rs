@@ -20,6 +20,9 @@ pub const CHANGES_TEXT_BYTES_MAX: usize = 512 * 1024;
 /// Manifests that are parsed to answer one request, counted each time.
 pub const CHANGES_READ_BYTES_MAX: usize = 128 * 1024 * 1024;
 
+/// Different variants that are searched for a revert of a commit which cannot succeed at present.
+pub const REVERT_SAMPLE_VARIANTS_MAX: usize = 100;
+
 /// The text of one message. The middle of a longer one is cut.
 pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 500;
 /// The age at which an undelivered message is dropped.

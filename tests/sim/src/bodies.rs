@@ -123,6 +123,10 @@ impl Bodies {
         self.facts.add_variant(digest, VariantMeta::new(&checked.variant.settings, objects));
     }
 
+    pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bytes.get(digest).cloned()
+    }
+
     pub(crate) fn add_variables(&mut self, variables: Variables) -> Digest {
         let digest = variables.digest();
         self.bytes.entry(digest).or_insert_with(|| variables.encode().into());

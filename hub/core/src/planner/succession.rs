@@ -36,7 +36,7 @@ pub(super) struct HeadStart {
 
 /// Finds the clusters for which the head has taken back a change that a goal would make.
 #[derive(Default)]
-pub struct RevertFinder {
+pub(super) struct RevertFinder {
     /// By the assignment, the goal and the head. Most clusters differ at most in variables that none of them changes.
     known: BTreeMap<[Pair; 3], bool>,
 }
@@ -67,7 +67,7 @@ impl RevertFinder {
     }
 
     /// Whether the third pair returns an object to the first, after the second had changed it.
-    pub fn undoes(&mut self, facts: &impl Facts, pairs: [Pair; 3]) -> bool {
+    fn undoes(&mut self, facts: &impl Facts, pairs: [Pair; 3]) -> bool {
         let [_, goal, _] = pairs;
         let has_same_variables = pairs.iter().all(|pair| pair.variables == goal.variables);
         let key =

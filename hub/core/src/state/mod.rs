@@ -63,6 +63,7 @@ pub use delivery::assignments::track_record::TrackRecord;
 pub use delivery::bundle::Bundle;
 pub use delivery::links::{Links, Named, is_same_source};
 pub use delivery::releases::backfill;
+pub use delivery::releases::changed_content::ChangedContent;
 pub use delivery::releases::changes::GoalChanges;
 pub use delivery::releases::promotion::{Candidate, CandidateContent, Eligibility, Outcome, Stage};
 pub use delivery::releases::reverted_commits::RevertedChange;

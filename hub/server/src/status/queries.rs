@@ -98,6 +98,10 @@ impl StatusSource for StatusStore {
         self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest)
+    }
+
     fn live_fields(&self, cluster: &str, bundle: &str) -> Option<(Arc<ReceivedFields>, SessionId)> {
         self.newest_fields(cluster, bundle)
     }

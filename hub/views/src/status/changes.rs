@@ -393,11 +393,16 @@ fn is_idle_in_rollback(manifest: &Json) -> bool {
 
 /// Whether two ConfigMaps differ in name only by the hash that a Kustomize generator appends.
 fn is_regenerated(old: &Identity, new: &Identity) -> bool {
-    let [was, now] = [old, new].map(|object| {
-        let (stem, hash) = object.name.rsplit_once('-')?;
-        (object.kind.is("", "ConfigMap") && hash.len() == 10).then_some((&object.namespace, stem))
-    });
-    was.is_some() && was == now
+    let [was, now] = [old, new].map(without_generated_hash);
+    old.kind.is("", "ConfigMap") && was.is_some() && was == now
+}
+
+/// `None` unless the name may be that of a Kustomize generator's ConfigMap or Secret.
+pub(super) fn without_generated_hash(object: &Identity) -> Option<Identity> {
+    let (stem, hash) = object.name.rsplit_once('-')?;
+    let has_generator = object.kind.is("", "ConfigMap") || object.kind.is("", "Secret");
+    let is_hash = hash.len() == 10 && hash.chars().all(|letter| "2456789bcdfghkmt".contains(letter));
+    (has_generator && is_hash).then(|| Identity { name: format!("{stem}-"), ..object.clone() })
 }
 
 /// Cuts long values so that they start shortly before their first difference.

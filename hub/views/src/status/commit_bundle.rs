@@ -213,10 +213,11 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
             Some(if is_replaced { cause.labelled("with a newer commit") } else { cause })
         };
-        let mut reverted = position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready);
-        if is_replaced {
-            reverted |= commit_reverts::reached_after_revert(self.fleet, self.replica, position, bundle, &ready);
-        }
+        let reverts = (is_replaced && !all.is_empty())
+            .then(|| commit_reverts::find(self.fleet, self.replica, position, bundle, &ready, !pending.is_empty()))
+            .unwrap_or_default();
+        let reverted =
+            position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready) | reverts.clusters;
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names().get(&reverted.min()?)?;
@@ -245,7 +246,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             soak,
             promotion: None,
             failure,
-            is_forgotten: is_replaced && !all.is_empty() && commit_reverts::is_forgotten(self.fleet, position, bundle),
+            is_forgotten: reverts.lacks_evidence,
             is_partial: false,
         }
     }

@@ -1,120 +1,132 @@
 //! Finds the clusters that got a later commit only after Git had reverted an earlier one.
 //!
-//! Other commits can lie between a commit and its revert, so only the objects show it. A commit that has had a rollout has a
-//! revision to compare, one that was only queued has a release, and one that a stage left out has those of an earlier stage.
+//! Other commits can lie between a commit and its revert, so only the content shows it. A commit that has had a rollout
+//! has a revision to compare. Any other has its [`ChangedContent`].
+
+mod comparison;
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::RevertFinder;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Fleet, Release, RolloutRecord};
+use hub_core::state::{Bundle, ChangedContent, Fleet, Revision, RolloutRecord};
 use hub_desired::goal::Pair;
 use roaring::RoaringBitmap;
 
+use self::comparison::Comparison;
 use super::StatusSource;
 use super::commit_bundle::Position;
 use super::rollout_stop::records;
 use crate::limits;
 
-/// Each cluster's content before the commit, with it, and in a later rollout.
-type Contents = [BTreeMap<u32, Pair>; 3];
+#[derive(Default)]
+pub(super) struct Reverts {
+    /// The clusters whose first release since the commit lacks one of its changes.
+    pub(super) clusters: RoaringBitmap,
+    /// Whether the hub no longer has the content or the history that would show a revert or a rollback.
+    pub(super) lacks_evidence: bool,
+}
 
-/// Those of `clusters` whose first release since the commit lacks one of its changes.
-pub(super) fn reached_after_revert(
+/// The content before a commit and with it.
+enum Change<'a> {
+    Recorded(&'a ChangedContent),
+    Revisions([BTreeMap<u32, Pair>; 2]),
+}
+
+impl<'a> Change<'a> {
+    fn of(fleet: &Fleet, bundle: &'a Bundle, commit: &str) -> Option<Self> {
+        if let Some(content) = bundle.changes.content(commit) {
+            return Some(Self::Recorded(content));
+        }
+        let mut steps = bundle.revisions.iter().zip(bundle.revisions.iter().skip(1));
+        let (before, own) = steps.find(|(_, own)| own.commit == commit)?;
+        Some(Self::Revisions([before, own].map(|revision| pairs_of(fleet, bundle, revision))))
+    }
+
+    /// `None` if the cluster had no content before or with the commit.
+    fn pairs(&self, cluster: u32, later: Pair) -> Option<[Pair; 2]> {
+        let pairs = match self {
+            Self::Recorded(content) => content.pairs(cluster, later),
+            Self::Revisions([before, own]) => [*before.get(&cluster)?, *own.get(&cluster)?],
+        };
+        Some(pairs).filter(|pairs| !pairs.iter().any(Pair::is_withheld))
+    }
+}
+
+/// Examines the `ready` clusters. While others are pending, the commit cannot succeed, so a sample is enough.
+pub(super) fn find(
     fleet: &Fleet,
     replica: &impl StatusSource,
     position: &Position<'_>,
     bundle: &Bundle,
-    clusters: &RoaringBitmap,
-) -> RoaringBitmap {
-    if is_forgotten_revert(position, bundle) {
-        return clusters.clone();
+    ready: &RoaringBitmap,
+    has_pending: bool,
+) -> Reverts {
+    let records = records(fleet, bundle);
+    let mut found = Reverts { lacks_evidence: is_before_history(fleet, position, bundle, &records), ..<_>::default() };
+    let skipped = later_rollouts(position, &records, ready);
+    if skipped.is_empty() {
+        return found;
     }
-    let mut finder = RevertFinder::default();
-    let mut undone = |[before, changed, next]: Contents| -> RoaringBitmap {
-        let pairs = |cluster: &u32| Some([*before.get(cluster)?, *changed.get(cluster)?, *next.get(cluster)?]);
-        changed.keys().filter(|cluster| pairs(cluster).is_some_and(|pairs| finder.undoes(replica, pairs))).collect()
+    let Some(change) = Change::of(fleet, bundle, position.head()) else {
+        found.lacks_evidence |= bundle.changes.was_taken_back(position.head()).is_some();
+        return found;
     };
-    let mut unreached = clusters.clone();
-    let mut found = RoaringBitmap::new();
-    for record in
-        records(fleet, bundle).iter().filter(|record| !record.is_rollback && position.is_included_in(&record.commit))
-    {
-        let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
-        unreached -= &reached;
-        if reached.is_empty() || !position.is_before(&record.commit) {
-            continue;
-        }
-        if let Some(own) = contents(fleet, position, bundle, record) {
-            found |= undone(own) & reached;
-        } else if bundle.changes.was_taken_back(position.head()).is_some() {
-            let is_in_record = |commit: &str| position.is_included_in(commit) && includes(position, record, commit);
-            found |= bundle.changes.with_variables_back(position.head(), is_in_record, &reached);
-            let mut earlier = fleet.delivery().earlier_stages(bundle).filter_map(|name| fleet.bundles().get(name));
-            if earlier
-                .find_map(|stage| contents(fleet, position, stage, record))
-                .is_some_and(|theirs| !undone(theirs).is_empty())
-            {
-                found |= reached;
+    let mut comparison = Comparison::new(replica);
+    for (record, clusters) in skipped {
+        let revision = bundle.revisions.iter().rfind(|revision| includes(position, record, &revision.commit));
+        let later = revision.map(|revision| pairs_of(fleet, bundle, revision)).unwrap_or_default();
+        for (cluster, later) in clusters.iter().filter_map(|cluster| Some((cluster, *later.get(&cluster)?))) {
+            if (has_pending || !found.clusters.is_empty()) && comparison.len() >= limits::REVERT_SAMPLE_VARIANTS_MAX {
+                return found;
+            }
+            let Some([before, own]) = change.pairs(cluster, later) else { continue };
+            match comparison.is_undone([before, own, later]) {
+                Some(is_undone) => found.clusters.extend(is_undone.then_some(cluster)),
+                None => found.lacks_evidence = true,
             }
         }
     }
     found
 }
 
-/// Whether the commit was reverted so long ago that nothing shows whether it had arrived.
-fn is_forgotten_revert(position: &Position<'_>, bundle: &Bundle) -> bool {
-    bundle.reverted_changes.len() >= limits::RELEASES_KEPT
-        && bundle.reverted_changes.iter().all(|change| position.is_before(&change.commit))
-        && bundle.changes.was_taken_back(position.head()) == Some(true)
-        && bundle.revisions.completed().all(|revision| revision.commit != position.head())
+/// The rollouts of later commits, each with those of `clusters` for which it was the first since the commit.
+fn later_rollouts<'a>(
+    position: &Position<'_>,
+    records: &'a [RolloutRecord],
+    clusters: &RoaringBitmap,
+) -> Vec<(&'a RolloutRecord, RoaringBitmap)> {
+    let mut unreached = clusters.clone();
+    let mut found = Vec::new();
+    for record in records.iter().filter(|record| !record.is_rollback && position.is_included_in(&record.commit)) {
+        let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
+        unreached -= &reached;
+        if !reached.is_empty() && position.is_before(&record.commit) {
+            found.push((record, reached));
+        }
+    }
+    found
 }
 
-/// Whether the commit changed the bundle so many releases ago that a rollback or a revert of it would not show.
-pub(super) fn is_forgotten(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle) -> bool {
+/// Whether the commit changed the bundle so many rollouts ago that its failure, in this or an earlier stage, would not show.
+fn is_before_history(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle, records: &[RolloutRecord]) -> bool {
     let own = position.head();
-    let lacks_rollout = |bundle: &Bundle| {
+    let begins_later = |bundle: &Bundle| {
         bundle.history.len() >= limits::RELEASES_KEPT
-            && bundle.history.iter().all(|one| one.is_rollback || position.is_before(&one.commit))
-    };
-    let lacks_release = |bundle: &Bundle| {
-        bundle.releases.len() >= limits::RELEASES_KEPT
-            && bundle.releases.front().is_some_and(|one| position.is_included_in(&one.commit))
+            && bundle.history.iter().all(|record| record.is_rollback || position.is_before(&record.commit))
     };
     let earlier = fleet.delivery().earlier_stages(bundle).filter_map(|name| fleet.bundles().get(name));
-    let mut stages = earlier.map(|stage| &**stage).chain([bundle]);
-    stages.any(|stage| lacks_rollout(stage) || lacks_release(stage))
+    earlier.map(|stage| &**stage).chain([bundle]).any(begins_later)
         && bundle.changes.was_taken_back(own).is_some()
         && bundle.changes.last_commit() != Some(own)
         && bundle.revisions.completed().all(|revision| revision.commit != own)
-        && records(fleet, bundle).iter().all(|record| record.commit != own)
+        && records.iter().all(|record| record.commit != own)
 }
 
 fn includes(position: &Position<'_>, record: &RolloutRecord, commit: &str) -> bool {
     position.source.heads.iter().rev().skip_while(|head| **head != record.commit).any(|head| head == commit)
 }
 
-fn contents(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle, next: &RolloutRecord) -> Option<Contents> {
-    let around = |commits: Vec<&str>| {
-        let own = commits.iter().position(|commit| *commit == position.head())?;
-        Some([own.checked_sub(1)?, own, commits.iter().rposition(|commit| includes(position, next, commit))?])
-    };
-    if let Some(places) = around(bundle.revisions.iter().map(|revision| &*revision.commit).collect()) {
-        let pairs = |at: usize| {
-            Some(fleet.delivery().retained_pairs(bundle, GoalId::Revision(bundle.revisions.iter().nth(at)?.id)))
-        };
-        return Some(places.map(|at| pairs(at).unwrap_or_default()));
-    }
-    let places = around(bundle.releases.iter().map(|release| &*release.commit).collect())?;
-    Some(places.map(|at| bundle.releases.get(at).map(|release| pairs_of(fleet, bundle, release)).unwrap_or_default()))
-}
-
-/// A release has no variables, so the assigned ones stand in.
-fn pairs_of(fleet: &Fleet, bundle: &Bundle, release: &Release) -> BTreeMap<u32, Pair> {
-    let variants =
-        release.clusters.iter().flat_map(|(variant, clusters)| clusters.0.iter().map(|cluster| (cluster, *variant)));
-    let pairs =
-        variants.filter_map(|(cluster, variant)| Some((cluster, Pair { variant, ..fleet.assigned(bundle, cluster)? })));
-    pairs.filter(|(_, pair)| !pair.is_withheld()).collect()
+fn pairs_of(fleet: &Fleet, bundle: &Bundle, revision: &Revision) -> BTreeMap<u32, Pair> {
+    fleet.delivery().retained_pairs(bundle, GoalId::Revision(revision.id))
 }

@@ -27,7 +27,7 @@ use hub_core::state::command::{
 use hub_desired::goal::{Bits, Pair, UnrenderedGap};
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::{self, Guard};
-use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync};
+use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync, Value, Variables, Variant};
 
 use super::CommitState::{Failed, InProgress, Succeeded, Unknown};
 use super::*;
@@ -63,6 +63,28 @@ struct Replica {
     defects: BTreeMap<String, Defect>,
     /// The variants that differ from one ConfigMap which any spoke can apply.
     contents: BTreeMap<Digest, Content>,
+    bodies: BTreeMap<Digest, Arc<[u8]>>,
+}
+
+impl Replica {
+    /// Commas separate the fields of the one manifest, and the values of the variables.
+    fn add_bodies(&mut self, content: &str) {
+        let (variant, variables) = content.split_once('/').unwrap_or((content, ""));
+        let parts =
+            |text: &str| Vec::from_iter(text.split(',').zip(0..).map(|(part, at)| (format!("p{at}"), part.to_owned())));
+        let data = BTreeMap::from_iter(parts(variant));
+        let manifest =
+            serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": data});
+        let manifest = manifest.to_string().into_bytes();
+        let objects = vec![Digest::of(&manifest)];
+        self.bodies.insert(objects[0], manifest.into());
+        self.bodies.insert(pair(content).variant, Variant { objects, ..Variant::default() }.encode().into());
+        if !variables.is_empty() {
+            let table =
+                Variables::from_iter(parts(variables).into_iter().map(|(name, text)| (name, Value::Text(text))));
+            self.bodies.insert(pair(content).variables, table.encode().into());
+        }
+    }
 }
 
 #[derive(Default)]
@@ -86,9 +108,13 @@ impl Facts for Replica {
         Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
     }
 
-    /// The content `ab` has the versions `a` and `b` of two objects.
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        Variables::decode(&self.body(digest)?).ok().map(Arc::new)
+    }
+
+    /// The content `a,b` has the versions `a` and `b` of two objects.
     fn contents(&self, of: &Pair) -> Option<hub_desired::desired::Contents> {
-        let versions = ["00", "10", "11", "01"].into_iter().find(|content| pair(content) == *of)?;
+        let versions = ["0,0", "1,0", "1,1", "0,1"].into_iter().find(|content| pair(content) == *of)?;
         let identity = |name: &str| Identity {
             kind: GroupKind::of("v1", "ConfigMap"),
             namespace: "shop".into(),
@@ -98,7 +124,7 @@ impl Facts for Replica {
             ["web", "proxy"]
                 .into_iter()
                 .map(identity)
-                .zip(versions.bytes().map(|version| Digest::of(&[version])))
+                .zip(versions.split(',').map(|version| Digest::of(version.as_bytes())))
                 .collect(),
         )
     }
@@ -143,6 +169,10 @@ impl StatusSource for Replica {
         self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest).cloned()
+    }
+
     fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.clone()
     }
@@ -160,7 +190,7 @@ fn id(commit: u8) -> String {
 fn pair(content: &str) -> Pair {
     let (variant, variables) = match content.split_once('/') {
         Some((variant, variables)) => (variant, Digest::of(variables.as_bytes())),
-        None => (content, proto_model::Variables::default().digest()),
+        None => (content, Variables::default().digest()),
     };
     let variant = match variant {
         "withheld" => hub_desired::goal::withheld::digest(),
@@ -244,6 +274,7 @@ impl Hub {
     }
 
     fn publish(&mut self, commit: u8) -> &mut Self {
+        self.bundles.values().chain(self.overrides.values()).for_each(|content| self.replica.add_bodies(content));
         let desired = |(name, content): (&&str, &&str)| {
             let contents = CLUSTERS.map(|cluster| self.overrides.get(cluster).unwrap_or(content));
             let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());

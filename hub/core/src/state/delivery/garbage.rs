@@ -7,6 +7,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::{Delivery, DeliveryHandler, DeliveryView};
+use crate::state::ChangedContent;
 
 impl Delivery {
     pub(super) fn used_pairs(&self) -> RoaringBitmap {
@@ -32,9 +33,14 @@ impl Delivery {
             .collect()
     }
 
-    /// The variable tables that only a rollback needs.
+    /// The variable tables that only a rollback, or the status of an earlier commit, needs.
     pub fn revision_variables(&self) -> impl Iterator<Item = Digest> {
-        self.bundles.values().flat_map(|bundle| bundle.revisions.variables())
+        let changed = self.changed_contents().flat_map(ChangedContent::variables);
+        self.bundles.values().flat_map(|bundle| bundle.revisions.variables()).chain(changed)
+    }
+
+    fn changed_contents(&self) -> impl Iterator<Item = &ChangedContent> {
+        self.bundles.values().flat_map(|bundle| bundle.changes.contents())
     }
 }
 
@@ -49,6 +55,7 @@ impl DeliveryView<'_> {
         let releases = self.delivery.bundles.values().flat_map(|bundle| &bundle.releases);
         out.extend(releases.flat_map(|release| &release.variants).copied());
         out.extend(self.delivery.bundles.values().flat_map(|bundle| bundle.revisions.variants()));
+        out.extend(self.delivery.changed_contents().flat_map(ChangedContent::variants));
         let staged = self.sources.staged().into_iter().flat_map(|staged| &staged.parts);
         out.extend(staged.flat_map(|part| &part.pairs).map(|pair| pair.variant));
         out

@@ -79,7 +79,7 @@ fn approval_releases_the_waves_up_to_the_next_approval() {
 #[test]
 fn commit_that_was_reverted_in_the_queue_fails() {
     let mut hub = Hub::new();
-    hub.waves("", SOAK, "").commit(2, "00").settle().commit(3, "10").commit(4, "11").commit(5, "01");
+    hub.waves("", SOAK, "").commit(2, "0,0").settle().commit(3, "1,0").commit(4, "1,1").commit(5, "0,1");
     hub.advance(10).settle().advance(10);
     assert_eq!([3, 4, 5].map(|commit| hub.status(commit).state), [Failed, Succeeded, Succeeded]);
 }
@@ -149,6 +149,57 @@ fn variable_that_was_reverted_in_the_queue_fails() {
     hub.waves("", SOAK, "").commit(2, "two/x").settle();
     hub.commit(3, "two/y").commit(4, "four/y").commit(5, "four/x").commit(6, "six/x").advance(10).settle().advance(10);
     assert_eq!([3, 4, 5, 6].map(|commit| hub.status(commit).state), [Failed, Succeeded, Succeeded, Succeeded]);
+}
+
+#[test]
+fn revert_in_the_queue_shows_beside_a_change_of_another_variable_or_field() {
+    for [first, changed, other, reverted] in [["v/a,a", "v/b,a", "v/b,b", "v/a,b"], ["a,a", "b,a", "b,b", "a,b"]] {
+        let mut hub = Hub::new();
+        hub.waves("", SOAK, "").commit(2, first).settle().commit(3, changed).commit(4, other).commit(5, reverted);
+        hub.advance(10).settle().advance(10);
+        assert_eq!([3, 4, 5].map(|commit| hub.status(commit).state), [Failed, Succeeded, Succeeded], "{first}");
+    }
+}
+
+#[test]
+fn revert_for_one_cluster_names_it() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "v/a,a").settle().commit(3, "v/b,a").commit(4, "v/b,b");
+    hub.overrides.insert("c", "v/a,b");
+    hub.publish(5).advance(10).settle().advance(10);
+    assert_eq!(hub.status(3).message, "main/web: a later commit reverted the change before it reached c");
+}
+
+#[test]
+fn skipped_commit_is_unknown_without_its_content() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three").commit(4, "four");
+    hub.advance(10).settle().advance(10);
+    assert_eq!(hub.status(3).state, Succeeded);
+    assert!(hub.fleet.referenced().contains(&pair("three").variant));
+    hub.replica.bodies.remove(&pair("three").variant);
+    assert_eq!(hub.status(3).state, Unknown);
+}
+
+#[test]
+fn reverted_commit_does_not_succeed_after_many_more_in_the_queue() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "v/a,a").settle().commit(3, "v/b,a").commit(4, "v/b,b");
+    for commit in 10..35 {
+        hub.commit(commit, format!("v/a,{commit}").leak());
+    }
+    hub.advance(10).settle().advance(10);
+    assert_eq!([3, 20, 34].map(|commit| hub.status(commit).state), [Unknown, Succeeded, Succeeded]);
+}
+
+#[test]
+fn content_of_a_change_is_dropped_once_revisions_have_it() {
+    let mut hub = Hub::new();
+    hub.on_failure("pause").commit(2, "two").settle().commit(3, "three").settle().commit(4, "four").settle();
+    assert_eq!(
+        [2, 3, 4].map(|commit| hub.fleet.bundles()[WEB].changes.content(&id(commit)).is_some()),
+        [false, false, true]
+    );
 }
 
 #[test]

@@ -23,8 +23,12 @@ fn sha(commit: u32) -> String {
     format!("{commit:08}").repeat(5)
 }
 
+fn content_name(stage: &str, version: u32) -> String {
+    format!("{}{version}", stage.replace('/', "-"))
+}
+
 fn content(stage: &str, version: u32) -> Pair {
-    Pair { variant: Digest::of(format!("{stage}{version}").as_bytes()), ..pair("") }
+    pair(&content_name(stage, version))
 }
 
 fn approve(commit: u32) -> RolloutAction {
@@ -58,6 +62,7 @@ impl Pipeline {
 
     fn publish(&mut self, commit: u32) -> &mut Self {
         self.head.commit = sha(commit);
+        self.head.bundles.keys().for_each(|stage| self.hub.replica.add_bodies(&content_name(stage, commit)));
         for command in publish::publish(&self.hub.fleet, &self.head) {
             self.hub.queue.push(command);
         }

@@ -172,6 +172,10 @@ impl StatusSource for Replica<'_> {
         self.0.reports(cluster)?.get(bundle).cloned().map(Arc::new)
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.0.bodies.get(digest)
+    }
+
     fn planner_inputs(&self) -> PlannerInputs {
         self.0.leader_state().map(|lead| lead.queue.inputs().clone()).unwrap_or_default()
     }

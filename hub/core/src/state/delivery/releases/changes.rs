@@ -13,9 +13,12 @@ use std::sync::Arc;
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair};
 use imbl::ordmap::DiffItem;
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
+use super::changed_content::{ChangedContent, ClusterChange};
+use crate::limits::RELEASES_KEPT;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::sources::Sources;
 use crate::state::{Bundle, Column, Delivery};
@@ -41,19 +44,13 @@ struct GoalChange {
     image_policies: BTreeSet<String>,
     /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
     fingerprint: u64,
-    /// The same for the variables alone.
-    variables: u64,
     is_reverted: bool,
     /// The clusters that it changed, if those are only a few of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     only: Option<Bits>,
-}
-
-/// The amounts that one change adds to the fingerprints.
-#[derive(Clone, Copy)]
-struct Difference {
-    pairs: u64,
-    variables: u64,
+    /// Dropped once revisions have the same, or after [`RELEASES_KEPT`] more changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    content: Option<Arc<ChangedContent>>,
 }
 
 /// A commit that changed two bundles.
@@ -92,19 +89,29 @@ impl GoalChanges {
         Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
     }
 
-    /// Those of `clusters` whose variables a commit changed, if all are as before in the last change that is included.
-    pub fn with_variables_back(
-        &self,
-        commit: &str,
-        is_included: impl Fn(&str) -> bool,
-        clusters: &RoaringBitmap,
-    ) -> RoaringBitmap {
-        let later = self.list.iter().rfind(|change| is_included(&change.commit)).map(|change| change.variables);
-        let mut steps = self.list.iter().zip(self.list.iter().skip(1));
-        let step = steps.find(|(_, own)| own.commit == commit);
-        match step.filter(|(before, own)| own.variables != before.variables && later == Some(before.variables)) {
-            Some((_, own)) => own.only.as_ref().map_or_else(|| clusters.clone(), |only| clusters & &only.0),
-            None => RoaringBitmap::new(),
+    #[must_use]
+    pub fn content(&self, commit: &str) -> Option<&ChangedContent> {
+        self.list.iter().rfind(|change| change.commit == commit)?.content.as_deref()
+    }
+
+    pub(in crate::state::delivery) fn contents(&self) -> impl Iterator<Item = &ChangedContent> {
+        self.list.iter().filter_map(|change| change.content.as_deref())
+    }
+
+    pub(in crate::state::delivery) fn drop_lost(&mut self, missing: &BTreeSet<Digest>) {
+        for change in &mut self.list {
+            change.content.take_if(|content| content.needs_any(missing));
+        }
+    }
+
+    /// `retained` are the commits whose revisions outlast the next change.
+    fn drop_needless_content(&mut self, retained: &BTreeSet<&str>) {
+        let first_kept = self.list.len().saturating_sub(RELEASES_KEPT);
+        let mut follows_revision = false;
+        for (index, change) in self.list.iter_mut().enumerate() {
+            let has_revision = change.commit.is_empty() || retained.contains(&*change.commit);
+            change.content.take_if(|_| index < first_kept || has_revision && follows_revision);
+            follows_revision = has_revision;
         }
     }
 
@@ -203,11 +210,19 @@ impl GoalChanges {
     }
 
     /// A commit can change the goal several times, as its renderings arrive.
-    fn add(&mut self, commit: &str, image_policies: &BTreeSet<String>, difference: Difference, mut only: Option<Bits>) {
-        let fingerprint = self.list.last().map_or(0, |last| last.fingerprint).wrapping_add(difference.pairs);
-        let variables = self.list.last().map_or(0, |last| last.variables).wrapping_add(difference.variables);
-        let repeated = self.list.pop_if(|last| last.commit == commit);
-        if let Some(first) = &repeated {
+    fn add(
+        &mut self,
+        commit: &str,
+        image_policies: &BTreeSet<String>,
+        changes: &[ClusterChange],
+        mut only: Option<Bits>,
+    ) {
+        let fingerprint = self.list.last().map_or(0, |last| last.fingerprint);
+        let fingerprint = changes.iter().map(fingerprint_step).fold(fingerprint, u64::wrapping_add);
+        let mut content = ChangedContent::of(changes);
+        let mut repeated = self.list.pop_if(|last| last.commit == commit);
+        if let Some(first) = &mut repeated {
+            content = Arc::unwrap_or_clone(first.content.take().unwrap_or_default()).followed_by(content);
             only = only.zip(first.only.as_ref()).map(|(now, first)| Bits(now.0 | &first.0));
             only.take_if(|only| only.0.len() > LISTED_CLUSTERS_MAX as u64);
         }
@@ -221,33 +236,28 @@ impl GoalChanges {
             commit: commit.into(),
             image_policies,
             fingerprint,
-            variables,
             is_reverted: false,
             only,
+            content: Some(Arc::new(content)),
         });
         self.list.drain(..self.list.len().saturating_sub(CHANGES_MAX));
     }
 }
 
+fn fingerprint_step(change: &ClusterChange) -> u64 {
+    let word = |digest: Digest| digest.0.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
+    let hash = |pair: Pair| word(pair.variant).wrapping_mul(word(pair.variables) | 1);
+    hash(change.after).wrapping_sub(hash(change.before)).wrapping_mul(2 * u64::from(change.cluster) + 1)
+}
+
 impl Delivery {
-    /// `None` if no cluster that is in both goals differs.
-    fn difference(&self, before: &Column<u32>, now: &Column<u32>) -> Option<Difference> {
-        let word = |bytes: [u8; 32]| bytes.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
-        let differences = before.diff(now).filter_map(|change| {
+    /// Only of the clusters that are in both goals.
+    fn cluster_changes(&self, before: &Column<u32>, now: &Column<u32>) -> Vec<ClusterChange> {
+        let changes = before.diff(now).filter_map(|change| {
             let DiffItem::Update { old: (cluster, old), new: (_, new) } = change else { return None };
-            let [old, new] = [old, new].map(|pair| self.pairs.pair(*pair));
-            let step = |hash: &dyn Fn(Pair) -> u64| {
-                new.map_or(0, hash).wrapping_sub(old.map_or(0, hash)).wrapping_mul(2 * u64::from(*cluster) + 1)
-            };
-            Some(Difference {
-                pairs: step(&|pair| word(pair.variant.0).wrapping_mul(word(pair.variables.0) | 1)),
-                variables: step(&|pair| word(pair.variables.0)),
-            })
+            Some(ClusterChange { cluster: *cluster, before: self.pairs.pair(*old)?, after: self.pairs.pair(*new)? })
         });
-        differences.reduce(|sum, one| Difference {
-            pairs: sum.pairs.wrapping_add(one.pairs),
-            variables: sum.variables.wrapping_add(one.variables),
-        })
+        changes.collect()
     }
 }
 
@@ -267,8 +277,8 @@ impl DeliveryHandler<'_> {
         commit: &str,
         image_policies: &BTreeSet<String>,
     ) {
-        let difference = self.header.supports(Feature::TrackRecords).then(|| self.delivery.difference(before, now));
-        let Some(difference) = difference.flatten() else { return };
+        let updates = self.header.supports(Feature::TrackRecords).then(|| self.delivery.cluster_changes(before, now));
+        let Some(updates) = updates.filter(|updates| !updates.is_empty()) else { return };
         let changes = Arc::make_mut(&mut bundle.changes);
         if changes.is_empty() {
             name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
@@ -276,7 +286,10 @@ impl DeliveryHandler<'_> {
         }
         let changed: RoaringBitmap = before.changed_keys(now).take(LISTED_CLUSTERS_MAX + 1).collect();
         let is_few = changed.len() < now.len().min(LISTED_CLUSTERS_MAX + 1) as u64;
-        changes.add(commit, image_policies, difference, is_few.then_some(Bits(changed)));
+        changes.add(commit, image_policies, &updates, is_few.then_some(Bits(changed)));
+        let archived = bundle.history.iter().filter_map(|record| bundle.revisions.get(record.revision.as_ref()?));
+        let retained = archived.chain(bundle.revisions.completed()).map(|revision| &*revision.commit);
+        changes.drop_needless_content(&retained.filter(|retained| *retained != commit).collect());
         bundle.expire_approval_at_head();
         // A cluster that has missed a release does not catch up with one that the head has taken back.
         let is_reverted = bundle

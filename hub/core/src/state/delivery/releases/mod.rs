@@ -5,6 +5,7 @@
 //! proven the commit. If a store joins in the meantime, `backfill` adds it to the goal that its peers run.
 
 pub mod backfill;
+pub(in crate::state) mod changed_content;
 pub(in crate::state) mod changes;
 mod goals;
 pub(super) mod peers;

@@ -37,6 +37,7 @@ impl DeliveryHandler<'_> {
             let mut bundle = bundle.clone();
             bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
             Arc::make_mut(&mut bundle.revisions).drop_lost(missing);
+            Arc::make_mut(&mut bundle.changes).drop_lost(missing);
             Arc::new(bundle)
         };
         self.delivery.bundles =
