@@ -247,11 +247,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         .with_backlog(services.spokes.backlog());
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
-    tasks.push(tokio::spawn(hub.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&hub.metrics))));
-    tasks.push(tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)));
-    tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
-    tasks.push(tokio::spawn(hub.prepuller(&services).run()));
-    tasks.push(tokio::spawn(hub.notifier(&args, web.as_ref().map(|web| web.url.clone())).run()));
+    tasks.extend(hub.spawn_configured_tasks(&services, &args, web.as_ref().map(|web| web.url.clone())));
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let (spokes, handle) = SpokeRuntime::start().context("start the threads for spokes")?;
@@ -432,6 +428,17 @@ impl Hub {
         let Some(listener) = listener else { return Ok(None) };
         let Self { identity, replicas, auth, stop, .. } = self.clone();
         listener.serve(WebBackend { identity, replicas, auth, routes }, stop).await.map(Some)
+    }
+
+    /// Like [`Self::spawn_tasks`], for those that depend on flags.
+    fn spawn_configured_tasks(&self, services: &Services, args: &Run, web_url: Option<String>) -> [JoinHandle<()>; 5] {
+        [
+            tokio::spawn(self.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&self.metrics))),
+            tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)),
+            tokio::spawn(self.metric_gates(args).run()),
+            tokio::spawn(self.prepuller(services).run()),
+            tokio::spawn(self.notifier(args, web_url).run()),
+        ]
     }
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.

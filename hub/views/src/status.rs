@@ -81,10 +81,6 @@ pub trait StatusSource: Facts {
     fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
         None
     }
-    /// A variant or a manifest; `None` while it is missing.
-    fn body(&self, _digest: &Digest) -> Option<Arc<[u8]>> {
-        None
-    }
     /// A bundle's newest live fields, and the session that [`Self::connection`] describes.
     fn live_fields(&self, _cluster: &str, _bundle: &str) -> Option<(Arc<ReceivedFields>, hub_core::state::SessionId)> {
         None

@@ -62,6 +62,11 @@ pub trait Facts {
         None
     }
 
+    /// A variant or a manifest; `None` while it is missing.
+    fn body(&self, _: &Digest) -> Option<Arc<[u8]>> {
+        None
+    }
+
     /// `None` while the table is missing.
     fn variable_table(&self, _: &Digest) -> Option<Arc<proto_model::Variables>> {
         None

@@ -22,7 +22,7 @@ use super::decision::{Admitted, Reason, Route};
 use super::guard::{self, Facts, RemovalCache};
 use super::holds::own_holds;
 use super::inputs::PlannerInputs;
-use super::{fallback, rollout};
+use super::{RevertComparison, fallback, rollout};
 use crate::limits;
 use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, Column, Fleet};
@@ -39,6 +39,7 @@ pub(super) struct HeadStart {
 pub(super) struct RevertFinder {
     /// By the assignment, the goal and the head. Most clusters differ at most in variables that none of them changes.
     known: BTreeMap<[Pair; 3], bool>,
+    fields: RevertComparison,
 }
 
 impl RevertFinder {
@@ -63,10 +64,11 @@ impl RevertFinder {
         else {
             return false;
         };
-        self.undoes(facts, [assigned, goal, latest])
+        let pairs = [assigned, goal, latest];
+        self.fields.is_undone(facts, pairs).unwrap_or_else(|| self.undoes(facts, pairs))
     }
 
-    /// Whether the third pair returns an object to the first, after the second had changed it.
+    /// Whether the third pair returns a whole object to the first, after the second had changed it. It needs no manifests.
     fn undoes(&mut self, facts: &impl Facts, pairs: [Pair; 3]) -> bool {
         let [_, goal, _] = pairs;
         let has_same_variables = pairs.iter().all(|pair| pair.variables == goal.variables);

@@ -57,6 +57,10 @@ impl Facts for StatusStore {
         self.bodies.reported_identities(body)
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest)
+    }
+
     fn variable_table(&self, digest: &Digest) -> Option<Arc<proto_model::Variables>> {
         self.bodies.variables(digest)
     }
@@ -96,10 +100,6 @@ impl StatusSource for StatusStore {
                 .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
         }
         self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
-    }
-
-    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bodies.get(digest)
     }
 
     fn live_fields(&self, cluster: &str, bundle: &str) -> Option<(Arc<ReceivedFields>, SessionId)> {

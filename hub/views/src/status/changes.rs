@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_core::planner::without_generated_hash;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
@@ -395,14 +396,6 @@ fn is_idle_in_rollback(manifest: &Json) -> bool {
 fn is_regenerated(old: &Identity, new: &Identity) -> bool {
     let [was, now] = [old, new].map(without_generated_hash);
     old.kind.is("", "ConfigMap") && was.is_some() && was == now
-}
-
-/// `None` unless the name may be that of a Kustomize generator's ConfigMap or Secret.
-pub(super) fn without_generated_hash(object: &Identity) -> Option<Identity> {
-    let (stem, hash) = object.name.rsplit_once('-')?;
-    let has_generator = object.kind.is("", "ConfigMap") || object.kind.is("", "Secret");
-    let is_hash = hash.len() == 10 && hash.chars().all(|letter| "2456789bcdfghkmt".contains(letter));
-    (has_generator && is_hash).then(|| Identity { name: format!("{stem}-"), ..object.clone() })
 }
 
 /// Cuts long values so that they start shortly before their first difference.

@@ -78,6 +78,9 @@ impl Position<'_> {
 
     /// The clusters that have never had the commit's change, which Git has reverted, whatever they have had since.
     fn passed_over_in(&self, bundle: &Bundle) -> RoaringBitmap {
+        if bundle.changes.was_reapplied(self.head()) {
+            return RoaringBitmap::new();
+        }
         let own = bundle
             .reverted_changes
             .iter()

@@ -3,17 +3,15 @@
 //! Other commits can lie between a commit and its revert, so only the content shows it. A commit that has had a rollout
 //! has a revision to compare. Any other has its [`ChangedContent`].
 
-mod comparison;
-
 use std::collections::BTreeMap;
 
+use hub_core::planner::RevertComparison;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, ChangedContent, Fleet, Revision, RolloutRecord};
 use hub_desired::goal::Pair;
 use roaring::RoaringBitmap;
 
-use self::comparison::Comparison;
 use super::StatusSource;
 use super::commit_bundle::Position;
 use super::rollout_stop::records;
@@ -64,24 +62,32 @@ pub(super) fn find(
 ) -> Reverts {
     let records = records(fleet, bundle);
     let mut found = Reverts { lacks_evidence: is_before_history(fleet, position, bundle, &records), ..<_>::default() };
-    let skipped = later_rollouts(position, &records, ready);
+    let mut skipped = later_rollouts(position, &records, ready);
+    skipped
+        .extend(bundle.changes.assigned_instead(position.head()).into_iter().map(|(later, all)| (later, all & ready)));
     if skipped.is_empty() {
         return found;
+    }
+    // The first later release may be the revert that Git has taken back since, so only the newest counts.
+    if let Some(newest) = bundle.changes.last_commit().filter(|_| bundle.changes.was_reapplied(position.head())) {
+        skipped.iter_mut().for_each(|(commit, _)| *commit = newest);
     }
     let Some(change) = Change::of(fleet, bundle, position.head()) else {
         found.lacks_evidence |= bundle.changes.was_taken_back(position.head()).is_some();
         return found;
     };
-    let mut comparison = Comparison::new(replica);
-    for (record, clusters) in skipped {
-        let revision = bundle.revisions.iter().rfind(|revision| includes(position, record, &revision.commit));
+    let mut comparison = RevertComparison::default();
+    for (commit, clusters) in skipped {
+        let revision = bundle.revisions.iter().rfind(|revision| includes(position, commit, &revision.commit));
         let later = revision.map(|revision| pairs_of(fleet, bundle, revision)).unwrap_or_default();
         for (cluster, later) in clusters.iter().filter_map(|cluster| Some((cluster, *later.get(&cluster)?))) {
-            if (has_pending || !found.clusters.is_empty()) && comparison.len() >= limits::REVERT_SAMPLE_VARIANTS_MAX {
+            if (has_pending || !found.clusters.is_empty())
+                && comparison.compared_variants() >= limits::REVERT_SAMPLE_VARIANTS_MAX
+            {
                 return found;
             }
             let Some([before, own]) = change.pairs(cluster, later) else { continue };
-            match comparison.is_undone([before, own, later]) {
+            match comparison.is_undone(replica, [before, own, later]) {
                 Some(is_undone) => found.clusters.extend(is_undone.then_some(cluster)),
                 None => found.lacks_evidence = true,
             }
@@ -90,19 +96,19 @@ pub(super) fn find(
     found
 }
 
-/// The rollouts of later commits, each with those of `clusters` for which it was the first since the commit.
+/// The later commits that had a rollout, each with those of `clusters` for which it was the first since the commit.
 fn later_rollouts<'a>(
     position: &Position<'_>,
     records: &'a [RolloutRecord],
     clusters: &RoaringBitmap,
-) -> Vec<(&'a RolloutRecord, RoaringBitmap)> {
+) -> Vec<(&'a str, RoaringBitmap)> {
     let mut unreached = clusters.clone();
     let mut found = Vec::new();
     for record in records.iter().filter(|record| !record.is_rollback && position.is_included_in(&record.commit)) {
         let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
         unreached -= &reached;
         if !reached.is_empty() && position.is_before(&record.commit) {
-            found.push((record, reached));
+            found.push((&*record.commit, reached));
         }
     }
     found
@@ -123,8 +129,8 @@ fn is_before_history(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle, re
         && records.iter().all(|record| record.commit != own)
 }
 
-fn includes(position: &Position<'_>, record: &RolloutRecord, commit: &str) -> bool {
-    position.source.heads.iter().rev().skip_while(|head| **head != record.commit).any(|head| head == commit)
+fn includes(position: &Position<'_>, later: &str, commit: &str) -> bool {
+    position.source.heads.iter().rev().skip_while(|head| *head != later).any(|head| head == commit)
 }
 
 fn pairs_of(fleet: &Fleet, bundle: &Bundle, revision: &Revision) -> BTreeMap<u32, Pair> {

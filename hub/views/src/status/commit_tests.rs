@@ -108,6 +108,10 @@ impl Facts for Replica {
         Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest).cloned()
+    }
+
     fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
         Variables::decode(&self.body(digest)?).ok().map(Arc::new)
     }
@@ -167,10 +171,6 @@ impl StatusSource for Replica {
 
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
-    }
-
-    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bodies.get(digest).cloned()
     }
 
     fn planner_inputs(&self) -> PlannerInputs {

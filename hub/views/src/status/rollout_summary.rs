@@ -3,7 +3,7 @@
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
 use hub_core::planner::{PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Candidate, Fleet};
+use hub_core::state::{Bundle, Candidate, Fleet, stored_text};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
@@ -230,6 +230,11 @@ impl<S: StatusSource> Summarizer<'_, S> {
                 format!("commit {:.8} is {}", next.commit(), fleet.delivery().describe_eligibility(name, bundle, next))
             });
             let next = next.or_else(|| missing_advice(fleet, name, bundle));
+            if rollout.is_some_and(|rollout| self.has_recovered(rollout)) {
+                let recovered =
+                    format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on");
+                return Some((stop.state, stop.message.advise(&recovered)));
+            }
             return Some((stop.state, stop.message.advise(&next.unwrap_or_default())));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
@@ -250,6 +255,16 @@ impl<S: StatusSource> Summarizer<'_, S> {
             let broken = broken_earlier(bundle, self.availability);
             Some((RolloutState::Failed, describe_clusters(fleet, replica, (name, bundle), &broken)?))
         })
+    }
+
+    /// A metric gate fails clusters that are healthy, so they have nothing to recover from.
+    fn has_recovered(&self, rollout: &Rollout) -> bool {
+        let is_stopped = matches!(rollout.state, State::Failed(_)) && !rollout.is_rollback;
+        let by_gate = rollout.failed_messages.values().any(|message| stored_text::is_failure_by_metric_gate(message));
+        is_stopped
+            && !by_gate
+            && !rollout.failed.is_empty()
+            && rollout.failed.0.is_subset(&self.progress.on_release(self.bundle))
     }
 
     /// The state of a rollout that needs no operator.

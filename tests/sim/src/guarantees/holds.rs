@@ -33,30 +33,10 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
             let has_others = bundle.waves().len() > 1 || rollout.commit != Some(past.head.number);
             is_behind && !rollout.state.is_empty() && (has_others || rollout.is_rollback)
         }
-        "slot" => {
-            let is_updating = |other: &DeploymentRow| {
-                other.bundle == row.bundle && other.cluster != cluster && !matches!(other.hold, Some("slot" | "wave"))
-            };
-            is_behind && rollout.state == "running" && views.deployments.iter().any(is_updating)
-        }
-        "window" => {
-            let times = [past.now.saturating_sub(LATENCY_MILLIS), past.now];
-            let mut labels = past.pushes.iter().map(|push| push.tree.labels(cluster));
-            labels.any(|labels| times.iter().any(|at| setup.is_window_closed(labels, *at)))
-        }
+        "slot" => is_behind && rollout.state == "running" && has_other_update(views, row),
+        "window" => has_closed_window(past, row),
         "promotion" => bundle.previous_stage().is_some() && !row.is_up_to_date,
-        "dependency" => {
-            let db_is_unfinished = views.deployments.iter().any(|other| {
-                let is_near = other.cluster == cluster || setup.dependency == Some(Dependency::SameSite);
-                Bundle::named(&other.bundle).app == App::Db && is_near && !other.is_up_to_date
-            });
-            let db_is_rolling_out = views
-                .rollouts
-                .iter()
-                .any(|other| Bundle::named(&other.bundle).app == App::Db && other.status != "succeeded");
-            let waits_for_db = bundle.app == App::Web && (db_is_unfinished || db_is_rolling_out);
-            setup.dependency.is_some() && (waits_for_db || rollout.is_rollback)
-        }
+        "dependency" => setup.dependency.is_some() && (rollout.is_rollback || waits_for_db(past, views, row)),
         "neighbour" => setup.is_linked() || setup.watches_all,
         "owner" | "guard" => {
             has_moved_objects(past) || ever(Condition::Relabelled(cluster)) || !past.restores.is_empty()
@@ -90,6 +70,29 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         }
         _ => false,
     }
+}
+
+fn has_other_update(views: &Views, row: &DeploymentRow) -> bool {
+    let mut others =
+        views.deployments.iter().filter(|other| other.bundle == row.bundle && other.cluster != row.cluster);
+    others.any(|other| !matches!(other.hold, Some("slot" | "wave")))
+}
+
+/// The hub may still go by earlier labels.
+fn has_closed_window(past: &Past, row: &DeploymentRow) -> bool {
+    let times = [past.now.saturating_sub(LATENCY_MILLIS), past.now];
+    let mut labels = past.pushes.iter().map(|push| push.tree.labels(row.cluster));
+    labels.any(|labels| times.iter().any(|at| past.setup.is_window_closed(labels, *at)))
+}
+
+fn waits_for_db(past: &Past, views: &Views, row: &DeploymentRow) -> bool {
+    let is_db = |bundle: &str| Bundle::named(bundle).app == App::Db;
+    let is_near =
+        |other: &DeploymentRow| other.cluster == row.cluster || past.setup.dependency == Some(Dependency::SameSite);
+    let is_unfinished =
+        views.deployments.iter().any(|other| is_db(&other.bundle) && is_near(other) && !other.is_up_to_date);
+    let is_rolling_out = views.rollouts.iter().any(|other| is_db(&other.bundle) && other.status != "succeeded");
+    !is_db(&row.bundle) && (is_unfinished || is_rolling_out)
 }
 
 /// Whether a release of the bundle, or of one that it follows, has failed or was taken back.

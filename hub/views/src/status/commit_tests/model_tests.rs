@@ -162,6 +162,58 @@ fn revert_in_the_queue_shows_beside_a_change_of_another_variable_or_field() {
 }
 
 #[test]
+fn revert_shows_in_a_held_cluster_without_waves() {
+    let mut hub = Hub::new();
+    hub.commit(2, "a,a").settle();
+    hub.operate(OperatorAction::Suspend { cluster: "b".into(), bundle: None, duration_millis: 60_000 });
+    hub.commit(3, "b,a").commit(4, "b,b").commit(5, "a,b").advance(2).settle();
+    assert!(hub.assigns(["a,b"; 3]));
+    assert_eq!(hub.status(3).message, "main/web: a later commit reverted the change before it reached b");
+    assert_eq!([4, 5].map(|commit| hub.status(commit).state), [Succeeded; 2]);
+}
+
+#[test]
+fn field_that_is_reverted_beside_another_change_reaches_no_further_cluster() {
+    let mut hub = Hub::new();
+    hub.commit(2, "x,x").settle();
+    hub.policy = format!(r#"{{"waves": [{CANARY}}}, {{"take": 1{SOAK}}}, {{}}]}}"#);
+    hub.commit(3, "y,x").settle().commit(4, "y,y").commit(5, "x,y");
+    for _ in 0..3 {
+        hub.advance(10);
+        assert!((0..3).any(|cluster| hub.fleet.assigned(&hub.fleet.bundles()[WEB], cluster) != Some(pair("y,x"))));
+        hub.settle();
+    }
+    assert_eq!(hub.status(3).state, Failed);
+}
+
+#[test]
+fn commit_succeeds_once_its_revert_is_reverted() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three").commit(4, "two").commit(5, "three");
+    hub.advance(10).settle().advance(10);
+    assert_eq!([3, 5].map(|commit| hub.status(commit).state), [Succeeded; 2]);
+    // The revert has a finished rollout of its own here, because no cluster had anything to undo.
+    let mut hub = Hub::new();
+    hub.waves(APPROVAL, "", "")
+        .commit(2, "two")
+        .commit(3, "one")
+        .settle()
+        .on_failure("pause")
+        .commit(4, "two")
+        .settle();
+    assert_eq!(hub.status(2).state, Succeeded);
+}
+
+#[test]
+fn failed_rollout_suggests_a_retry_once_its_clusters_have_recovered() {
+    let mut hub = Hub::new();
+    hub.on_failure("pause").commit(2, "bad").degrade("a").healthy("a");
+    let summary = summary(&hub);
+    assert_eq!((summary.state, summary.failed_clusters), (RolloutState::Failed, 0));
+    assert!(summary.message.contains("healthy again, so `drover rollout retry main/web`"), "{summary:?}");
+}
+
+#[test]
 fn revert_for_one_cluster_names_it() {
     let mut hub = Hub::new();
     hub.waves("", SOAK, "").commit(2, "v/a,a").settle().commit(3, "v/b,a").commit(4, "v/b,b");

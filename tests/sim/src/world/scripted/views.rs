@@ -155,6 +155,10 @@ impl Facts for Replica<'_> {
         self.0.bodies.facts.has_all_variables(pair)
     }
 
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.0.bodies.get(digest)
+    }
+
     fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.0.bodies.facts.variables(digest)
     }
@@ -170,10 +174,6 @@ impl StatusSource for Replica<'_> {
 
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.0.reports(cluster)?.get(bundle).cloned().map(Arc::new)
-    }
-
-    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.0.bodies.get(digest)
     }
 
     fn planner_inputs(&self) -> PlannerInputs {

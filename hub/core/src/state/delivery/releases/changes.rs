@@ -51,6 +51,9 @@ struct GoalChange {
     /// Dropped once revisions have the same, or after [`RELEASES_KEPT`] more changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     content: Option<Arc<ChangedContent>>,
+    /// The clusters that still lacked it at the next change. Only without waves, where no rollout records who was reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    passed_over: Option<Bits>,
 }
 
 /// A commit that changed two bundles.
@@ -89,9 +92,31 @@ impl GoalChanges {
         Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
     }
 
+    /// Whether a later commit returned to this one's goal, as the revert of its revert does.
+    #[must_use]
+    pub fn was_reapplied(&self, commit: &str) -> bool {
+        let mut changes = self.list.iter().skip_while(|change| change.commit != commit);
+        changes.next().is_some_and(|own| !own.is_reverted && changes.any(|later| later.fingerprint == own.fingerprint))
+    }
+
     #[must_use]
     pub fn content(&self, commit: &str) -> Option<&ChangedContent> {
         self.list.iter().rfind(|change| change.commit == commit)?.content.as_deref()
+    }
+
+    /// The later commits that clusters were assigned without ever having had this one, as after a freeze.
+    #[must_use]
+    pub fn assigned_instead(&self, commit: &str) -> Vec<(&str, RoaringBitmap)> {
+        let passed_over = |change: &GoalChange| change.passed_over.clone().unwrap_or_default().0;
+        let mut changes = self.list.iter().skip_while(|change| change.commit != commit);
+        let mut waiting = changes.next().map(passed_over).unwrap_or_default();
+        let mut found = Vec::new();
+        for later in changes {
+            let assigned = &waiting - passed_over(later);
+            waiting -= &assigned;
+            found.extend((!assigned.is_empty()).then_some((&*later.commit, assigned)));
+        }
+        found
     }
 
     pub(in crate::state::delivery) fn contents(&self) -> impl Iterator<Item = &ChangedContent> {
@@ -239,6 +264,7 @@ impl GoalChanges {
             is_reverted: false,
             only,
             content: Some(Arc::new(content)),
+            passed_over: None,
         });
         self.list.drain(..self.list.len().saturating_sub(CHANGES_MAX));
     }
@@ -283,6 +309,10 @@ impl DeliveryHandler<'_> {
         if changes.is_empty() {
             name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
             changes.list.push(GoalChange::default());
+        }
+        if let Some(last) = changes.list.last_mut().filter(|last| last.commit != commit && bundle.rollout.is_none()) {
+            let behind = before.changed_keys(&bundle.assigned).filter(|cluster| bundle.assigned.contains_key(cluster));
+            last.passed_over = Some(Bits(behind.collect())).filter(|clusters| !clusters.is_empty());
         }
         let changed: RoaringBitmap = before.changed_keys(now).take(LISTED_CLUSTERS_MAX + 1).collect();
         let is_few = changed.len() < now.len().min(LISTED_CLUSTERS_MAX + 1) as u64;

@@ -13,40 +13,34 @@ use proto_model::difference::{self, Field};
 use proto_model::{Digest, Identity, Variables, Variant, object};
 use serde_json::Value as Json;
 
-use crate::status::StatusSource;
-use crate::status::changes::without_generated_hash;
+use super::guard::Facts;
 
 /// Before the change, with it, and later.
 type Versions<T> = [T; 3];
 
-pub(super) struct Comparison<'a, S> {
-    replica: &'a S,
+#[derive(Default)]
+pub struct RevertComparison {
     variants: BTreeMap<Versions<Digest>, Option<bool>>,
     variables: BTreeMap<Versions<Digest>, Option<bool>>,
 }
 
-impl<'a, S: StatusSource> Comparison<'a, S> {
-    pub(super) fn new(replica: &'a S) -> Self {
-        Self { replica, variants: BTreeMap::new(), variables: BTreeMap::new() }
-    }
-
-    /// The number of different variants that it has compared.
-    pub(super) fn len(&self) -> usize {
+impl RevertComparison {
+    #[must_use]
+    pub fn compared_variants(&self) -> usize {
         self.variants.len()
     }
 
     /// `None` if a body is missing.
-    pub(super) fn is_undone(&mut self, pairs: Versions<Pair>) -> Option<bool> {
-        let replica = self.replica;
+    pub fn is_undone(&mut self, facts: &impl Facts, pairs: Versions<Pair>) -> Option<bool> {
         let tables = pairs.map(|pair| pair.variables);
         let variants = pairs.map(|pair| pair.variant);
         let by_variable = by_equality(&tables)
-            .or_else(|| *self.variables.entry(tables).or_insert_with(|| has_variable_back(replica, tables)))?;
+            .or_else(|| *self.variables.entry(tables).or_insert_with(|| has_variable_back(facts, tables)))?;
         if by_variable {
             return Some(true);
         }
         by_equality(&variants)
-            .or_else(|| *self.variants.entry(variants).or_insert_with(|| has_field_back(replica, variants)))
+            .or_else(|| *self.variants.entry(variants).or_insert_with(|| has_field_back(facts, variants)))
     }
 }
 
@@ -59,18 +53,18 @@ fn by_equality<T: PartialEq>([before, changed, later]: &Versions<T>) -> Option<b
 }
 
 /// A variable that comes or goes does so with the field that uses it.
-fn has_variable_back(replica: &impl StatusSource, tables: Versions<Digest>) -> Option<bool> {
+fn has_variable_back(facts: &impl Facts, tables: Versions<Digest>) -> Option<bool> {
     let none = Variables::default();
     let read =
-        |table: Digest| if table == none.digest() { Some(none.clone().into()) } else { replica.variable_table(&table) };
+        |table: Digest| if table == none.digest() { Some(none.clone().into()) } else { facts.variable_table(&table) };
     let [before, changed, later] = tables.map(read);
     let (before, changed, later) = (before?, changed?, later?);
     let mut changes = before.0.iter().filter(|(name, old)| changed.0.get(*name).is_some_and(|new| new != *old));
     Some(changes.any(|(name, old)| later.0.get(name) == Some(old)))
 }
 
-fn has_field_back(replica: &impl StatusSource, variants: Versions<Digest>) -> Option<bool> {
-    let [before, changed, later] = variants.map(|digest| Variant::decode(&replica.body(&digest)?).ok());
+fn has_field_back(facts: &impl Facts, variants: Versions<Digest>) -> Option<bool> {
+    let [before, changed, later] = variants.map(|digest| Variant::decode(&facts.body(&digest)?).ok());
     let variants = [before?, changed?, later?];
     let settings = variants.each_ref().map(|variant| serde_json::to_value(&variant.settings).unwrap_or_default());
     if is_part_undone(settings.each_ref()) {
@@ -78,24 +72,28 @@ fn has_field_back(replica: &impl StatusSource, variants: Versions<Digest>) -> Op
     }
     let [before, changed, later] = variants.each_ref().map(|variant| BTreeSet::from_iter(&variant.objects));
     let untouched = &before & &changed;
-    let [before, changed, later] = [before, changed, later].map(|objects| manifests(replica, &objects - &untouched));
+    let [before, changed, later] = [before, changed, later].map(|objects| manifests(facts, &objects - &untouched));
     let (before, changed, later) = (before?, changed?, later?);
-    // A Job cannot be updated, so each version of it has its own name.
-    let has_successor = |job: &Identity| {
-        job.kind.is("batch", "Job") && later.keys().any(|other| other.kind == job.kind && !before.contains_key(other))
+    let successor = |object: &Identity| {
+        let is_new = |other: &Identity| !before.contains_key(other) && !changed.contains_key(other);
+        later.iter().find(|(other, _)| other.kind == object.kind && is_new(other)).map(|(_, manifest)| manifest)
     };
     let is_undone = |object: &Identity| match [&before, &changed, &later].map(|objects| objects.get(object)) {
-        [Some(before), Some(changed), Some(later)] => is_part_undone([before, changed, later]),
-        [None, Some(_), None] => !has_successor(object),
+        // It may have been renamed since.
+        [Some(before), Some(changed), later] => {
+            later.or_else(|| successor(object)).is_some_and(|later| is_part_undone([before, changed, later]))
+        }
+        // A Job cannot be updated, so each version of it has its own name.
+        [None, Some(_), None] => !object.kind.is("batch", "Job") || successor(object).is_none(),
         [Some(_), None, Some(_)] => true,
         _ => false,
     };
     Some(before.keys().chain(changed.keys()).any(is_undone))
 }
 
-fn manifests(replica: &impl StatusSource, objects: BTreeSet<&Digest>) -> Option<BTreeMap<Identity, Json>> {
+fn manifests(facts: &impl Facts, objects: BTreeSet<&Digest>) -> Option<BTreeMap<Identity, Json>> {
     let read = |digest| {
-        let manifest: Json = serde_json::from_slice(&replica.body(digest)?).ok()?;
+        let manifest: Json = serde_json::from_slice(&facts.body(digest)?).ok()?;
         let identity = object::identity(&manifest).ok()?;
         Some((without_generated_hash(&identity).unwrap_or(identity), manifest))
     };
@@ -122,31 +120,52 @@ fn contains(outer: &Field, inner: &Field) -> bool {
 
 /// For a text of several lines or a list without names: whether its removed items are back, and its added ones gone.
 fn has_items_back(change: &Field, remaining: &Field) -> bool {
-    let [Some(before), Some(changed), Some(later)] = [&change.before, &change.after, &remaining.after].map(items)
+    let [Some(before), Some(changed), Some(later)] = [&change.before, &change.after, &remaining.after].map(Items::of)
     else {
         return false;
     };
-    before != changed && (&before - &changed).is_subset(&later) && (&changed - &before).is_disjoint(&later)
+    before.neighbours != changed.neighbours
+        && (&before.values - &changed.values).is_subset(&later.values)
+        && (&changed.values - &before.values).is_disjoint(&later.values)
+        && (&changed.neighbours - &before.neighbours).is_disjoint(&later.neighbours)
 }
 
-fn items(value: &Option<Json>) -> Option<BTreeSet<String>> {
-    match value.as_ref()? {
-        Json::String(text) => Some(text.lines().map(str::to_owned).collect()),
-        Json::Array(list) => Some(list.iter().map(Json::to_string).collect()),
-        _ => None,
+struct Items {
+    values: BTreeSet<String>,
+    /// They show the order, and tell equal items apart. `None` stands for either end.
+    neighbours: BTreeSet<[Option<String>; 2]>,
+}
+
+impl Items {
+    fn of(value: &Option<Json>) -> Option<Self> {
+        let list: Vec<String> = match value.as_ref()? {
+            Json::String(text) => text.lines().map(str::to_owned).collect(),
+            Json::Array(list) => list.iter().map(Json::to_string).collect(),
+            _ => return None,
+        };
+        let items = || list.iter().cloned().map(Some);
+        let neighbours = [None].into_iter().chain(items()).zip(items().chain([None])).map(Into::into).collect();
+        Some(Self { neighbours, values: list.into_iter().collect() })
     }
+}
+
+/// `None` unless the name may be that of a Kustomize generator's ConfigMap or Secret.
+#[must_use]
+pub fn without_generated_hash(object: &Identity) -> Option<Identity> {
+    let (stem, hash) = object.name.rsplit_once('-')?;
+    let has_generator = object.kind.is("", "ConfigMap") || object.kind.is("", "Secret");
+    let is_hash = hash.len() == 10 && hash.chars().all(|letter| "2456789bcdfghkmt".contains(letter));
+    (has_generator && is_hash).then(|| Identity { name: format!("{stem}-"), ..object.clone() })
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use hub_core::planner::guard::Facts;
     use hub_desired::removals::Identities;
     use serde_json::json;
 
     use super::*;
-    use crate::status::Connection;
 
     #[derive(Default)]
     struct Store(BTreeMap<Digest, Arc<[u8]>>);
@@ -163,12 +182,6 @@ mod tests {
         fn identities(&self, _: &Pair) -> Option<Arc<Identities>> {
             None
         }
-    }
-
-    impl StatusSource for Store {
-        fn connection(&self, _: &str) -> Option<Connection> {
-            None
-        }
 
         fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
             self.0.get(digest).cloned()
@@ -182,7 +195,7 @@ mod tests {
             let variant = store.put(Variant { objects, ..Variant::default() }.encode());
             Pair { variant, variables: Variables::default().digest() }
         });
-        Comparison::new(&store).is_undone(pairs)
+        RevertComparison::default().is_undone(&store, pairs)
     }
 
     fn named(kind: &str, name: &str, data: &Json) -> Json {
@@ -202,6 +215,9 @@ mod tests {
             (json!([{}, {"a": 1}, {"b": 1}]), true),
             (json!([{"t": "x=1\ny=1"}, {"t": "x=2\ny=1"}, {"t": "x=1\ny=2"}]), true),
             (json!([{"t": "x=1\ny=1"}, {"t": "x=2\ny=1"}, {"t": "x=3\ny=2"}]), false),
+            (json!([{"t": "a\nb\nx=1"}, {"t": "b\na\nx=1"}, {"t": "a\nb\nx=2"}]), true),
+            (json!([{"t": "a\nb\nx=1"}, {"t": "b\na\nx=1"}, {"t": "b\na\nx=2"}]), false),
+            (json!([{"t": "a\noff\nb\non"}, {"t": "a\non\nb\non"}, {"t": "a\non\nb\noff"}]), false),
             (json!([{"l": ["-v"]}, {"l": ["-v", "-x"]}, {"l": ["-v", "-y"]}]), true),
             (json!([{"l": ["-v"]}, {"l": ["-v", "-x"]}, {"l": ["-x", "-y"]}]), false),
         ] {
@@ -217,6 +233,9 @@ mod tests {
             |later| [generated("b", json!({"a": 1})), generated("c", json!({"a": 2})), generated("d", later)];
         assert_eq!(is_undone(versions(json!({"a": 3}))), Some(false));
         assert_eq!(is_undone(versions(json!({"a": 1, "b": 1}))), Some(true));
+        let renamed =
+            |later| [("a", 1), ("a", 2), ("b", later)].map(|(name, value)| vec![named("Service", name, &json!(value))]);
+        assert_eq!([1, 2].map(|later| is_undone(renamed(later))), [Some(true), Some(false)]);
         for (kind, expected) in [("Job", false), ("Service", true)] {
             let versions = ["v1", "v2", "v3"].map(|name| vec![named(kind, name, &Json::Null)]);
             assert_eq!(is_undone(versions), Some(expected), "{kind}");
@@ -226,6 +245,6 @@ mod tests {
     #[test]
     fn missing_content_decides_nothing() {
         let pairs = [b"1", b"2", b"3"].map(|name| Pair { variant: Digest::of(name), variables: Digest::default() });
-        assert_eq!(Comparison::new(&Store::default()).is_undone(pairs), None);
+        assert_eq!(RevertComparison::default().is_undone(&Store::default(), pairs), None);
     }
 }
