@@ -216,9 +216,10 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
             Some(if is_replaced { cause.labelled("with a newer commit") } else { cause })
         };
-        let reverts = (is_replaced && !all.is_empty())
-            .then(|| commit_reverts::find(self.fleet, self.replica, position, bundle, &ready, !pending.is_empty()))
-            .unwrap_or_default();
+        let reverts = match is_replaced && !all.is_empty() {
+            true => commit_reverts::find(self.fleet, self.replica, position, bundle, &ready, !pending.is_empty()),
+            false => commit_reverts::Reverts::default(),
+        };
         let reverted =
             position.reverted_in(bundle, &all) | (position.passed_over_in(bundle) & &ready) | reverts.clusters;
         ready -= &reverted;
