@@ -30,7 +30,8 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         }
         "wave" => {
             // Other clusters go first, or the rollout of another commit does.
-            let has_others = bundle.waves().len() > 1 || rollout.commit != Some(past.head.number);
+            let has_peers = bundle.waves().len() > 1 || past.members(bundle).count() > 1;
+            let has_others = has_peers || rollout.commit != Some(past.head.number);
             is_behind && !rollout.state.is_empty() && (has_others || rollout.is_rollback)
         }
         "slot" => is_behind && rollout.state == "running" && has_other_update(views, row),
