@@ -1,4 +1,4 @@
-//! What one commit changed in each cluster's goal. From level 11.
+//! What one commit changed in each cluster's desired state. Recorded at fleet level 11 and later.
 //!
 //! A commit that was only queued, or that a stage left out, keeps no revision. This is then the only way to tell whether
 //! a later commit still has its change.
