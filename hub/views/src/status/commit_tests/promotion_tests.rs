@@ -428,3 +428,30 @@ fn commit_that_an_earlier_stage_rolled_back_never_succeeds() {
         assert!(status.state == Failed && status.message.contains("rolled back"), "{version}: {status:?}");
     }
 }
+
+#[test]
+fn cluster_that_the_rollout_did_not_wait_for_proves_nothing_when_it_recovers() {
+    let ways: [fn(&mut Pipeline); 2] = [
+        |pipeline| {
+            let skip = pipeline.request(DEV, RolloutAction::Skip { cluster: "a".into() });
+            pipeline.hub.operate(skip).advance(61);
+        },
+        |pipeline| {
+            pipeline.hub.report("a", DEV, Sync::Applied, Health::Degraded).advance(16).advance(61);
+        },
+    ];
+    for leave_behind in ways {
+        for cluster in [None, Some("a".to_owned())] {
+            let mut pipeline = Pipeline::new([r#"{"waves": [{"soak": "1h"}], "onFailure": "continue"}"#, PLAIN, PLAIN]);
+            leave_behind(pipeline.change(2, &[DEV, STAGING, PROD]));
+            pipeline.pass(0).pass(120).runs([2, 1, 1]).answers(2, InProgress, "`drover rollout retry main/dev`");
+            pipeline
+                .act(DEV, RolloutAction::Retry { cluster })
+                .pass(59)
+                .runs([2, 1, 1])
+                .pass(2)
+                .pass(0)
+                .runs([2, 2, 2]);
+        }
+    }
+}

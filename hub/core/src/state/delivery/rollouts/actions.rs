@@ -192,8 +192,13 @@ impl DeliveryHandler<'_> {
             }
             _ => {}
         }
+        let restarts = match action {
+            RolloutAction::Retry { cluster: Some(_) } => bundle.has_ended_untried(),
+            RolloutAction::Retry { cluster: None } => !bundle.untried_clusters().is_empty(),
+            _ => false,
+        };
         bundle.rollout = Some(Arc::new(rollout));
-        if matches!(action, RolloutAction::Retry { cluster: Some(_) }) {
+        if restarts {
             self.restart_untried(&mut bundle);
         }
         if matches!(action, RolloutAction::Supersede) && bundle.queued.is_none() {
@@ -251,7 +256,9 @@ impl DeliveryHandler<'_> {
                 }
                 Ok(vec![known.number])
             }
-            RolloutAction::Retry { cluster: None } => Ok(rollout.failed.0.iter().collect()),
+            RolloutAction::Retry { cluster: None } => {
+                Ok((bundle.untried_clusters() | &rollout.failed.0).iter().collect())
+            }
             _ => Ok(Vec::new()),
         }
     }

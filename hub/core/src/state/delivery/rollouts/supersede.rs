@@ -291,15 +291,12 @@ impl DeliveryHandler<'_> {
         Bits(last.skipped.0.iter().filter(is_same).collect())
     }
 
-    /// Starts a stage's rollout again if it ended with every changing cluster skipped. A cluster that merely caught up
-    /// would prove the commit without a soak.
+    /// Starts a stage's rollout again after it has ended untried. A cluster that merely caught up or recovered would
+    /// prove the commit without a soak.
     pub(super) fn restart_untried(&self, bundle: &mut Bundle) {
-        let Some(last) = bundle.rollout.clone().filter(|last| last.approval_scope.is_some()) else { return };
-        let is_untried =
-            last.state == State::Done && !last.is_rollback && last.without_exempt(&last.moved.0).is_empty();
-        if is_untried && bundle.stage.is_some() && bundle.queued.is_none() {
-            self.begin_rollout(bundle, &last.commit);
-        }
+        let Some(last) = bundle.rollout.clone() else { return };
+        bundle.unproven.0 |= last.without_exempt(&last.moved.0);
+        self.begin_rollout(bundle, &last.commit);
     }
 
     /// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.

@@ -109,6 +109,7 @@ impl Delivery {
         let (eligibility, name) = self.eligibility(bundle, candidate);
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
+        let is_untried = self.bundles.get(name).is_some_and(|earlier| !earlier.untried_clusters().is_empty());
         match eligibility {
             Eligibility::Eligible
                 if !bundle.is_held_back()
@@ -125,6 +126,9 @@ impl Delivery {
                 format!("waiting for {name}, which has a defect or is still rendering")
             }
             Eligibility::Waiting if !has_clusters => format!("waiting for {name}, which targets no cluster"),
+            Eligibility::Waiting if is_untried => format!(
+                "waiting for {name}, whose clusters were skipped or failed; try them again with `drover rollout retry {name}`"
+            ),
             Eligibility::Waiting => format!("waiting for {name} to prove it"),
             Eligibility::Failed => format!("failed or was aborted in {name}"),
             Eligibility::RolledBack => format!("rolled back in {name}"),

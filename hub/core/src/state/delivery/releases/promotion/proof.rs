@@ -15,10 +15,41 @@ use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Delivery};
 
+impl Rollout {
+    /// The clusters that prove the release if they are healthy. One that the rollout did not wait for has not soaked,
+    /// whatever it reports later.
+    fn witnesses(&self) -> RoaringBitmap {
+        let mut updated = self.without_exempt(&self.moved.0);
+        if self.turns.is_some() && !self.skips_gates() {
+            updated -= &self.skipped.0;
+            if self.policy.waves.iter().any(|wave| wave.soak.secs > 0 || !wave.metrics.is_empty()) {
+                updated -= &self.failed.0 - &self.accepted_failures.0;
+            }
+        }
+        updated
+    }
+}
+
+impl Bundle {
+    /// Whether a stage's rollout has ended without a cluster that could prove its release.
+    pub(in crate::state::delivery) fn has_ended_untried(&self) -> bool {
+        let has_ended =
+            |last: &&Rollout| last.approval_scope.is_some() && last.state == State::Done && !last.is_rollback;
+        let last = self.rollout.as_deref().filter(has_ended);
+        self.stage.is_some() && self.queued.is_none() && last.is_some_and(|last| last.witnesses().is_empty())
+    }
+
+    /// The skipped and failed clusters for which a retry starts such a rollout again. From level 11.
+    pub(in crate::state::delivery) fn untried_clusters(&self) -> RoaringBitmap {
+        let last = self.rollout.as_deref().filter(|last| last.turns.is_some() && self.has_ended_untried());
+        last.map(|last| &last.skipped.0 | &last.failed.0).unwrap_or_default()
+    }
+}
+
 impl Delivery {
     /// Healthy clusters that the goal left unchanged say nothing about other content for the rest.
     fn has_evidence(&self, bundle: &Bundle, rollout: Option<&Rollout>, healthy: &RoaringBitmap) -> bool {
-        if rollout.is_some_and(|rollout| !rollout.without_exempt(&rollout.moved.0).is_disjoint(healthy)) {
+        if rollout.is_some_and(|rollout| !rollout.witnesses().is_disjoint(healthy)) {
             return true;
         }
         let mut installed = bundle.goal.iter().filter(|(cluster, _)| bundle.installed.contains(**cluster));
