@@ -35,7 +35,7 @@ fn preview_marks_what_is_missing_and_keeps_commits_as_text() {
         ..Default::default()
     };
     let expected = "\
-main/pos  rollout of commit cccccccc: pos 2.5.0
+main/pos  rollout of commit cccccccc, last changed in bbbbbbbb: pos 2.5.0
 
 Commits since aaaaaaaa:
   bbbbbbbb  pos 2.5.0  (Ada forged)

@@ -146,6 +146,9 @@ pub struct Wave {
     pub failing: u64,
     /// Number of clusters that failed or missed the deadline.
     pub failed: u64,
+    /// Number of the failed clusters in which the release works again; absent if there are none.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub recovered: u64,
     /// Number of clusters that are not reporting.
     pub offline: u64,
     /// Deprecated: use `offline`.
@@ -188,6 +191,9 @@ pub struct ClusterIssue {
     pub cluster: String,
     /// True if the cluster has failed; false if its deadline has not passed yet.
     pub failed: bool,
+    /// True if the release works again in a cluster that has failed; absent otherwise.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub recovered: bool,
     /// True if the cluster does not have the release, is not reporting and is blocking its wave.
     pub awaited: bool,
     /// Present and true if the cluster is pulling the release's images, or cannot.
@@ -412,6 +418,7 @@ impl From<status::ClusterIssue> for ClusterIssue {
         Self {
             cluster: issue.cluster,
             failed: issue.failed,
+            recovered: issue.recovered,
             awaited: issue.awaited,
             pulling: issue.pulling,
             held: issue.held,
@@ -440,6 +447,7 @@ impl From<status::Wave> for Wave {
             under_way: wave.updating.into(),
             failing: wave.failing.into(),
             failed: wave.failed.into(),
+            recovered: wave.recovered.into(),
             offline: wave.offline.into(),
             silent: wave.offline.into(),
             awaiting_window: wave.awaiting_window.into(),

@@ -60,7 +60,13 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
         Some(commit) => format!("commit {}", short(commit)),
         None => format!("release {:.12}", preview.release),
     };
-    let title = preview.title.as_ref().map(|title| format!(": {}", title.subject)).unwrap_or_default();
+    let title = match &preview.title {
+        Some(title) if preview.commit.as_ref().is_none_or(|commit| *commit == title.id) => {
+            format!(": {}", title.subject)
+        }
+        Some(title) => format!(", last changed in {}: {}", short(&title.id), title.subject),
+        None => String::new(),
+    };
     out.line(0, Tone::Heading, &format!("{}  {action} {target}{title}", preview.bundle));
     preview.notes.iter().for_each(|note| out.line(0, Tone::Busy, note));
     if preview.changes.is_empty() && preview.variables.is_empty() {

@@ -198,6 +198,7 @@ fn issues_table(rollout: &Rollout) -> Table {
 
 fn issue_state(issue: &ClusterIssue) -> Cell {
     match () {
+        () if issue.recovered => Cell::new("recovered", Tone::Good),
         () if issue.failed => Cell::new("failed", Tone::Bad),
         () if issue.failing => Cell::new("failing", Tone::Bad),
         () if issue.awaited => Cell::new("waiting", Tone::Busy),
@@ -329,7 +330,7 @@ const WIDE_COLUMNS: usize = 120;
 fn bar(wave: &Wave, display: DisplayOptions) -> String {
     let width = if display.width.is_some_and(|width| width < WIDE_COLUMNS) { BAR_WIDTH / 4 } else { BAR_WIDTH };
     let healthy = wave.healthy * width / wave.clusters.max(1);
-    let busy = wave.updating + wave.failed;
+    let busy = wave.updating + wave.failed.saturating_sub(wave.recovered);
     // Round up, so that a few busy clusters in a large wave are still visible.
     let busy = (busy * width).div_ceil(wave.clusters.max(1)).min(width - healthy);
     let repeat = |symbol: &str, count: u64| symbol.repeat(usize::try_from(count).unwrap_or_default());
@@ -348,6 +349,7 @@ fn row(rollout: &Rollout, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
     let approvals = || format!("approved {}", wave.approvers.iter().map(attribution).collect::<Vec<_>>().join(" and "));
     let note = match &*wave.status {
         _ if wave.failing > 0 => format!("{} failing", wave.failing),
+        _ if wave.recovered > 0 && wave.status == "failed" => format!("{} recovered", wave.recovered),
         "soaking" if wave.metric_gate.is_some() => "waiting for metrics".into(),
         "soaking" => format!("{} left", format_duration(wave.soak_remaining_secs)),
         "awaiting_approval" => match wave.approvals_required {
@@ -370,7 +372,7 @@ fn row(rollout: &Rollout, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
         Cell::new(bar(wave, display), tone(&wave.status)),
         Cell::from(format!("{}/{}", wave.healthy, wave.clusters)),
         number(wave.updating, Tone::Busy),
-        number(wave.failed, Tone::Bad),
+        number(wave.failed.saturating_sub(wave.recovered), Tone::Bad),
         number(wave.offline, Tone::Faint),
         Cell::message(note, Tone::Plain),
     ]

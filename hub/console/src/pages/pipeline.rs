@@ -76,7 +76,8 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
     let sum = |field: fn(&Wave) -> u32| groups.iter().map(field).map(u64::from).sum::<u64>();
     let (badge, awaiting_window) = (state::wave(current.state()), sum(|wave| wave.awaiting_window));
     let counts = [
-        (sum(|wave| wave.failed), Tone::Bad, "failing", "failed"),
+        (sum(still_failed), Tone::Bad, "failing", "failed"),
+        (sum(|wave| wave.recovered), Tone::Good, "healthy", "recovered"),
         (sum(|wave| wave.failing), Tone::Bad, "failing", "failing"),
         (sum(|wave| wave.updating.saturating_sub(wave.failing)), Tone::Busy, "progressing", "updating"),
         (sum(|wave| wave.held), Tone::Wait, "alert", "blocked by the deletion guard"),
@@ -130,10 +131,14 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
     }
 }
 
+fn still_failed(wave: &Wave) -> u32 {
+    wave.failed.saturating_sub(wave.recovered)
+}
+
 fn bar(groups: &[Wave]) -> Markup {
     let sum = |field: fn(&Wave) -> u32| groups.iter().map(field).map(u64::from).sum::<u64>();
     let parts =
-        [(Tone::Good, sum(|it| it.healthy)), (Tone::Busy, sum(|it| it.updating)), (Tone::Bad, sum(|it| it.failed))];
+        [(Tone::Good, sum(|it| it.healthy)), (Tone::Busy, sum(|it| it.updating)), (Tone::Bad, sum(still_failed))];
     view::bar(sum(|wave| wave.clusters), &parts)
 }
 

@@ -147,7 +147,8 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
             tr data-key=(one.cluster) {
                 th scope="row" { (view::cluster_link(&one.cluster)) }
                 td {
-                    @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
+                    @if one.recovered { (badge(Tone::Good, "healthy", "Recovered")) }
+                    @else if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
                     @else if one.failing { (state::FAILING) }
                     @else if one.awaited { (badge(Tone::Off, "offline", "Waiting")) }
                     @else if one.held { (badge(Tone::Off, "offline", "Held")) }

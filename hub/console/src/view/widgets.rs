@@ -104,7 +104,8 @@ pub(crate) fn bar(total: u64, parts: &[(Tone, u64)]) -> Markup {
 pub(crate) fn progress(total: u32, healthy: u32, failed: u32) -> Markup {
     html! {
         span.progress {
-            (bar(total.into(), &[(Tone::Good, healthy.into()), (Tone::Bad, failed.into())]))
+            // A metric gate fails clusters that are healthy.
+            (bar(total.into(), &[(Tone::Good, healthy.min(total.saturating_sub(failed)).into()), (Tone::Bad, failed.into())]))
             span { (number(healthy)) " / " (number(total)) @if failed > 0 { ", " (number(failed)) " failed" } }
         }
     }

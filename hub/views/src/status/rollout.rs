@@ -12,7 +12,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::rollout_holds::{RolloutHolds, with_readable_state};
-use super::rollout_progress::{Availability, broken_earlier};
+use super::rollout_progress::{Availability, broken_earlier, recovered, stranded};
 use super::{StatusSource, failing};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
@@ -54,6 +54,8 @@ pub struct WaveView {
     /// Those of `in_flight` that report a failure.
     pub failing: u64,
     pub failed: u64,
+    /// Those of `failed` in which the release works again. They also count as healthy.
+    pub recovered: u64,
     pub offline: u64,
     /// Waiting for a maintenance window.
     pub window_closed: u64,
@@ -79,6 +81,8 @@ pub struct WaveView {
 pub struct ClusterProblem {
     pub cluster: String,
     pub has_failed: bool,
+    /// Whether the release works there again, after it has failed.
+    pub has_recovered: bool,
     /// Whether it reports a failure, and still has time to recover.
     pub is_failing: bool,
     /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
@@ -154,6 +158,7 @@ struct Counted {
     healthy: RoaringBitmap,
     failing: RoaringBitmap,
     failed: RoaringBitmap,
+    recovered: RoaringBitmap,
     offline: RoaringBitmap,
 }
 
@@ -190,9 +195,10 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let offline =
             (&self.availability.disconnected & &inputs.connectivity.disconnected) | &inputs.connectivity.offline;
         let counted = Counted {
-            healthy: settled - &offline,
+            healthy: settled - &offline - stranded(bundle),
             failing: failing::clusters(bundle, &inputs.connectivity),
             failed: broken_earlier(bundle, self.availability) | &rollout.failed.0,
+            recovered: recovered(bundle, rollout),
             offline,
         };
         RolloutView {
@@ -233,6 +239,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             in_flight: (&in_flight - &failed).len(),
             failing: (&in_flight - &failed).intersection_len(&counted.failing),
             failed: failed.len(),
+            recovered: failed.intersection_len(&counted.recovered),
             offline: members.intersection_len(&counted.offline),
             window_closed: if state == WaveState::InProgress {
                 ((&members & inputs.off_goal)
@@ -265,7 +272,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         &self,
         (group, members): (&WaveGroup, &RoaringBitmap),
         in_flight: &RoaringBitmap,
-        Counted { failing, failed, offline, .. }: &Counted,
+        Counted { failing, failed, recovered, offline, .. }: &Counted,
         inputs: &RolloutInputs<'_>,
     ) -> (Vec<ClusterProblem>, u64) {
         let rollout = self.rollout;
@@ -291,6 +298,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             Some(ClusterProblem {
                 cluster: name.to_owned(),
                 has_failed: failed.contains(cluster),
+                has_recovered: recovered.contains(cluster),
                 is_failing: failing.contains(cluster),
                 is_awaited: awaited.contains(cluster),
                 is_pulling: pulling.contains(cluster),

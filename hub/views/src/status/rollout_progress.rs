@@ -2,7 +2,7 @@
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::{Bundle, Fleet, stored_text};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
 use proto_model::plural::counted;
@@ -97,11 +97,35 @@ impl Progress {
         match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.queued.is_some()) {
             Some(rollout) => {
                 let ahead = rollout.turns.as_ref().map(|turns| turns.ahead.0.clone()).unwrap_or_default();
-                (compare(bundle, bundle.goal.iter()).1 | ahead) & &self.settled
+                ((compare(bundle, bundle.goal.iter()).1 | ahead) & &self.settled) - stranded(bundle)
             }
             None => self.ready.clone(),
         }
     }
+
+    /// The clusters that lists and details count as failed.
+    pub(super) fn counted_as_failed(&self, bundle: &Bundle, availability: &Availability) -> RoaringBitmap {
+        let rollout = active_rollout(bundle).filter(|rollout| has_failed_by_gate(rollout));
+        let by_gate = rollout.map(|rollout| &rollout.failed.0 & &self.all).unwrap_or_default();
+        by_gate | &self.failed | broken_earlier(bundle, availability)
+    }
+}
+
+/// The clusters that keep the release which a rollback undoes, because its goal has nothing else for them.
+pub(super) fn stranded(bundle: &Bundle) -> RoaringBitmap {
+    let unrestored = bundle.unrestored.keys().copied().filter(|_| bundle.is_rolling_back());
+    unrestored.filter(|cluster| bundle.has_goal(*cluster) && !bundle.can_restore(*cluster)).collect()
+}
+
+/// A metric gate fails clusters that are healthy, so they have nothing to recover from.
+fn has_failed_by_gate(rollout: &Rollout) -> bool {
+    rollout.failed_messages.values().any(|message| stored_text::is_failure_by_metric_gate(message))
+}
+
+/// The failed clusters in which the release works again.
+pub(super) fn recovered(bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
+    let works = |cluster: &u32| bundle.has_goal(*cluster) && bundle.is_passing(*cluster);
+    if has_failed_by_gate(rollout) { RoaringBitmap::new() } else { rollout.failed.0.iter().filter(works).collect() }
 }
 
 /// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.

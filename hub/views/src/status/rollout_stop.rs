@@ -9,6 +9,7 @@ use proto_model::plural::counted;
 
 use super::rollback_progress::{Extent, RollbackCheck};
 use super::rollout::state_name;
+use super::rollout_progress::recovered;
 use super::rollout_summary::RolloutState;
 use super::{Message, StatusSource, problem};
 
@@ -62,7 +63,17 @@ pub(super) fn stop_with_clusters(
     if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
         stop.message = stop.message.detail(&remaining);
     }
+    if active_rollout(bundle).is_some_and(|rollout| has_recovered(bundle, rollout)) {
+        stop =
+            stop.advise(&format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on"));
+    }
     Some(stop)
+}
+
+/// Whether all clusters that stopped the rollout work again.
+pub(super) fn has_recovered(bundle: &Bundle, rollout: &Rollout) -> bool {
+    let is_stopped = matches!(rollout.state, State::Failed(_)) && !rollout.is_rollback;
+    is_stopped && !rollout.failed.is_empty() && recovered(bundle, rollout) == rollout.failed.0
 }
 
 /// The bundle's rollout, unless Git has returned to what the clusters run. `Fleet` then keeps the stopped rollout,

@@ -3,7 +3,7 @@
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
 use hub_core::planner::{PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Candidate, Fleet, stored_text};
+use hub_core::state::{Bundle, Candidate, Fleet};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
@@ -14,7 +14,7 @@ use super::rollout_progress::{
     Availability, Progress, awaited_clusters, broken_earlier, count_clusters, describe_awaited, describe_clusters,
     describe_gate_hold, describe_hold, describe_soak, describe_window_wait,
 };
-use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
+use super::rollout_stop::{active_rollout, attributed_to, has_recovered, stop_with_clusters};
 use super::{Defect, Message, Severity, StatusSource, defects};
 
 const AWAITED_CLUSTERS_MAX: usize = 20;
@@ -213,7 +213,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
             healthy_clusters: self.progress.on_release(self.bundle).len(),
             unrendered_clusters: unrendered,
             disconnected: Bits(&self.availability.disconnected & &self.progress.all),
-            failed_clusters: self.progress.failed.union_len(&broken_earlier(self.bundle, self.availability)),
+            failed_clusters: self.progress.counted_as_failed(self.bundle, self.availability).len(),
             start_unix_millis: start.unwrap_or_default(),
             end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
         }
@@ -230,11 +230,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
                 format!("commit {:.8} is {}", next.commit(), fleet.delivery().describe_eligibility(name, bundle, next))
             });
             let next = next.or_else(|| missing_advice(fleet, name, bundle));
-            if rollout.is_some_and(|rollout| self.has_recovered(rollout)) {
-                let recovered =
-                    format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on");
-                return Some((stop.state, stop.message.advise(&recovered)));
-            }
+            let next = next.filter(|_| !rollout.is_some_and(|rollout| has_recovered(bundle, rollout)));
             return Some((stop.state, stop.message.advise(&next.unwrap_or_default())));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
@@ -255,16 +251,6 @@ impl<S: StatusSource> Summarizer<'_, S> {
             let broken = broken_earlier(bundle, self.availability);
             Some((RolloutState::Failed, describe_clusters(fleet, replica, (name, bundle), &broken)?))
         })
-    }
-
-    /// A metric gate fails clusters that are healthy, so they have nothing to recover from.
-    fn has_recovered(&self, rollout: &Rollout) -> bool {
-        let is_stopped = matches!(rollout.state, State::Failed(_)) && !rollout.is_rollback;
-        let by_gate = rollout.failed_messages.values().any(|message| stored_text::is_failure_by_metric_gate(message));
-        is_stopped
-            && !by_gate
-            && !rollout.failed.is_empty()
-            && rollout.failed.0.is_subset(&self.progress.on_release(self.bundle))
     }
 
     /// The state of a rollout that needs no operator.

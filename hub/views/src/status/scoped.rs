@@ -136,8 +136,8 @@ pub fn rollout_summary(
     let (bundle, availability) =
         (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, summary.disconnected.0.clone()));
     let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
-    let healthy = progress.on_release(bundle);
-    let [all, healthy, failed] = [progress.all, healthy, progress.failed].map(|clusters| clusters & covered);
+    let (healthy, failed) = (progress.on_release(bundle), progress.counted_as_failed(bundle, &availability));
+    let [all, healthy, failed] = [progress.all, healthy, failed].map(|clusters| clusters & covered);
     let (remaining, is_in_progress) = (&all - &healthy, rollout.is_some_and(Rollout::is_in_progress));
     let is_own_wave = rollout.is_some_and(|rollout| !rollout.members.0.is_disjoint(covered));
     let (state, message) = match summary.state {

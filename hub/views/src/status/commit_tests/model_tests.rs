@@ -210,7 +210,29 @@ fn failed_rollout_suggests_a_retry_once_its_clusters_have_recovered() {
     hub.on_failure("pause").commit(2, "bad").degrade("a").healthy("a");
     let summary = summary(&hub);
     assert_eq!((summary.state, summary.failed_clusters), (RolloutState::Failed, 0));
-    assert!(summary.message.contains("healthy again, so `drover rollout retry main/web`"), "{summary:?}");
+    for message in [&summary.message, &hub.status(2).message] {
+        assert!(message.contains("healthy again, so `drover rollout retry main/web`"), "{message}");
+    }
+    let wave = rollouts(&hub.fleet, &hub.replica, &[]).remove(0).waves.remove(0);
+    assert_eq!((wave.failed, wave.recovered, wave.problems[0].has_recovered), (1, 1, true));
+}
+
+#[test]
+fn cluster_with_nothing_to_return_to_does_not_count_as_rolled_back() {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    hub.waves("", "", "").commit(1, "one/a").settle().overrides.insert("c", "other/b");
+    hub.commit(2, "two/b").settle().roll_back().settle();
+    assert!(hub.assigns(["one/a", "one/a", "other/b"]));
+    let (summary, details) = (summary(&hub), rollouts(&hub.fleet, &hub.replica, &[]).remove(0));
+    assert_eq!((summary.state, summary.healthy_clusters, details.healthy), (RolloutState::Failed, 2, 2));
+}
+
+#[test]
+fn refused_rollback_names_the_policy_without_waves() {
+    let hub = Hub::new();
+    let refusal = hub.fleet.find_rollback_target(&hub.fleet.bundles()[WEB], "").unwrap_err();
+    assert!(refusal.contains("`waves: [{}]`"), "{refusal}");
 }
 
 #[test]

@@ -113,10 +113,7 @@ impl Bundle {
     /// No release or several releases match. The text is meant for the operator.
     pub(crate) fn find_release(&self, text: &str) -> Result<Digest, String> {
         if text.is_empty() {
-            let current = self
-                .rollout
-                .as_deref()
-                .ok_or("the bundle has no rollout policy, so it cannot be rolled back; revert the commit instead")?;
+            let current = self.rollout.as_deref().ok_or(self.without_rollout())?;
             let keeps_release = current.is_rollback || self.changes_only_variables(current);
             let same =
                 Some(current.release).filter(|release| keeps_release && self.retained_release(release).is_some());

@@ -65,9 +65,7 @@ impl DeliveryHandler<'_> {
             return Err(Refused::Invalid(reason));
         };
         let Some(last) = bundle.rollout.clone() else {
-            let reason =
-                format!("bundle {name} has no rollout policy, so it cannot be rolled back; revert the commit instead");
-            return Err(Refused::Invalid(reason));
+            return Err(Refused::Invalid(format!("{name}: {}", bundle.without_rollout())));
         };
         let goal: Column<u32> =
             target.pairs.iter().map(|(cluster, pair)| (*cluster, self.delivery.pairs.intern(*pair))).collect();
@@ -299,6 +297,17 @@ impl Bundle {
     #[must_use]
     pub fn awaits_restore(&self, cluster: u32) -> bool {
         self.unrestored.get(&cluster) == Some(&self.assigned.get(&cluster).copied())
+    }
+
+    /// Why a bundle that has no rollout cannot be rolled back.
+    pub(in crate::state::delivery) fn without_rollout(&self) -> &'static str {
+        match self.policy {
+            Some(_) => "the bundle has had no rollout yet, so it cannot be rolled back; revert the commit instead",
+            None => {
+                "the bundle updates all clusters at once (`waves: [{}]`), so it cannot be rolled back; revert the commit \
+                 instead"
+            }
+        }
     }
 
     /// Whether the current rollback will restore a cluster without an operator's help, or is paused.

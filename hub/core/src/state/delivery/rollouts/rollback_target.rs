@@ -69,9 +69,7 @@ impl Delivery {
 impl DeliveryView<'_> {
     pub(in crate::state) fn find_rollback_target(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
         if bundle.rollout.is_none() {
-            return Err(
-                "the bundle has no rollout policy, so it cannot be rolled back; revert the commit instead".into()
-            );
+            return Err(bundle.without_rollout().into());
         }
         let text = text.trim().to_ascii_lowercase();
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };

@@ -212,6 +212,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         awaited: one.is_awaited,
         pulling: one.is_pulling,
         held: one.is_held,
+        recovered: one.has_recovered,
         failing: one.is_failing,
     });
     Wave {
@@ -224,6 +225,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         healthy: count(view.healthy),
         updating: count(view.in_flight),
         failed: count(view.failed),
+        recovered: count(view.recovered),
         failing: count(view.failing),
         offline: count(view.offline),
         awaiting_window: count(view.window_closed),
@@ -241,6 +243,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
 
 fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
     let failed = |one: &FailedCluster| wire::ClusterIssue {
+        recovered: false,
         cluster: one.0.clone(),
         failed: true,
         message: status::cause_of_status(one.reason()),
