@@ -35,6 +35,12 @@ fn build(bench: &PlannerBench) -> StatusIndex {
     index
 }
 
+fn memory_kib(field: &str) -> Result<u64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let value = status.lines().find_map(|line| line.strip_prefix(field)).with_context(|| format!("no {field}"))?;
+    Ok(value.trim_end_matches("kB").trim().parse()?)
+}
+
 pub(crate) fn run() -> Result<()> {
     let mut bench = PlannerBench::new(CLUSTERS, BUNDLES)?;
     let settled = fastest(|| build(&bench));
@@ -43,8 +49,8 @@ pub(crate) fn run() -> Result<()> {
     let waiting = fastest(|| build(&bench));
     let index = build(&bench);
     let all = Filter::default();
-    let memory = std::fs::read_to_string("/proc/self/status")?;
-    let peak = memory.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no peak memory")?;
+    // The program's own pages depend on what else is linked into it.
+    let peak_kib = memory_kib("VmHWM:")?.saturating_sub(memory_kib("RssFile:")?);
     show(&[
         ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),
         ("index, settled", settled),
@@ -62,7 +68,7 @@ pub(crate) fn run() -> Result<()> {
                 })
             }),
         ),
-        ("peak memory", peak.trim().to_owned()),
+        ("peak memory, without the program", format!("{peak_kib} KiB")),
     ]);
     Ok(())
 }
