@@ -392,7 +392,9 @@ impl ClusterBundle<'_> {
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
-            may_be_rolled_back: assigned != goal && bundle.rollout.is_some() && bundle.gone_back.contains(number),
+            may_be_rolled_back: assigned != goal
+                && bundle.rollout.is_some()
+                && (bundle.gone_back.contains(number) || assigned.is_some() && bundle.may_be_rolled_back()),
             suspensions,
             failing: None,
             report,

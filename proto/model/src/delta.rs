@@ -158,7 +158,9 @@ impl Refusal {
     #[must_use]
     pub fn message(self) -> &'static str {
         match self {
-            Self::Revoked => "the certificate was revoked; join again with a new token",
+            Self::Revoked => {
+                "the certificate was revoked, or is newer than a restored hub's backup; join again with a new token"
+            }
             Self::DuplicateIdentity => {
                 "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
             }

@@ -56,7 +56,7 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
         write(parts, encryptor, io::stdout().lock()).await?
     } else {
         let (target, partial) = (&arguments.file, partial_path(&arguments.file));
-        let file = create_private(&partial).with_context(|| format!("cannot write {}", partial.display()))?;
+        let file = create_private(&partial).with_context(|| format!("cannot write {}", target.display()))?;
         let written = match write(parts, encryptor, &file).await {
             Ok(bytes) => {
                 let saved = file.sync_all().and_then(|()| std::fs::rename(&partial, target));

@@ -60,7 +60,11 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
     }
     let after = fleet.after_action(name, action)?;
     let bundle = after.bundles().get(name)?;
+    let ends_hold = fleet.bundles().get(name)?.may_be_rolled_back() && !bundle.may_be_rolled_back();
     approval_warning(&after, name, bundle)
+        .or_else(|| {
+            ends_hold.then(|| "warning: this release may have been rolled back before the hub was restored".into())
+        })
         .or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
         .or_else(|| super::application::unapproved_part_warning(&after, name, bundle))
 }

@@ -127,7 +127,7 @@ impl Fleet {
         self.header.set_wall_clock(unix_millis);
         self.hold_handler().restart_future_suspensions();
         self.delivery_handler().redate_future_deletions();
-        self.recovery.redate_future_backup(&self.header);
+        self.recovery.forget_future_backup(&self.header);
         self.audit.append(&self.header, stored_text::HUB, line, "");
     }
 

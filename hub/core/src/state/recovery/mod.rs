@@ -49,8 +49,9 @@ impl RecoveryState {
         self.backup_unix_millis = Some(header.at_unix_millis());
     }
 
-    pub(super) fn redate_future_backup(&mut self, header: &Header) {
-        self.backup_unix_millis = self.backup_unix_millis.map(|at| at.min(header.at_unix_millis()));
+    /// Its true age is unknown, and a guess could silence the alert.
+    pub(super) fn forget_future_backup(&mut self, header: &Header) {
+        self.backup_unix_millis.take_if(|at| *at > header.at_unix_millis());
     }
 
     pub(super) fn pending(&self) -> Option<&Recovery> {

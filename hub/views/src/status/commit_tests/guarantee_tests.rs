@@ -113,6 +113,48 @@ fn lost_rollback_is_lifted_by_a_retry_or_a_fix() {
 }
 
 #[test]
+fn release_that_a_lost_rollback_undid_starts_at_the_first_wave_again() {
+    let approve = RolloutAction::Approve { wave: 1 };
+    for (is_finished, way_out) in [(false, approve.clone()), (true, RolloutAction::Retry { cluster: None })] {
+        let mut hub = Hub::new();
+        hub.waves(SOAK, APPROVAL, "").commit(2, "two").settle().advance(11);
+        if is_finished {
+            hub.act(approve.clone()).settle();
+        }
+        let backup = hub.fleet.clone();
+        hub.roll_back().settle().restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub).settle();
+        let views = clusters(&hub.fleet, &hub.replica, &[], &[]);
+        assert!(views.iter().all(|cluster| cluster.bundles[0].may_be_rolled_back));
+        assert!(action_warning(&hub.fleet, WEB, &approve).unwrap().contains("may have been rolled back"));
+        assert!(hub.act(way_out).settle().advance(9).assigns(["two", "one", "one"]));
+        if summary(hub.advance(2)).state == RolloutState::AwaitingApproval && is_finished {
+            hub.act(approve.clone());
+        }
+        assert!(hub.settle().assigns(["two"; 3]));
+    }
+}
+
+#[test]
+fn revocation_discards_an_approval_whose_clusters_were_all_offline() {
+    use hub_core::state::command::{AccessAction, Subject};
+
+    for has_next_commit in [false, true] {
+        let mut hub = Hub::new();
+        hub.waves("", APPROVAL, "")
+            .offline(&["b", "c"])
+            .commit(2, "two")
+            .settle()
+            .act(RolloutAction::Approve { wave: 1 });
+        let approver = &hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().approved[&1].actor;
+        let subject = Subject::from_actor(approver);
+        hub.operate(OperatorAction::Access(AccessAction::Revoke { subject, id: None }));
+        let head = if has_next_commit { "three" } else { "two" };
+        assert!(hub.commit(3, head).settle().offline(&[]).settle().assigns([head, "one", "one"]));
+        assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns([head; 3]));
+    }
+}
+
+#[test]
 fn wait_fails_for_a_commit_that_was_reverted_before_it_arrived() {
     let mut hub = Hub::new();
     freeze_tests::freeze(&mut hub, "name=c").commit(2, "two").settle().commit(3, "one").settle();

@@ -150,6 +150,19 @@ impl Bundle {
         is_forward && !self.stale && self.gone_back.0.iter().any(would_update)
     }
 
+    /// Ends that hold. A wave in which a cluster has lost the release since is no evidence for the later ones.
+    pub(in crate::state::delivery) fn confirm_after_recovery(&mut self) {
+        let mut lost = std::mem::take(&mut self.gone_back.0);
+        lost &= self.goal.changed_keys(&self.assigned).collect::<RoaringBitmap>();
+        let has_passed = |rollout: &&mut Arc<Rollout>| {
+            let is_behind = rollout.state == State::Done || !lost.is_disjoint(&rollout.passed.0);
+            !lost.is_empty() && is_behind && rollout.turns.is_some() && !rollout.is_rollback
+        };
+        if let Some(rollout) = self.rollout.as_mut().filter(has_passed) {
+            Arc::make_mut(rollout).return_to_first_wave();
+        }
+    }
+
     /// Only the first goal after a recovery can be one that was rolled back. `before` lacks the new goal.
     pub(in crate::state::delivery) fn follow_new_goal_after_recovery(&mut self, before: Option<&Self>) {
         if let Some(before) = before.filter(|before| !before.stale && !before.gone_back.is_empty()) {

@@ -161,6 +161,9 @@ impl DeliveryHandler<'_> {
         }
         let clusters = self.action_targets(&bundle, &rollout, action)?;
         let was_held = bundle.confirm_release(action);
+        if let Some(confirmed) = bundle.rollout.as_deref().filter(|_| was_held) {
+            rollout = confirmed.clone();
+        }
         let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
         if is_only_held && matches!(action, RolloutAction::Retry { .. }) {
             self.delivery.bundles.insert(name.into(), Arc::new(bundle));
@@ -270,7 +273,7 @@ impl Bundle {
         let confirms = matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. })
             && self.may_be_rolled_back();
         if confirms {
-            self.gone_back.0.clear();
+            self.confirm_after_recovery();
         }
         confirms
     }

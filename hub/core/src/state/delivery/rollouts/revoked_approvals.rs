@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::state::Bundle;
 use crate::state::command::{Subject, SubjectKind};
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Attribution, Rollout, State};
@@ -12,17 +17,48 @@ impl DeliveryHandler<'_> {
     pub(in crate::state) fn discard_approvals_of(&mut self, subject: &Subject) -> Vec<String> {
         let mut changed = Vec::new();
         for (name, mut bundle) in self.delivery.bundles.clone() {
-            if let Some(rollout) = bundle.rollout.as_ref().and_then(|rollout| rollout.without_approvals_of(subject)) {
-                Arc::make_mut(&mut bundle).rollout = Some(Arc::new(rollout));
-                self.delivery.bundles.insert(name.clone(), bundle);
-                changed.push(name);
+            let Some(rollout) = bundle.rollout.as_ref().and_then(|rollout| rollout.without_approvals_of(subject))
+            else {
+                continue;
+            };
+            if rollout.state == State::Done {
+                let waiting = rollout.without_exempt(&bundle.goal.changed_keys(&bundle.assigned).collect());
+                if waiting.is_empty() {
+                    continue;
+                }
+                Arc::make_mut(&mut bundle).withdraw_clearance(rollout.revision, &waiting);
             }
+            Arc::make_mut(&mut bundle).rollout = Some(Arc::new(rollout));
+            self.delivery.bundles.insert(name.clone(), bundle);
+            changed.push(name);
         }
         changed
     }
 }
 
+impl Bundle {
+    /// These clusters, and new ones, would otherwise get a finished release as the last proven one, or by a rollback.
+    fn withdraw_clearance(&mut self, revision: Option<Digest>, waiting: &RoaringBitmap) {
+        self.missed.0 -= waiting;
+        let cleared = self.goal.keys().copied().collect::<RoaringBitmap>() - waiting;
+        Arc::make_mut(&mut self.revisions).unapproved.extend(revision.map(|id| (id, Bits(cleared))));
+    }
+}
+
 impl Rollout {
+    fn has_updated_current_group(&self) -> bool {
+        !self.without_exempt(&(&self.members.0 & &self.moved.0)).is_empty()
+    }
+
+    /// Call it as the current group ends, which it also does if all its clusters are offline or suspended.
+    pub(super) fn record_use_of_approvals(&mut self) {
+        let Some(wave) = self.current.as_ref().filter(|_| !self.is_rollback).map(|group| group.wave) else { return };
+        let has_updated = self.has_updated_current_group();
+        self.edit_turns(|turns| {
+            turns.first_idle_wave = if has_updated { Some(wave + 1) } else { turns.first_idle_wave.or(Some(wave)) };
+        });
+    }
+
     /// `None` if there is nothing to discard.
     fn without_approvals_of(&self, subject: &Subject) -> Option<Self> {
         let actor = subject.actor();
@@ -43,12 +79,17 @@ impl Rollout {
         Some(next)
     }
 
-    /// An approval also gates later waves, so that of an empty wave is used only when one of those begins.
+    /// An approval also gates later waves, so that of an empty wave is used only when one of those updates a cluster.
     fn has_used_approval(&self, wave: u32) -> bool {
-        let has_assigned = !self.without_exempt(&(&self.members.0 & &self.moved.0)).is_empty();
-        let ended = self.entered.iter().map(|(group, _)| group).filter(|group| Some(*group) != self.current.as_ref());
-        let mut begun = ended.chain(self.current.iter().filter(|_| has_assigned));
-        self.approved.contains_key(&wave) && (self.state == State::Done || begun.any(|group| group.wave >= wave))
+        let by_ended_group = match self.turns.as_ref().and_then(|turns| turns.first_idle_wave) {
+            Some(idle) => wave < idle,
+            // No group has ended since the hub reached level 11.
+            None => self.current.as_ref().map_or(self.state == State::Done, |current| {
+                self.entered.iter().any(|(group, _)| group != current && group.wave >= wave)
+            }),
+        };
+        let by_current_group = self.current.as_ref().is_some_and(|group| group.wave >= wave);
+        self.approved.contains_key(&wave) && (by_ended_group || by_current_group && self.has_updated_current_group())
     }
 }
 
@@ -81,7 +122,7 @@ mod tests {
         assert_eq!(Vec::from_iter(revoke_ann(&rollout).unwrap().approved.into_keys()), [0]);
         rollout.moved.0.insert(7);
         assert_eq!(Vec::from_iter(revoke_ann(&rollout).unwrap().approved.into_keys()), [0, 1, 2]);
-        assert_eq!(revoke_ann(&Rollout { state: State::Done, ..rollout }), None);
+        assert_eq!(revoke_ann(&Rollout { state: State::Done, current: None, ..rollout }), None);
     }
 
     #[test]

@@ -282,7 +282,23 @@ impl Rollout {
         self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
     }
 
+    /// Returns to before the first wave. Clusters that have the goal keep it, and approvals stay.
+    pub(in crate::state::delivery) fn return_to_first_wave(&mut self) {
+        if self.state == State::Done {
+            self.state = State::Running;
+            self.ended_unix_millis = 0;
+        }
+        self.current = None;
+        self.members = Bits::default();
+        self.passed = Bits::default();
+        self.entered.clear();
+        self.left.clear();
+        self.gate = None;
+        self.edit_turns(|turns| turns.first_idle_wave = None);
+    }
+
     fn enter(&mut self, group: &WaveGroup, members: &Bits, now_millis: u64) {
+        self.record_use_of_approvals();
         if let Some(last) = self.entered.len().checked_sub(1) {
             self.left.resize(last, 0);
             self.left.push(self.at_unix_millis);
@@ -350,6 +366,7 @@ impl Rollout {
                 self.approval_scope.iter_mut().for_each(|scope| scope.is_waived = *is_waived);
             }
             Step::End => {
+                self.record_use_of_approvals();
                 self.state = State::Done;
                 self.ended_unix_millis = self.at_unix_millis;
                 self.current = None;

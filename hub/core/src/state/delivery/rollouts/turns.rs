@@ -45,6 +45,9 @@ pub struct Turns {
     pub follows: Option<String>,
     /// The commit that changed both, if it follows as a dependent.
     pub shared_commit: Option<String>,
+    /// The wave from which on the ended groups have updated no cluster; `None` until one ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_idle_wave: Option<u32>,
 }
 
 impl Rollout {

@@ -71,7 +71,7 @@ impl DeliveryHandler<'_> {
             return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));
         }
         if let Some(bundle) = self.delivery.bundles.get_mut(name) {
-            Arc::make_mut(bundle).gone_back.0.clear();
+            Arc::make_mut(bundle).confirm_after_recovery();
         }
         let rollout = self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
         if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_progress())
