@@ -152,10 +152,7 @@ impl DeliveryHandler<'_> {
         if let RolloutAction::Skip { cluster } = action
             && self.has_departed(&rollout, cluster)
         {
-            bundle.edit_turns(|turns| {
-                turns.awaited.0 -= &turns.departed.0;
-                turns.departed.0.clear();
-            });
+            bundle.skip_departed();
             self.delivery.bundles.insert(name.into(), Arc::new(bundle));
             return Ok(results::cluster_skipped(name, cluster));
         }
@@ -195,11 +192,7 @@ impl DeliveryHandler<'_> {
             }
             _ => {}
         }
-        let restarts = match action {
-            RolloutAction::Retry { cluster: Some(_) } => bundle.has_ended_untried(),
-            RolloutAction::Retry { cluster: None } => !bundle.untried_clusters().is_empty(),
-            _ => false,
-        };
+        let restarts = bundle.is_restarted_by(action);
         bundle.rollout = Some(Arc::new(rollout));
         if restarts {
             self.restart_untried(&mut bundle);
@@ -268,6 +261,22 @@ impl DeliveryHandler<'_> {
 }
 
 impl Bundle {
+    fn skip_departed(&mut self) {
+        self.edit_turns(|turns| {
+            turns.awaited.0 -= &turns.departed.0;
+            turns.departed.0.clear();
+        });
+    }
+
+    /// Whether the action retries a stage's rollout that has ended untried.
+    fn is_restarted_by(&self, action: &RolloutAction) -> bool {
+        match action {
+            RolloutAction::Retry { cluster: Some(_) } => self.has_ended_untried(),
+            RolloutAction::Retry { cluster: None } => !self.untried_clusters().is_empty(),
+            _ => false,
+        }
+    }
+
     /// A retry or an approval ends the hold on a release that may have been rolled back. Returns whether it did.
     fn confirm_release(&mut self, action: &RolloutAction) -> bool {
         let confirms = matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. })
