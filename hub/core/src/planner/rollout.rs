@@ -458,8 +458,14 @@ pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGro
     let members = inputs.groups.get(group).unwrap_or(&empty);
     let slots = evaluator.slots(group, members);
     if rollout.has_passed(group) {
+        if !inputs.holds.of(Reason::GoneBack).is_disjoint(&(members & inputs.off_goal & &rollout.moved.0)) {
+            // It has lost the release, and runs again when the hold ends.
+            return (WaveState::Later, slots);
+        }
         let unapproved = inputs.holds.of(Reason::Approval) | inputs.holds.of(Reason::Approvers);
-        let is_unapproved = !(unapproved - inputs.holds.left_behind()).is_disjoint(members);
+        // A deferred cluster still needs the approval to catch up.
+        let left_out = inputs.holds.left_behind() - inputs.holds.deferred();
+        let is_unapproved = !(unapproved - left_out).is_disjoint(members);
         return (if is_unapproved { WaveState::Approval } else { WaveState::Done }, slots);
     }
     if rollout.current.as_ref() != Some(group) {

@@ -1,6 +1,7 @@
 //! The hub's judgement of a cluster, from its connection, its own hold and its deployments.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use hub_core::state::Cluster;
 use proto_model::printable::truncate;
@@ -43,7 +44,8 @@ impl ConnectionState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterAssessment {
     pub severity: Severity,
-    pub headline: Option<Message>,
+    /// In the index, clusters with an equal one share it.
+    pub headline: Option<Arc<Message>>,
     /// The bundle that the headline is about; empty if it is about the whole cluster.
     pub bundle: String,
     pub deployments: u32,
@@ -98,7 +100,7 @@ impl<'a> RollUp<'a> {
         };
         ClusterAssessment {
             severity: self.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
-            headline,
+            headline: headline.map(Arc::new),
             bundle: bundle.to_owned(),
             deployments: self.deployments,
             unhealthy_deployments: self.unhealthy,

@@ -282,6 +282,16 @@ pub(super) fn describe_awaited(
     })
 }
 
+/// Continues "wave NAME" if all that is left of the wave has disconnected too recently to count as offline.
+pub(super) fn describe_reconnect_wait(fleet: &Fleet, bundle: &Bundle, connectivity: &Connectivity) -> Option<Message> {
+    let rollout = active_rollout(bundle)?;
+    let wave = WaveProgress::of(bundle, rollout);
+    let updating = rollout.unhealthy.keys().copied().collect::<RoaringBitmap>() & wave.due();
+    let left = (updating | wave.unassigned().collect::<RoaringBitmap>()) - &rollout.failed.0 - &connectivity.offline;
+    let first = fleet.names().get(&left.min()?).filter(|_| left.is_subset(&connectivity.disconnected))?;
+    Some(with_more(format!("is waiting for {first} to reconnect"), left.len() - 1).into())
+}
+
 /// Continues "wave NAME" if all that is left of the wave waits for maintenance windows.
 pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, rollout: &Rollout) -> Option<String> {
     let group = rollout.current.as_ref()?;

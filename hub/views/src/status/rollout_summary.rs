@@ -12,7 +12,7 @@ use super::application::{describe_suspicion, is_suspected};
 use super::failing::{Failing, FailingClusters};
 use super::rollout_progress::{
     Availability, Progress, awaited_clusters, broken_earlier, count_clusters, describe_awaited, describe_clusters,
-    describe_gate_hold, describe_hold, describe_soak, describe_window_wait,
+    describe_gate_hold, describe_hold, describe_reconnect_wait, describe_soak, describe_window_wait,
 };
 use super::rollout_stop::{active_rollout, attributed_to, has_recovered, stop_with_clusters};
 use super::{Defect, Message, Severity, StatusSource, defects};
@@ -406,6 +406,7 @@ fn wave_activity(
     let soak = soak.filter(|_| WaveProgress::of(bundle, rollout).is_assigned()).map(Message::new);
     let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline)
         .or_else(|| describe_window_wait(inputs, bundle, rollout).map(Message::new))
+        .or_else(|| describe_reconnect_wait(fleet, bundle, &inputs.connectivity))
         .unwrap_or_else(|| "is running".into());
     let mut message = soak.unwrap_or_else(|| activity.after(&(wave_label(&rollout.policy, group) + " ")));
     if let Some(queued) = bundle.queued.as_ref().filter(|_| !rollout.is_rollback) {

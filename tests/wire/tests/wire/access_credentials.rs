@@ -94,6 +94,7 @@ async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_resta
     ensure!(download.message().await?.is_some());
 
     Cli::new(&hub.fleet, "ann").expect("operator revoke ann", 1, "may be the last admin")?;
+    Cli::new(&hub.fleet, "context").expect("operator revoke anne", 0, "knows no operator with this name")?;
     Cli::new(&hub.fleet, "context").expect("operator revoke ann --reason left", 0, "(1 recorded)")?;
     let reissued = issue_offline(&hub.fleet, "ann", "reissued", SystemTime::now())?;
     for stream in streams.into_iter().chain([download]) {

@@ -89,7 +89,8 @@ impl Credentials {
         }
         let mut matching = recorded.iter().filter(|(key, _)| id.as_ref().is_none_or(|id| id == *key));
         let needs_record = id.is_some() || subject.kind == SubjectKind::Token;
-        if needs_record && !matching.any(|(_, record)| record.subject == subject) {
+        let is_recorded = matching.any(|(_, record)| record.subject == subject);
+        if needs_record && !is_recorded {
             let with_id = if id.is_some() { " with this id" } else { "" };
             let list = if subject.kind == SubjectKind::Token { "token" } else { "operator" };
             return Err(Status::not_found(format!("there is no {subject}{with_id}; see `drover {list} list`")));
@@ -100,7 +101,13 @@ impl Credentials {
             // Certificates hold whole seconds, so one that is issued offline in this second would count as revoked.
             tokio::time::sleep(Duration::from_millis(1_000 - unix_millis() % 1_000)).await;
         }
-        Ok(wire::RevokeCredentialsResponse { message: done.message })
+        let mut message = done.message;
+        // A certificate that was issued offline has no record, so the name cannot be refused.
+        if covers_certificates && !is_recorded {
+            message
+                .push_str("; warning: the hub knows no operator with this name; check it with `drover operator list`");
+        }
+        Ok(wire::RevokeCredentialsResponse { message })
     }
 
     async fn issue(&self, caller: &Caller, audit: Audit, id: &str, action: AccessAction) -> Result<Credential, Status> {

@@ -246,7 +246,7 @@ pub(super) fn deployment_assessment(deployment: &Deployment, message: Option<&Me
 pub(super) fn cluster_assessment(assessment: &ClusterAssessment, state: ConnectionState) -> wire::ClusterAssessment {
     wire::ClusterAssessment {
         severity: severity(assessment.severity).into(),
-        headline: assessment.headline.as_ref().map(headline),
+        headline: assessment.headline.as_deref().map(headline),
         bundle: assessment.bundle.clone(),
         connection: connection(state).into(),
         health: health(assessment.severity.health()).into(),

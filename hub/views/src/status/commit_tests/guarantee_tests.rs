@@ -1,6 +1,12 @@
 //! The guarantees in a bundle with waves, where two controls meet.
 
+use hub_core::planner::rollout::WaveState;
+
 use super::*;
+
+fn wave_states(hub: &Hub) -> Vec<WaveState> {
+    rollouts(&hub.fleet, &hub.replica, &[]).pop().unwrap().waves.iter().map(|wave| wave.state).collect()
+}
 
 fn summary(hub: &Hub) -> RolloutSummary {
     rollout_summaries(&hub.fleet, &hub.replica).pop().unwrap()
@@ -125,6 +131,7 @@ fn release_that_a_lost_rollback_undid_starts_at_the_first_wave_again() {
         hub.roll_back().settle().restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub).settle();
         let views = clusters(&hub.fleet, &hub.replica, &[], &[]);
         assert!(views.iter().all(|cluster| cluster.bundles[0].may_be_rolled_back));
+        assert_eq!(wave_states(&hub)[0], WaveState::Later);
         assert!(action_warning(&hub.fleet, WEB, &approve).unwrap().contains("may have been rolled back"));
         assert!(hub.act(way_out).settle().advance(9).assigns(["two", "one", "one"]));
         if summary(hub.advance(2)).state == RolloutState::AwaitingApproval && is_finished {
@@ -148,6 +155,7 @@ fn revocation_discards_an_approval_whose_clusters_were_all_offline() {
         let approver = &hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().approved[&1].actor;
         let subject = Subject::from_actor(approver);
         hub.operate(OperatorAction::Access(AccessAction::Revoke { subject, id: None }));
+        assert_eq!(wave_states(&hub), [WaveState::Done, WaveState::Approval]);
         let head = if has_next_commit { "three" } else { "two" };
         assert!(hub.commit(3, head).settle().offline(&[]).settle().assigns([head, "one", "one"]));
         assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns([head; 3]));
@@ -260,4 +268,38 @@ fn new_owner_keeps_its_concurrency_limit_however_fast_the_previous_one_is() {
     }
     assert!(hub.assigns(["two", "two", "one"]));
     assert!(hub.healthy("b").assigns(["two"; 3]));
+}
+
+#[test]
+fn wave_names_a_cluster_that_has_only_just_disconnected() {
+    let mut hub = Hub::new();
+    hub.replica.offline = vec!["a"];
+    let disconnected = [hub.fleet.clusters()["a"].number].into();
+    let connectivity = Connectivity { disconnected, ..Connectivity::default() };
+    hub.queue.update_inputs(&hub.fleet, connectivity, Arc::default(), Some(hub.unix_millis / 60_000));
+    let message = summary(hub.waves("", "", "").commit(2, "two")).message;
+    assert!(message.contains("is waiting for a to reconnect"), "{message}");
+}
+
+#[test]
+fn wave_of_suspended_clusters_asks_again_for_a_discarded_approval() {
+    use hub_core::state::command::{AccessAction, Subject};
+
+    let mut hub = Hub::new();
+    hub.waves("", APPROVAL, "").commit(2, "two").settle();
+    for cluster in ["b", "c"] {
+        hub.operate(OperatorAction::Suspend { cluster: cluster.into(), bundle: None, duration_millis: None });
+    }
+    hub.act(RolloutAction::Approve { wave: 1 });
+    hub.operate(OperatorAction::Access(AccessAction::Revoke { subject: Subject::from_actor("ann"), id: None }));
+    assert_eq!(wave_states(&hub), [WaveState::Done, WaveState::Approval]);
+}
+
+#[test]
+fn backup_from_a_wrong_year_is_forgotten_when_the_clock_is_corrected() {
+    let mut hub = Hub::new();
+    let today = hub.unix_millis;
+    assert!(hub.advance(365 * 24 * 60).apply(Command::BackedUp).fleet.backup_unix_millis() > Some(today));
+    hub.unix_millis = today;
+    assert_eq!(hub.apply(Command::SetClock(today)).fleet.backup_unix_millis(), None);
 }

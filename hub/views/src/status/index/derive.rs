@@ -15,7 +15,7 @@ use crate::limits;
 use crate::status::cluster::RollUp;
 use crate::status::hold::hold;
 use crate::status::rollout_holds::{RolloutHolds, slot_message};
-use crate::status::{ClusterBundle, Connection, Defect, Hold, HoldKind, StatusSource, cluster_hold};
+use crate::status::{ClusterBundle, Connection, Defect, Hold, HoldKind, Message, StatusSource, cluster_hold};
 
 /// Unused values are dropped when their total has doubled, but not below this many.
 const SWEEP_VALUES_MIN: usize = 1_024;
@@ -26,6 +26,7 @@ pub(super) struct SharedValues {
     texts: BTreeSet<Arc<str>>,
     holds: BTreeSet<Arc<Hold>>,
     problems: BTreeSet<Arc<Problem>>,
+    headlines: BTreeSet<Arc<Message>>,
     kept: usize,
 }
 
@@ -43,13 +44,14 @@ impl SharedValues {
         if self.len() > SWEEP_VALUES_MIN.max(2 * self.kept) {
             self.holds.retain(|value| Arc::strong_count(value) > 1);
             self.problems.retain(|value| Arc::strong_count(value) > 1);
+            self.headlines.retain(|value| Arc::strong_count(value) > 1);
             self.texts.retain(|value| Arc::strong_count(value) > 1);
             self.kept = self.len();
         }
     }
 
     fn len(&self) -> usize {
-        self.texts.len() + self.holds.len() + self.problems.len()
+        self.texts.len() + self.holds.len() + self.problems.len() + self.headlines.len()
     }
 
     /// Leaves out what is large, or changes with the progress of other clusters.
@@ -182,12 +184,14 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         let hold =
             cluster_hold(self.fleet, name, record, connection, connection_state).map(|hold| self.shared.hold(hold));
         let last_seen = connection.filter(|_| connection_state == ConnectionState::Offline);
+        let mut assessment = totals.assess(connection_state, hold.as_deref());
+        assessment.headline = assessment.headline.map(|headline| share(&mut self.shared.headlines, headline));
         Some(ClusterRow {
             name: name.into(),
             labels: record.labels(),
             profile: record.profile.clone(),
             connection: connection_state,
-            assessment: totals.assess(connection_state, hold.as_deref()),
+            assessment,
             hold,
             suspended: self.fleet.holds().has_suspension(name, None),
             backend: record.backend(),

@@ -160,7 +160,7 @@ impl BundleTable {
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ClusterTable {
-    pub(super) rows: BTreeMap<u32, ClusterRow>,
+    pub(super) rows: Column<ClusterRow>,
     pub(super) numbers: BTreeMap<Arc<str>, u32>,
     /// With facts, for filters and grouping.
     pub(super) labels: selector::Index,

@@ -132,7 +132,11 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
     assert_eq!(index.clusters, fresh.clusters, "{context}");
     for cluster in clusters(&world.fleet, &world.replica, &[], &[]) {
         let number = index.clusters.numbers[cluster.cluster.as_str()];
-        assert_eq!(index.clusters.rows[&number].assessment.deployments as usize, cluster.bundles.len(), "{context}");
+        assert_eq!(
+            index.clusters.rows.get(&number).unwrap().assessment.deployments as usize,
+            cluster.bundles.len(),
+            "{context}"
+        );
         for view in cluster.bundles {
             let row = index.bundles[view.bundle.as_str()].table.rows.get(&number).unwrap();
             assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_up_to_date));
