@@ -128,3 +128,19 @@ pub enum Effect {
     /// Replace the timer; `None` cancels it.
     Wake { at_mono_millis: Option<u64> },
 }
+
+impl Effect {
+    /// An API request or a ledger write, for tests that compare two builds. It can have a Secret's values.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn request_line(&self) -> Option<String> {
+        match self {
+            Self::Execute { id, op } => Some(format!("request {id}: {op:?}")),
+            Self::Store { write, .. } => {
+                let puts = write.puts.iter().map(|(key, bytes)| format!("{key}={}", proto_model::Digest::of(bytes)));
+                Some(format!("store {:?}, delete {:?}", Vec::from_iter(puts), write.deletes))
+            }
+            _ => None,
+        }
+    }
+}

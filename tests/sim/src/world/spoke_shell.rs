@@ -136,6 +136,7 @@ impl World {
     }
 
     pub(super) fn execute_effect(&mut self, cluster: &str, boot: u64, effect: Effect) {
+        trace_format::print_request(&effect);
         if self.is_traced() && !matches!(effect, Effect::Wake { .. }) {
             let text = trace_format::effect(&effect);
             self.log(|| format!("{cluster}: -> {text}"));

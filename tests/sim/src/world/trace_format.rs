@@ -123,3 +123,10 @@ fn observation(seen: &Observation) -> String {
         Observation::Lost { kind, failure } => format!("Lost {}: {failure}", kind.kind),
     }
 }
+
+/// For comparing two builds; see "Restructuring the spoke" in CONTRIBUTING.md.
+pub(super) fn print_request(effect: &Effect) {
+    if std::env::var_os("DROVER_TEST_REQUESTS").is_some() {
+        effect.request_line().inspect(|line| eprintln!("{line}"));
+    }
+}

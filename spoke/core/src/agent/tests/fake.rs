@@ -190,6 +190,7 @@ impl World {
             }
             let now = self.clock();
             for effect in self.agent.step_batch(batch, now) {
+                print_request(&effect);
                 self.log_effect(&effect);
                 if self.is_held && matches!(effect, Effect::Execute { .. }) {
                     self.held.push_back(effect);
@@ -440,4 +441,11 @@ pub(super) fn variant_part(variant: &Variant) -> ToSpoke {
 
 pub(super) fn body_part(body: &Object) -> ToSpoke {
     ToSpoke::Body(BodyPart { digest: body.digest, base: None, bytes: pack(&body.body, b"").into() })
+}
+
+/// For comparing two builds; see "Restructuring the spoke" in CONTRIBUTING.md.
+fn print_request(effect: &Effect) {
+    if std::env::var_os("DROVER_TEST_REQUESTS").is_some() {
+        effect.request_line().inspect(|line| eprintln!("{line}"));
+    }
 }
