@@ -11,7 +11,7 @@ use proto_model::variant::{Ignore, Settings};
 use proto_model::{Fence, GroupKind, Identity, ObjectPolicy, assign, decrypted, name as names};
 use serde_json::Value as Json;
 
-use crate::object::live_values::{self, Replicas};
+use crate::object::field_rules::{self, Replicas};
 use crate::object::owner::{self, Owner, Ownership};
 use crate::object::recreation::as_new_object;
 use crate::object::{hook_run, injected_ca, kept_values, leftover_fields, target};
@@ -115,7 +115,7 @@ impl DryRun {
         let (identity, body) = (&live.identity, live.object.as_deref().unwrap_or(&Json::Null));
         let manager = names::field_manager(&self.bundle);
         let replicas = Replicas { is_autoscaled: false, is_owned: live.owns_replicas };
-        let mut update = live_values::keep(manifest.clone(), identity, body, &manager, &self.ignore, replicas, None);
+        let mut update = field_rules::keep(manifest.clone(), identity, body, &manager, &self.ignore, replicas, None);
         // A status update since the read must not fail the dry-run.
         if let Some(metadata) = update["metadata"].as_object_mut() {
             metadata.remove("resourceVersion");

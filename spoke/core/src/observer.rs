@@ -10,7 +10,7 @@ use proto_model::comparison::OBSERVING;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Health, Identity, ObjectProblem, Report, Sync, Variables, ansible};
 
-use crate::backend::{Backend, DiffPolicy, Env, Loaded};
+use crate::backend::{Answers, Backend, DiffPolicy, Env, Loaded};
 use crate::effect::Now;
 use crate::ledger::inventory::Inventory;
 use crate::ledger::{Ledger, UnreadableRecord};
@@ -131,7 +131,9 @@ impl Backend for Observer {
     fn take_changed_reports(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed_reports)
     }
+}
 
+impl Answers for Observer {
     fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
         let objects = self.inventories.get(name).into_iter().flat_map(|inventory| &inventory.objects);
         let owned = objects.filter(|(_, tracked)| tracked.uid.is_some());

@@ -15,8 +15,8 @@ use serde_json::Value as Json;
 
 use super::bundle::{Assigned, cause};
 use super::prediction;
+use crate::object::field_rules::{self, Replicas};
 use crate::object::foreign_owner::{self, ForeignOwner};
-use crate::object::live_values::{self, Replicas};
 use crate::object::managed_fields::{self, Entry};
 use crate::object::owner::{self, Owner, Ownership};
 use crate::object::target::{DesiredObjects, Target};
@@ -114,7 +114,7 @@ impl Takeover<'_> {
         injected_ca::omit_placeholders(&identity.kind, &mut manifest);
         let is_owned = live.owns_replicas || live.owners.is_empty();
         let replicas = Replicas { is_autoscaled: self.is_autoscaled(live).await?, is_owned };
-        let mut manifest = live_values::keep(
+        let mut manifest = field_rules::keep(
             manifest,
             identity,
             &taken,

@@ -23,7 +23,7 @@ use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Report, ansible};
 
-use crate::backend::{Backend, DiffPolicy, Env, Loaded};
+use crate::backend::{Answers, Backend, DiffPolicy, Env, Loaded};
 use crate::effect::Now;
 use crate::ledger::host_progress::HostProgress;
 use crate::ledger::hosts::RunRecord;
@@ -201,7 +201,9 @@ impl Backend for HostReconciler {
     fn take_changed_reports(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed_reports)
     }
+}
 
+impl Answers for HostReconciler {
     fn bundle_names(&self, ledger: &Ledger) -> Vec<String> {
         let names: BTreeSet<_> = ledger.lost.keys().chain(self.bundles.keys()).collect();
         names.into_iter().cloned().collect()

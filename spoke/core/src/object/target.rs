@@ -17,7 +17,7 @@ use crate::object::order::{self, Stage};
 use crate::object::progressive::{self, Delegation, Subject};
 use crate::object::secret_variables::{self, Binder};
 use crate::object::service::Service;
-use crate::object::{injected_ca, lost_fields, scaler, secret};
+use crate::object::{field_rules, scaler, secret};
 
 const WRONG_BACKEND: &str =
     "is an Ansible bundle, but this spoke manages a Kubernetes cluster; exclude this cluster from the bundle's targets";
@@ -314,10 +314,8 @@ impl DesiredObjects {
     pub(crate) fn apply_settings(&mut self, settings: &Settings, bound: &[Json]) {
         for (identity, target) in &mut self.targets {
             let Some(manifest) = bound.get(target.index) else { continue };
-            let ignored = crate::object::ignore::pointers(&settings.ignore, identity, manifest);
             target.ignored =
-                ignored.into_iter().map(str::to_owned).chain(crate::object::ignore::kept_data(manifest)).collect();
-            target.ignored.extend(injected_ca::fields(&identity.kind, manifest).iter().map(lost_fields::pointer));
+                field_rules::fields(&field_rules::Desired { identity, manifest, ignore: &settings.ignore });
             target.is_strict = settings.drift == Drift::Strict;
         }
     }

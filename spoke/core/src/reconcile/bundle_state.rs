@@ -9,7 +9,7 @@ use proto_model::{Digest, GroupKind, Identity, ObjectProblem, Report};
 use serde_json::Value as Json;
 
 use super::leftovers::Users;
-use super::object_state::ObjectState;
+use super::object_state::{ObjectState, StoredEntry};
 use super::queue::WorkQueue;
 use super::release::ReleaseTracker;
 use crate::ledger::inventory::{Hooks, Inventory, PermitUsage};
@@ -243,8 +243,12 @@ impl DesiredState {
 
 impl Bundle {
     pub(super) fn from_inventory(inventory: Inventory) -> Self {
-        let restore =
-            |tracked| ObjectState { tracked, is_durable: true, is_from_ledger: true, ..ObjectState::default() };
+        let restore = |tracked| ObjectState {
+            tracked,
+            stored: StoredEntry::CURRENT,
+            is_from_ledger: true,
+            ..ObjectState::default()
+        };
         Self {
             installed: inventory.installed,
             variant: inventory.variant,
@@ -334,7 +338,7 @@ impl Bundle {
     }
 
     pub(super) fn has_unsaved_objects(&self) -> bool {
-        self.objects.values().any(|object| !object.is_durable)
+        self.objects.values().any(|object| !object.stored.is_current())
     }
 
     pub(super) fn has_obsolete_objects(&self) -> bool {
@@ -385,7 +389,7 @@ impl Bundle {
             {
                 object.requests.retry = None;
             }
-            if object.tracked.awaits_status && !object.awaits_analysis() {
+            if object.tracked.awaits_status && !object.judged().awaits_analysis() {
                 match object.poll_status_wait(now) {
                     Some(deadline) => self.timer.wake_at(deadline),
                     None => is_changed = true,

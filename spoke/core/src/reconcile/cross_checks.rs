@@ -8,7 +8,7 @@ use proto_model::upgrade_path::Version;
 use proto_model::{Digest, Health, Identity};
 
 use super::bundle_state::Bundle;
-use super::object_state::ObjectState;
+use super::object_state::{Judgement, ObjectState};
 use crate::limits;
 use crate::object::health::Assessment;
 use crate::object::health::signal::{CanaryStatus, Signal};
@@ -32,35 +32,35 @@ struct AnalysisWait {
     deadline: Option<u64>,
 }
 
-impl ObjectState {
-    pub(super) fn cross_checked(&self) -> Option<&Assessment> {
-        self.readiness.cross_check.as_ref()?.result.as_ref()
+impl<'a> Judgement<'a> {
+    pub(super) fn cross_checked(self) -> Option<&'a Assessment> {
+        self.object.readiness.cross_check.as_ref()?.result.as_ref()
     }
 
-    pub(super) fn awaits_analysis(&self) -> bool {
-        self.readiness.cross_check.as_ref().is_some_and(|check| check.wait.is_some())
+    pub(super) fn awaits_analysis(self) -> bool {
+        self.object.readiness.cross_check.as_ref().is_some_and(|check| check.wait.is_some())
     }
 
-    fn signal(&self) -> Option<&Signal> {
-        self.live()?.signal.as_deref()
+    fn signal(self) -> Option<&'a Signal> {
+        self.object.live()?.signal.as_deref()
     }
 
-    fn subject(&self) -> Option<&Subject> {
-        self.target.as_ref()?.subject.as_deref()
+    fn subject(self) -> Option<&'a Subject> {
+        self.object.target.as_ref()?.subject.as_deref()
     }
 }
 
 pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u64) {
     let checked = bundle.objects.iter().filter(|(_, object)| {
-        object.subject().is_some()
+        object.judged().subject().is_some()
             || object.readiness.cross_check.is_some()
-            || matches!(object.signal(), Some(Signal::Plan { .. }))
+            || matches!(object.judged().signal(), Some(Signal::Plan { .. }))
     });
     let checks =
         checked.map(|(identity, object)| (identity.clone(), check(bundle, identity, object, server_version, now)));
     for (identity, check) in Vec::from_iter(checks) {
         let Some(object) = bundle.objects.get_mut(&identity) else { continue };
-        let (wait, was_waiting) = (check.wait, object.awaits_analysis());
+        let (wait, was_waiting) = (check.wait, object.judged().awaits_analysis());
         object.readiness.cross_check = Some(Box::new(check));
         if wait.is_some() != was_waiting {
             object.tracked.awaits_status = wait.is_some();
@@ -73,7 +73,7 @@ pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u6
 }
 
 fn check(bundle: &Bundle, identity: &Identity, object: &ObjectState, server: Option<&str>, now: u64) -> CrossCheck {
-    let result = match (object.signal(), object.subject()) {
+    let result = match (object.judged().signal(), object.judged().subject()) {
         (_, Some(subject)) if progressive::is_canary(&identity.kind) => return canary(bundle, object, subject, now),
         (Some(Signal::Rollout { workload_generation }), Some(subject)) => {
             let is_behind = match workload_signal(bundle, subject) {
@@ -93,7 +93,7 @@ fn own_health(object: &ObjectState) -> Option<Health> {
 }
 
 fn workload_signal<'a>(bundle: &'a Bundle, subject: &Subject) -> Option<&'a Signal> {
-    bundle.objects.get(&subject.workload)?.signal()
+    bundle.objects.get(&subject.workload)?.judged().signal()
 }
 
 fn unnoticed(subject: &Subject) -> Assessment {
@@ -121,7 +121,7 @@ fn canary(bundle: &Bundle, object: &ObjectState, subject: &Subject, now: u64) ->
         _ => (object.tracked.awaits_status || !is_applied).then(AnalysisWait::default),
     };
     let revision = Some(subject.revision);
-    let Some(Signal::Canary(status)) = object.signal() else {
+    let Some(Signal::Canary(status)) = object.judged().signal() else {
         // A live Canary without a signal has a custom check.
         let wait = wait.filter(|_| object.live().is_none()).map(|wait| AnalysisWait { deadline: None, ..wait });
         return CrossCheck { result: None, revision, wait };

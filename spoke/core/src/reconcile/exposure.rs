@@ -24,7 +24,7 @@ pub(super) fn refresh(bundles: &mut Bundles, name: &str) {
     let lacks_pods =
         bundle.targets().filter_map(|(_, object)| object.workload()).any(|workload| workload.lacks_ready_pods);
     let found = bundle.targets().filter_map(|(identity, object)| {
-        let workload = object.lasting_workload()?;
+        let workload = object.judged().lasting_workload()?;
         let is_settled = object.readiness.exposure.is_some_and(|known| known != Exposure::Unserved);
         (lacks_pods || !is_settled).then(|| (identity.clone(), find(bundles, identity, workload)))
     });

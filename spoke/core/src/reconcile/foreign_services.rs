@@ -93,7 +93,7 @@ fn at_risk(bundles: &Bundles, bundle: &Bundle) -> BTreeSet<Identity> {
     for (identity, object) in
         bundle.objects.iter().filter(|(_, object)| object.target.is_none() || !object.is_applied())
     {
-        let Some(workload) = object.lasting_workload() else { continue };
+        let Some(workload) = object.judged().lasting_workload() else { continue };
         for (other, service) in bundles.values().flat_map(|owner| exposure::services(owner, &identity.namespace)) {
             if service.selects(&workload.template.labels) && !bundle.objects.contains_key(other) {
                 found.insert(other.clone());
@@ -173,7 +173,8 @@ pub(super) fn on_read(
 
 fn may_have_old_pods(bundle: &Bundle) -> bool {
     let is_updating = |object: &ObjectState| {
-        object.lasting_workload().is_some() && !matches!(object.standing(), Standing::Works | Standing::Unrelated(_))
+        object.judged().lasting_workload().is_some()
+            && !matches!(object.judged().standing(), Standing::Works | Standing::Unrelated(_))
     };
     !bundle.is_applied() || bundle.has_obsolete_objects() || bundle.targets().any(|(_, object)| is_updating(object))
 }

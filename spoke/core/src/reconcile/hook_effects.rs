@@ -25,7 +25,7 @@ pub(super) fn record(bundle: &mut Bundle) -> bool {
 
 pub(super) fn has_failed_hook(bundle: &Bundle) -> bool {
     let mut hooks = bundle.objects.values().filter(|object| is_of_release(object));
-    hooks.any(|hook| hook.has_failed_for_good() && hook.standing() == Standing::Fails)
+    hooks.any(|hook| hook.judged().has_failed_for_good() && hook.judged().standing() == Standing::Fails)
 }
 
 /// As in Helm, a rollback runs the hooks of the release that it returns to.
@@ -45,7 +45,10 @@ pub(super) fn notes(bundle: &Bundle) -> impl Iterator<Item = (&Identity, String)
 
 /// One that has failed does not count.
 pub(super) fn has_rollback_hook(bundle: &Bundle) -> bool {
-    bundle.objects.values().any(|object| task(object).is_some_and(|task| task.reverts) && !object.has_failed_for_good())
+    bundle
+        .objects
+        .values()
+        .any(|object| task(object).is_some_and(|task| task.reverts) && !object.judged().has_failed_for_good())
 }
 
 fn task(object: &ObjectState) -> Option<HookTask> {
@@ -59,16 +62,16 @@ fn is_of_release(object: &ObjectState) -> bool {
 /// True if in doubt.
 fn has_started(hook: &ObjectState) -> bool {
     use ProblemReason::{ContainerConfig, ImagePull, Unschedulable};
-    match hook.pods() {
+    match hook.judged().pods() {
         _ if hook.is_healthy() => true,
         Some((_, monitor)) => {
             let is_waiting = matches!(
                 monitor.cause(),
                 Some(Cause::Starting | Cause::Unschedulable | Cause::Config | Cause::ImagePull)
             );
-            (monitor.has_read() || hook.has_failed_for_good()) && !is_waiting
+            (monitor.has_read() || hook.judged().has_failed_for_good()) && !is_waiting
         }
         None if hook.live().is_none() => hook.tracked.finished.is_some(),
-        None => !matches!(hook.reason(), Some(Unschedulable | ContainerConfig | ImagePull)),
+        None => !matches!(hook.judged().reason(), Some(Unschedulable | ContainerConfig | ImagePull)),
     }
 }

@@ -74,7 +74,8 @@ impl<'a> Inspector<'a> {
         let (blockers, is_assigned) = (blockers(bundle), self.ledger.is_assigned(name));
         let explain = |(identity, object): (&Identity, &ObjectState)| {
             let watch_failure = self.watches.failure(&identity.kind);
-            let (health, reason) = watch_failure.map_or(object.health(), |failure| (Health::Unknown, &failure.message));
+            let (health, reason) =
+                watch_failure.map_or(object.judged().health(), |failure| (Health::Unknown, &failure.message));
             let is_disabled = object.is_reconcile_disabled()
                 && (object.target.is_none() || object.next_action() != SyncAction::InSync);
             let earlier_stage =
@@ -114,7 +115,7 @@ fn blockers(bundle: &Bundle) -> BTreeMap<&Identity, &Identity> {
         if !object.is_applied() {
             blockers.extend(blocker.map(|blocker| (identity, blocker)));
         }
-        if !object.is_applied() || object.blocks_next_stage(identity) {
+        if !object.is_applied() || object.judged().blocks_next_stage(identity) {
             first_unfinished.get_or_insert(identity);
         }
         if !object.is_healthy() {
@@ -145,7 +146,7 @@ fn inventory_line((identity, object): (&Identity, &ObjectState)) -> Line {
         uid: tracked.uid.clone().unwrap_or_default(),
         order: tracked.order,
         applied: tracked.applied.map_or_else(String::new, |digest| digest.short().to_string()),
-        health: object.health().0.to_string(),
-        is_durable: object.is_durable,
+        health: object.judged().health().0.to_string(),
+        is_durable: object.stored.is_current(),
     }
 }

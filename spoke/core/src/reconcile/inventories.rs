@@ -3,6 +3,7 @@
 use proto_model::Identity;
 
 use super::bundle_state::{Bundle, Bundles};
+use super::object_state::StoredEntry;
 use super::queue::WorkQueue;
 use super::scheduler::RequestScheduler;
 use crate::ledger::Ledger;
@@ -53,7 +54,7 @@ impl InventoryWriter {
 
     fn begin(&mut self, name: &str, bundle: &mut Bundle) {
         bundle.unsaved_since = None;
-        let unsaved = bundle.objects.iter().filter(|(_, object)| !object.is_durable);
+        let unsaved = bundle.objects.iter().filter(|(_, object)| !object.stored.is_current());
         let records = unsaved.map(|(identity, object)| (identity.clone(), object.tracked.clone()));
         self.in_flight.push((name.to_owned(), records.collect()));
     }
@@ -69,7 +70,7 @@ impl InventoryWriter {
             }
             for (identity, written) in &records {
                 match bundle.objects.get_mut(identity) {
-                    Some(object) if object.tracked == *written => object.is_durable = true,
+                    Some(object) if object.tracked == *written => object.stored = StoredEntry::CURRENT,
                     // The record changed during the write, for example by an adoption, and needs another one.
                     Some(_) => bundle.mark_unsaved(now),
                     None => {}
@@ -94,7 +95,7 @@ fn expects_more_changes(bundle: &Bundle, is_throttled: bool) -> bool {
         return bundle
             .objects
             .values()
-            .any(|object| object.requests.needs_get && object.is_durable && object.target.is_some());
+            .any(|object| object.requests.needs_get() && object.stored.is_current() && object.target.is_some());
     }
     is_throttled || bundle.has_requests_in_flight()
 }
@@ -119,7 +120,10 @@ mod tests {
                 object.tracked.previous_owner = Some(PreviousOwner::People);
             }
             writer.on_written(&mut bundles, &mut queue, true, 0);
-            assert_eq!(bundles.object("main/web", &identity).map(|object| object.is_durable), Some(is_durable));
+            assert_eq!(
+                bundles.object("main/web", &identity).map(|object| object.stored.is_current()),
+                Some(is_durable)
+            );
             assert_eq!(bundles.get("main/web").and_then(deadline).is_none(), is_durable);
         }
     }

@@ -63,7 +63,7 @@ impl Bundle {
         for (identity, object) in &mut self.objects {
             let is_transferred = || self.new_owners.as_ref().is_some_and(|owners| owners.contains_key(identity));
             // Pruning reads an object that may be gone, and then forgets it.
-            let is_present = object.exists() && object.observed != LiveState::Unknown && !object.requests.needs_get;
+            let is_present = object.exists() && object.observed != LiveState::Unknown && !object.requests.needs_get();
             object.leftover = match self.users.found.get(identity) {
                 _ if object.target.is_some() || !is_present || permit.orphan || is_transferred() => None,
                 _ if permit.keep.contains(identity) => Some(Leftover::Kept),

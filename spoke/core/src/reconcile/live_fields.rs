@@ -78,7 +78,7 @@ impl LiveFields {
             if object.live().is_some()
                 && let Some(sample) = object.sample.as_mut().filter(|sample| sample.object.is_none())
             {
-                object.requests.needs_get |= !std::mem::replace(&mut sample.is_requested, true);
+                object.requests.request_get_if(!std::mem::replace(&mut sample.is_requested, true));
             }
         }
     }
@@ -180,7 +180,7 @@ fn current_object<'a>(
         _ if is_watch_lost || has_failed_get => {
             Err(error(FieldReason::Unreadable, "cannot be read; see `drover explain`"))
         }
-        Some(live) if object.live().is_some() && !object.requests.needs_get => Ok(live),
+        Some(live) if object.live().is_some() && !object.requests.needs_get() => Ok(live),
         _ => Err(error(FieldReason::Pending, "is waiting to be read")),
     }
 }

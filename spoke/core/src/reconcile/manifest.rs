@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::bundle_state::{Bundles, Plan};
 use super::ownership::Owners;
 use crate::backend::Env;
-use crate::object::live_values::{self, Replicas};
+use crate::object::field_rules::{self, Replicas};
 use crate::object::target::{self, Scopes};
 use crate::object::{injected_ca, owner};
 use crate::port::Live;
@@ -53,7 +53,7 @@ pub(super) fn for_update(
     let is_autoscaled = object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity);
     let replicas = Replicas { is_autoscaled, is_owned: live.owns_replicas || object.tracked.previous_owner.is_some() };
     let delegation = object.target.as_ref()?.delegation;
-    Some(live_values::keep(
+    Some(field_rules::keep(
         manifest,
         identity,
         body,

@@ -18,9 +18,11 @@ mod leftovers;
 mod live_diff;
 mod live_fields;
 mod manifest;
+mod monitor;
 mod nodes;
 mod object_list;
 mod object_state;
+mod operations;
 mod outages;
 mod ownership;
 mod permit;
@@ -45,7 +47,7 @@ use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Report, ansible};
 
-use crate::backend::{Backend, DiffPolicy, Env, Loaded, StrayLists};
+use crate::backend::{Answers, Backend, DiffPolicy, Env, Loaded, StrayLists};
 use crate::context::Context;
 use crate::effect::Now;
 use crate::ledger::inventory::PermitUsage;
@@ -184,7 +186,7 @@ impl Backend for Reconciler {
             bundle
                 .objects
                 .values_mut()
-                .for_each(|object| object.requests.needs_get |= object.observed == LiveState::Absent);
+                .for_each(|object| object.requests.request_get_if(object.observed == LiveState::Absent));
         }
         if scope == CLUSTER { self.enqueue_all() } else { self.queue.push(scope) }
     }
@@ -239,7 +241,7 @@ impl Backend for Reconciler {
             Request::Diff(comparison) => live_diff.on_response(env, bundles, requests, discovery, comparison, outcome),
             Request::CreateNamespace { bundle } => self.bundle(env, &bundle).on_namespace_created(outcome),
             Request::Pods { bundle, identity, read, step } => {
-                self.bundle(env, &bundle).on_pod_response(&identity, read, step, outcome)
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_pod_response(&identity, read, step, outcome))
             }
             Request::Nodes => {
                 if let Some((request, op)) = self.nodes.on_page(outcome, env.cx.now()) {
@@ -250,11 +252,19 @@ impl Backend for Reconciler {
                 self.bundle(env, &bundle).on_service_endpoints(&identity, release, outcome)
             }
             Request::Jobs { bundle, identity, desired_digest, scan } => {
-                self.bundle(env, &bundle).on_jobs(identity, desired_digest, scan, outcome)
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_jobs(identity, desired_digest, scan, outcome))
             }
-            Request::Users { bundle, search } => self.bundle(env, &bundle).on_users(search, outcome),
-            Request::Object { bundle, identity, action } => {
-                self.bundle(env, &bundle).on_response(&identity, action, outcome)
+            Request::Users { bundle, search } => {
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_users(search, outcome))
+            }
+            Request::StorageClass { bundle, identity } => {
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_storage_class(&identity, &outcome))
+            }
+            Request::ChartJob { bundle, identity, revision } => {
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_chart_job(&identity, revision, outcome))
+            }
+            Request::Object { bundle, identity, operation, .. } => {
+                operation.resume(&mut self.bundle(env, &bundle).handler(&identity), outcome)
             }
         }
     }
@@ -358,6 +368,20 @@ impl Backend for Reconciler {
         self.live_fields.get(name).filter(|_| self.bundles.contains_key(name))?.readings(now)
     }
 
+    #[cfg(test)]
+    fn size(&self) -> usize {
+        let objects: usize = self.bundles.values().map(|bundle| bundle.objects.len()).sum();
+        let components = [self.queue.size(), self.requests.size(), self.discovery.size(), self.watches.size()];
+        objects + self.changed_reports.len() + components.iter().sum::<usize>()
+    }
+
+    #[cfg(test)]
+    fn insert_object(&mut self, name: &str, identity: Identity) {
+        self.bundles.entry(name.to_owned()).or_default().objects.insert(identity, Default::default());
+    }
+}
+
+impl Answers for Reconciler {
     fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
         let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
         objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
@@ -414,18 +438,6 @@ impl Backend for Reconciler {
     fn scope(&self, store: &LedgerStore, name: &str) -> Result<Scope, String> {
         object_list::scope(&self.bundles, &self.watches, store, name)
     }
-
-    #[cfg(test)]
-    fn size(&self) -> usize {
-        let objects: usize = self.bundles.values().map(|bundle| bundle.objects.len()).sum();
-        let components = [self.queue.size(), self.requests.size(), self.discovery.size(), self.watches.size()];
-        objects + self.changed_reports.len() + components.iter().sum::<usize>()
-    }
-
-    #[cfg(test)]
-    fn insert_object(&mut self, name: &str, identity: Identity) {
-        self.bundles.entry(name.to_owned()).or_default().objects.insert(identity, Default::default());
-    }
 }
 
 impl Reconciler {
@@ -450,7 +462,7 @@ impl Reconciler {
             for name in claimants {
                 let mut bundle = self.bundle(env, &name);
                 bundle.update_desired_digest(&identity);
-                if let Some(copy) = bundle.contested_copy(&identity) {
+                if let Some(copy) = operations::shared_crds::contested_copy(&mut bundle.handler(&identity)) {
                     copies.insert(name, copy);
                 }
             }

@@ -1,6 +1,7 @@
 //! The desired, recorded and observed state of one object, and the status that follows from them.
 
 mod blame;
+mod phase;
 mod preflight;
 mod readiness;
 mod requests;
@@ -21,6 +22,7 @@ use crate::object::target::Target;
 use crate::object::{kept_values, manual_fields};
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
+pub(super) use phase::{Phase, StoredEntry};
 use preflight::Preflight;
 pub(super) use preflight::{Deferral, SingleWrite, SkippedCopy};
 use readiness::Readiness;
@@ -37,8 +39,7 @@ pub(super) struct ObjectState {
     pub(super) desired_digest: Digest,
     /// The inventory entry.
     pub(super) tracked: Tracked,
-    /// The stored inventory has that entry. Until then the object is not touched.
-    pub(super) is_durable: bool,
+    pub(super) stored: StoredEntry,
     /// The entry was loaded from the ledger, so an earlier process may have acted on it.
     pub(super) is_from_ledger: bool,
 
@@ -72,8 +73,18 @@ pub(super) enum Override {
     Possible(String),
 }
 
+/// An object's health, and its meaning for the release.
+#[derive(Clone, Copy)]
+pub(super) struct Judgement<'a> {
+    pub(super) object: &'a ObjectState,
+}
+
 /// Queries.
 impl ObjectState {
+    pub(super) fn judged(&self) -> Judgement<'_> {
+        Judgement { object: self }
+    }
+
     pub(super) fn live(&self) -> Option<&LiveSummary> {
         if let LiveState::Live(live) = &self.observed { Some(live) } else { None }
     }
@@ -233,7 +244,7 @@ impl ObjectState {
     }
 
     pub(super) fn next_action(&self) -> SyncAction {
-        self.action(self.requests.needs_get)
+        self.action(self.requests.needs_get())
     }
 
     fn action(&self, needs_get: bool) -> SyncAction {
@@ -367,7 +378,7 @@ impl ObjectState {
         let had_uid = self.observed == LiveState::Absent && self.tracked.uid.take().is_some();
         if had_uid {
             self.tracked.previous_owner = None;
-            self.is_durable = false;
+            self.stored.invalidate();
         }
         had_uid
     }
@@ -379,6 +390,11 @@ impl ObjectState {
         self.tracked.applied = None;
         self.tracked.managed = None;
         self.clear_completion();
+    }
+
+    pub(super) fn cancel_recreation(&mut self) {
+        self.preflight.recreate = false;
+        self.requests.request_get();
     }
 
     pub(super) fn clear_completion(&mut self) {
@@ -403,7 +419,9 @@ impl ObjectState {
         };
         self.complete(has_succeeded);
         // The result must be durable before the cleanup.
-        self.is_durable &= !self.needs_cleanup();
+        if self.needs_cleanup() {
+            self.stored.invalidate();
+        }
         true
     }
 

@@ -80,10 +80,13 @@ impl Outages {
 
     fn excuse(&self, identity: &Identity, object: &ObjectState, now: u64) -> Option<&Outage> {
         // The Jobs of a CronJob are excused one by one.
-        if object.is_own_fault() || object.has_failed_for_good() || object.readiness.cron_job.is_some() {
+        if object.judged().is_own_fault()
+            || object.judged().has_failed_for_good()
+            || object.readiness.cron_job.is_some()
+        {
             return None;
         }
-        let failed_run = object.pods().and_then(|(_, monitor)| monitor.finding()?.run_started_at);
+        let failed_run = object.judged().pods().and_then(|(_, monitor)| monitor.finding()?.run_started_at);
         let began = failed_run.unwrap_or(now.saturating_sub(limits::OUTAGE_READINESS_SECS));
         let explains = |(outage, ended): &(&Outage, &Option<u64>)| {
             !matches!(outage, Outage::Neighbour(other) if other == identity)
@@ -94,9 +97,9 @@ impl Outages {
 
     /// A Job that waited for its dependency, and failed once that was back, has had its chance.
     fn blame(&self, job: &ObjectState, now: u64) -> JobFailure {
-        let failed_at = job.pods().and_then(|(_, monitor)| monitor.finding()?.run_ended_at).unwrap_or(now);
+        let failed_at = job.judged().pods().and_then(|(_, monitor)| monitor.finding()?.run_ended_at).unwrap_or(now);
         match self.recent.iter().find(|(_, ended)| ended.is_none_or(|ended| failed_at <= ended)) {
-            Some((Outage::Dependency(name), _)) if !job.is_own_fault() => JobFailure::Dependency(name.clone()),
+            Some((Outage::Dependency(name), _)) if !job.judged().is_own_fault() => JobFailure::Dependency(name.clone()),
             _ => JobFailure::Own,
         }
     }
@@ -113,19 +116,19 @@ pub(super) fn observe(bundle: &mut Bundle, down: Vec<String>, time: Now) {
     let mut is_changed = false;
     for (identity, object) in bundle.objects.iter_mut().filter(|(_, object)| object.target.is_some()) {
         object.readiness.excuse = None;
-        let (health, _) = object.health();
+        let (health, _) = object.judged().health();
         if health == Health::Unknown {
             continue;
         }
-        let has_failed = health == Health::Degraded && object.has_failed_for_good();
+        let has_failed = health == Health::Degraded && object.judged().has_failed_for_good();
         if has_failed != object.baseline.job_failure.is_some() {
             object.baseline.job_failure = has_failed.then(|| Box::new(outages.blame(object, now)));
             is_changed = true;
         }
-        if health != Health::Healthy && matches!(object.standing(), Standing::Waits | Standing::Fails) {
+        if health != Health::Healthy && matches!(object.judged().standing(), Standing::Waits | Standing::Fails) {
             outages.was_troubled = true;
             let excuse = outages.excuse(identity, object, now);
-            if excuse.is_some() && object.standing() == Standing::Fails {
+            if excuse.is_some() && object.judged().standing() == Standing::Fails {
                 bundle.timer.wake_at(time.mono_millis + limits::POD_READ_SLOW_MILLIS);
             }
             object.readiness.excuse = excuse.cloned().map(Box::new);
@@ -137,10 +140,10 @@ pub(super) fn observe(bundle: &mut Bundle, down: Vec<String>, time: Now) {
 }
 
 fn own_outage(identity: &Identity, object: &ObjectState) -> Option<Outage> {
-    let (workload, monitor) = object.pods().filter(|_| object.baseline.symptom.is_none())?;
+    let (workload, monitor) = object.judged().pods().filter(|_| object.baseline.symptom.is_none())?;
     let facts = monitor.facts();
     let is_routine = monitor.cause().is_none_or(Cause::is_routine);
-    let is_overdue = is_routine && object.standing_unexcused() == Standing::Fails;
+    let is_overdue = is_routine && object.judged().standing_unexcused() == Standing::Fails;
     if facts.was_rebooted && !is_overdue {
         return Some(Outage::Reboot);
     }
@@ -157,38 +160,38 @@ fn own_outage(identity: &Identity, object: &ObjectState) -> Option<Outage> {
     // Two workloads must not keep excusing each other.
     let is_recovering =
         object.readiness.excuse.as_deref().is_some_and(|outage| !matches!(outage, Outage::Neighbour(_)));
-    let is_missed = object.exposure() == Exposure::Unserved && (is_starting || is_recovering);
+    let is_missed = object.judged().exposure() == Exposure::Unserved && (is_starting || is_recovering);
     (is_interrupted || is_missed).then(|| Outage::Neighbour(identity.clone()))
 }
 
 /// Whether a bundle fails its dependents. If Services select some of its workloads, the others do not count.
 pub(super) fn is_down(bundle: &Bundle) -> bool {
-    let has_servers = bundle.targets().any(|(_, object)| object.exposure() != Exposure::Unselected);
+    let has_servers = bundle.targets().any(|(_, object)| object.judged().exposure() != Exposure::Unselected);
     bundle.targets().any(|(identity, object)| {
-        let is_down = match object.lasting_workload() {
+        let is_down = match object.judged().lasting_workload() {
             Some(workload) => is_workload_down(object, workload, has_servers),
             None if identity.kind.is("", "Service") => object.readiness.loss.is_some(),
             // An operator's database, or a workload with a custom health check.
             None => {
                 object.live().is_some()
-                    && matches!(object.health().0, Health::Progressing | Health::Degraded)
+                    && matches!(object.judged().health().0, Health::Progressing | Health::Degraded)
                     && (identity.kind.group == "apps" || !health::is_built_in(&identity.kind.group))
             }
         };
-        is_down && object.standing() != Standing::Unrelated(Obstacle::AlreadyBroken)
+        is_down && object.judged().standing() != Standing::Unrelated(Obstacle::AlreadyBroken)
     })
 }
 
 fn is_workload_down(object: &ObjectState, workload: &Workload, has_servers: bool) -> bool {
-    let is_resting = object.pods().is_some_and(|(_, monitor)| monitor.is_between_runs());
+    let is_resting = object.judged().pods().is_some_and(|(_, monitor)| monitor.is_between_runs());
     // The missing Pod may be a database's primary.
     let is_failing_over = workload.controller == Controller::StatefulSet
         && workload.lacks_ready_pods
-        && object.standing() == Standing::Waits;
-    match object.exposure() {
+        && object.judged().standing() == Standing::Waits;
+    match object.judged().exposure() {
         _ if is_resting => false,
         Exposure::Unserved => true,
-        Exposure::Served => is_failing_over || object.is_scaled_to_zero_by_hand(),
+        Exposure::Served => is_failing_over || object.judged().is_scaled_to_zero_by_hand(),
         Exposure::Unselected => !has_servers && workload.is_down(),
     }
 }

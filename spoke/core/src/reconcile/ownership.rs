@@ -267,7 +267,7 @@ pub(super) fn find_new_owners(bundles: &mut Bundles, queue: &mut WorkQueue, stor
     for (identity, new_owner) in &transfers {
         // The unmarked object that the new owner found earlier may since have been replaced by this bundle's.
         if let Some(object) = bundles.object_mut(new_owner, identity).filter(|object| object.is_preexisting) {
-            object.requests.needs_get = true;
+            object.requests.request_get();
             queue.push(new_owner);
         }
     }
@@ -299,7 +299,7 @@ pub(super) fn on_transferred(bundles: &mut Bundles, queue: &mut WorkQueue, name:
 pub(super) fn on_found(bundles: &mut Bundles, queue: &mut WorkQueue, name: &str, identity: &Identity) {
     bundles.update_object(queue, identity, |other, object| {
         let is_outdated = other != name && object.observed == LiveState::Absent;
-        object.requests.needs_get |= is_outdated;
+        object.requests.request_get_if(is_outdated);
         is_outdated
     });
 }

@@ -194,8 +194,8 @@ impl Bundle {
             return false;
         }
         for object in self.objects.values_mut() {
-            object.baseline.symptom = object.lasting_symptom(time.unix_millis / 1_000).map(Box::new);
-            if !object.has_lost_its_nodes() {
+            object.baseline.symptom = object.judged().lasting_symptom(time.unix_millis / 1_000).map(Box::new);
+            if !object.judged().has_lost_its_nodes() {
                 object.baseline.workload = workload_before(object);
             }
             object.readiness.endpoints.take_if(|check| !check.is_forbidden);
@@ -227,7 +227,8 @@ impl Bundle {
     /// only after the baseline is taken.
     fn follow_replaced_workloads(&mut self) {
         let removed = self.objects.iter().filter(|(_, object)| {
-            object.awaits_pruning() && object.lasting_workload().is_some_and(|workload| workload.pods.ready > 0)
+            object.awaits_pruning()
+                && object.judged().lasting_workload().is_some_and(|workload| workload.pods.ready > 0)
         });
         let namespaces: BTreeSet<String> = removed.map(|(identity, _)| identity.namespace.clone()).collect();
         for (identity, object) in self.objects.iter_mut().filter(|(identity, _)| identity.kind.group == "apps") {
@@ -247,19 +248,20 @@ impl Bundle {
             if !object.is_applied() {
                 object.baseline.is_changed |= !object.is_idle_hook();
                 object.baseline.is_unreverted = false;
-                object.baseline.must_resume = rollback.is_some() && object.manually_paused().is_some();
+                object.baseline.must_resume = rollback.is_some() && object.judged().manually_paused().is_some();
                 object.baseline.cron_job.iter_mut().for_each(|runs| runs.restart());
                 object.readiness.cron_job = None;
                 continue;
             }
             if object.workload().is_some() && (is_judging || object.readiness.loss.is_some()) {
-                object.readiness.loss = (!needs_baseline && object.has_lost_its_nodes()).then_some(Loss::Nodes);
+                object.readiness.loss =
+                    (!needs_baseline && object.judged().has_lost_its_nodes()).then_some(Loss::Nodes);
             }
             object.readiness.is_stopped_by_hand = is_judging
                 && rollback.is_none()
                 && object.baseline.is_changed
-                && object.has_new_template()
-                && object.is_scaled_to_zero_by_hand();
+                && object.judged().has_new_template()
+                && object.judged().is_scaled_to_zero_by_hand();
             object.readiness.has_run |= has_passed || object.is_healthy() && !object.readiness.is_stopped_by_hand;
             is_changed |= forget_repaired_symptom(object, is_judging, now);
         }
@@ -286,7 +288,7 @@ impl Bundle {
     /// Whether everything is applied, and works as far as the release is concerned.
     pub(super) fn has_done_its_part(&self) -> bool {
         let is_done = |object: &ObjectState| {
-            object.is_healthy() || matches!(object.standing(), Standing::Works | Standing::Unrelated(_))
+            object.is_healthy() || matches!(object.judged().standing(), Standing::Works | Standing::Unrelated(_))
         };
         !self.has_pending_hook_phase() && self.is_applied() && self.targets().all(|(_, object)| is_done(object))
     }
@@ -297,18 +299,19 @@ fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool
     let is_unobserved =
         object.observed == LiveState::Unknown && object.exists() && object.target.is_some() && has_status();
     let has_unread_pods = object
+        .judged()
         .pods()
         .is_some_and(|(workload, monitor)| workload.is_observed && !monitor.has_read() && !object.is_healthy());
     is_unobserved
-        || object.needs_read_before_update()
-        || has_unread_pods && object.target.is_some() && !object.is_paused_by_hand()
+        || object.judged().needs_read_before_update()
+        || has_unread_pods && object.target.is_some() && !object.judged().is_paused_by_hand()
         || object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result)
 }
 
 fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
     let workload = object.workload()?;
     let earlier = object.baseline.workload.as_ref().filter(|_| workload.pods.updated == 0);
-    let planned_run_secs = object.pods().and_then(|(_, monitor)| monitor.planned_run_secs());
+    let planned_run_secs = object.judged().pods().and_then(|(_, monitor)| monitor.planned_run_secs());
     Some(Box::new(WorkloadBefore {
         // Young Pods have not exited yet.
         planned_run_secs: planned_run_secs.or_else(|| object.baseline.workload.as_ref()?.planned_run_secs),

@@ -163,8 +163,8 @@ pub(super) fn summarize_object<'a>(
             (Health::Unknown, &*failure.message, None)
         }
         _ => {
-            let (health, message) = object.health();
-            (health, message, object.reason())
+            let (health, message) = object.judged().health();
+            (health, message, object.judged().reason())
         }
     };
     if object.is_contested() {
@@ -188,7 +188,7 @@ pub(super) fn summarize_object<'a>(
         health,
         message,
         reason,
-        is_crashing_update: health != Health::Unknown && object.is_crashing_update(identity),
+        is_crashing_update: health != Health::Unknown && object.judged().is_crashing_update(identity),
         is_drifted: object.is_drifted(),
         failure,
     }

@@ -1,18 +1,14 @@
 //! The purpose of each API request in flight, with the state needed to handle its response.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use proto_model::{Digest, GroupKind, Identity, ObjectPolicy};
+use proto_model::{Digest, GroupKind, Identity};
 use serde_json::Value as Json;
 
-use super::object_state::SingleWrite;
 use crate::limits;
-use crate::object::diff::ApplyReason;
-use crate::object::foreign_owner::ForeignOwner;
 use crate::object::health::pods::PodScan;
 use crate::object::health::signal::ChartRevision;
-use crate::port::{Failure, Kind, Live, Outcome, Reason};
+use crate::port::{Failure, Kind, Outcome, Reason};
 use crate::retry_state::RetryState;
 
 #[derive(Debug)]
@@ -33,6 +29,18 @@ pub(super) enum Request {
         bundle: String,
         identity: Identity,
         action: Action,
+        operation: super::operations::Running,
+    },
+    /// The class of this Pending claim.
+    StorageClass {
+        bundle: String,
+        identity: Identity,
+    },
+    /// The Job that installs this HelmChart.
+    ChartJob {
+        bundle: String,
+        identity: Identity,
+        revision: ChartRevision,
     },
     Pods {
         bundle: String,
@@ -82,97 +90,17 @@ pub(super) enum PodStep {
     Delete(String),
 }
 
-/// A request on behalf of one object of a bundle.
-#[derive(Debug)]
+/// The class of an operation's request, as far as it matters outside that operation.
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Action {
+    /// A read that precedes no write.
     Get,
-    /// The GET before a deletion.
-    GetForDelete,
-    /// The GET before the owner marks are removed.
-    GetForOrphan,
-    /// The GET before a read-modify-apply.
-    GetForUpdate(UpdateMode),
-    GetStorageClass,
-    GetChartJob(ChartRevision),
-    /// Reads the replicas of the object whose Pods have served in place of this workload's.
-    GetStandIn(Box<Live>),
-    /// Starts the Pods that a Rollout or Canary has stopped.
-    Resume,
-    /// Lists the endpoints of the webhook Service with this index.
-    ListEndpoints(usize),
-    /// Lists one autoscaler kind; `remaining` are the kinds to try next.
-    ListAutoscalers {
-        remaining: VecDeque<Kind>,
-        then: AfterAutoscalerCheck,
-    },
-    /// Lists what a Namespace or CRD contains before it is deleted.
-    ListContents(Box<Live>),
-    /// Checks whether another deployment tool still tracks the object.
-    ListForeignOwner {
-        owner: Box<ForeignOwner>,
-        adoption: Adoption,
-    },
-    /// Dry-runs the manifest to compare it with the object to adopt.
-    DryRunAdoption(Box<Live>),
-    /// Dry-runs a creation to learn which live values are server defaults.
-    DryRunDefaults {
-        mode: UpdateMode,
-        live: Box<Live>,
-        manifest: Json,
-    },
-    DryRun {
-        desired_digest: Digest,
-        purpose: DryRunPurpose,
-    },
-    Apply(AppliedState),
-    PatchManagedFields(UpdateMode),
-    /// Moves `managedFields` off API versions that the CRD has dropped.
-    MigrateManagedFields,
-    AddOwnerMarks,
-    RemoveOwnerMarks,
-    /// Ends the pause of a Deployment.
-    Unpause,
+    DryRun,
+    Apply,
+    /// A patch of the owner marks or `managedFields`, which may take the object from another bundle.
+    TakeOwnership,
     Delete,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UpdateMode {
-    Preflight,
-    Apply(ApplyReason),
-}
-
-#[derive(Debug)]
-pub(super) enum AfterAutoscalerCheck {
-    Update(UpdateMode, Box<Live>),
-    Adopt(Adoption),
-}
-
-#[derive(Debug)]
-pub(super) struct Adoption {
-    pub(super) live: Box<Live>,
-    /// Labels and annotations of other deployment tools that are still to be checked.
-    pub(super) foreign_owners: VecDeque<ForeignOwner>,
-}
-
-#[derive(Debug)]
-pub(super) enum DryRunPurpose {
-    Preflight,
-    /// The preflight update was invalid. Checks whether the object could be recreated instead.
-    PreflightRecreate,
-    /// A real apply failed with this message. Checks whether the object could be recreated.
-    Recreate(String),
-}
-
-/// The values to record in the inventory if an apply succeeds.
-#[derive(Debug)]
-pub(super) struct AppliedState {
-    pub(super) digest: Digest,
-    pub(super) version: String,
-    pub(super) order: i32,
-    pub(super) policy: ObjectPolicy,
-    /// The status message, if the manifest has an intermediate version of its upgrade path.
-    pub(super) upgrade_step: Option<String>,
-    pub(super) single_write: Option<Box<SingleWrite>>,
+    Other,
 }
 
 /// One object of a live diff.
@@ -202,6 +130,8 @@ impl Request {
             | Self::Pods { bundle, .. }
             | Self::Endpoints { bundle, .. }
             | Self::Jobs { bundle, .. }
+            | Self::StorageClass { bundle, .. }
+            | Self::ChartJob { bundle, .. }
             | Self::Users { bundle, .. }
             | Self::Object { bundle, .. } => Some(bundle),
         }
@@ -216,7 +146,7 @@ impl Request {
         let Self::Object { action, .. } = self else { return false };
         matches!(
             (action, outcome),
-            (Action::Apply(_) | Action::DryRun { .. }, Outcome::Applied(_)) | (Action::Get, Outcome::Got(_))
+            (Action::Apply | Action::DryRun, Outcome::Applied(_)) | (Action::Get, Outcome::Got(_))
         )
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use proto_model::Identity;
 use proto_model::decrypted::Redactor;
+use proto_model::variant::ServiceAccount;
 
 use super::bundle_state::Bundles;
 use super::request::{Action, Request};
@@ -46,6 +47,11 @@ impl RequestScheduler {
     ///
     /// A multi-request operation can outlast the Lease or run into a suspension. Its writes are then withheld.
     pub(super) fn send(&mut self, env: &mut Env<'_>, bundles: &Bundles, request: Request, op: Op) {
+        let account = request.bundle().and_then(|name| bundles.get(name)?.account.as_ref());
+        self.send_as(env, account, request, op);
+    }
+
+    pub(super) fn send_as(&mut self, env: &mut Env<'_>, account: Option<&ServiceAccount>, request: Request, op: Op) {
         let id = env.cx.next_id();
         if let Op::Apply { manifest, .. } = &op {
             self.redactors.extend(Redactor::of(manifest).map(|redactor| (id, redactor)));
@@ -65,7 +71,7 @@ impl RequestScheduler {
         if is_write && (!env.lifecycle.may_act() || is_suspended()) {
             self.withheld.push(id);
         } else {
-            let op = match request.bundle().and_then(|name| bundles.get(name)?.account.clone()) {
+            let op = match account.cloned() {
                 Some(account) => Op::As(account, Box::new(op)),
                 None => op,
             };
@@ -130,19 +136,19 @@ impl RequestScheduler {
     /// Whether a write is in flight that moves an object from one bundle to another.
     pub(super) fn transfers_in_flight(&self, bundles: &Bundles) -> bool {
         self.object_requests().any(|(bundle, identity, action)| {
-            matches!(action, Action::Apply(_) | Action::AddOwnerMarks | Action::PatchManagedFields(_))
+            matches!(action, Action::Apply | Action::TakeOwnership)
                 && bundles.object(bundle, identity).is_some_and(|object| object.previous_bundle().is_some())
         })
     }
 
     pub(super) fn is_applying(&self, bundle: &str, identity: &Identity) -> bool {
         self.object_requests()
-            .any(|request| (request.0, request.1) == (bundle, identity) && matches!(request.2, Action::Apply(_)))
+            .any(|request| (request.0, request.1) == (bundle, identity) && matches!(request.2, Action::Apply))
     }
 
     fn object_requests(&self) -> impl Iterator<Item = (&str, &Identity, &Action)> {
         self.in_flight.values().filter_map(|request| match request {
-            Request::Object { bundle, identity, action } => Some((bundle.as_str(), identity, action)),
+            Request::Object { bundle, identity, action, .. } => Some((bundle.as_str(), identity, action)),
             _ => None,
         })
     }

@@ -12,7 +12,9 @@ pub(super) struct UntriedChanges<'a> {
 
 impl<'a> UntriedChanges<'a> {
     pub(super) fn of(bundle: &'a Bundle) -> Self {
-        Self { workloads: bundle.targets().filter(|(_, object)| object.lasting_workload().is_some()).collect() }
+        Self {
+            workloads: bundle.targets().filter(|(_, object)| object.judged().lasting_workload().is_some()).collect(),
+        }
     }
 
     pub(super) fn note(&self, identity: &Identity, object: &ObjectState) -> Option<String> {
@@ -46,7 +48,7 @@ impl<'a> UntriedChanges<'a> {
 }
 
 fn keeps_its_pods(object: &ObjectState) -> bool {
-    object.is_applied() && !object.has_new_template() && !is_delegated(object)
+    object.is_applied() && !object.judged().has_new_template() && !is_delegated(object)
 }
 
 /// A Rollout or Canary runs the Pods of such a workload.
@@ -56,7 +58,7 @@ pub(super) fn is_delegated(object: &ObjectState) -> bool {
 
 fn object_note(identity: &Identity, object: &ObjectState) -> Option<&'static str> {
     match object.workload() {
-        Some(workload) if workload.is_job() || workload.pods.updated > 0 || !object.has_new_template() => None,
+        Some(workload) if workload.is_job() || workload.pods.updated > 0 || !object.judged().has_new_template() => None,
         Some(workload) if workload.pods.desired == 0 => Some("has no Pods, so no Pod has tried the change"),
         Some(workload) if workload.is_paused => Some("is paused in Git, so no Pod has tried the change"),
         Some(workload) => workload

@@ -23,7 +23,7 @@ use crate::status::report::Summary;
 pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> ReleaseStatus {
     let applied = bundle.targets().filter(|(_, object)| object.is_applied());
     let mut troubled: Vec<_> = applied
-        .map(|(identity, object)| (identity, object, object.standing()))
+        .map(|(identity, object)| (identity, object, object.judged().standing()))
         .filter(|(_, object, standing)| *standing != Standing::Works || !object.is_healthy())
         .collect();
     troubled.sort_by_key(|(.., standing)| (!matches!(standing, Standing::Untried(_)), *standing == Standing::Works));
@@ -44,11 +44,12 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
     let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
     let notes = obstacle.into_iter().chain(hook_effects::notes(bundle)).chain(others).take(NOTES_MAX);
     let is_own_fault = bundle.release.foreign_services.has_loss()
-        || troubled.iter().any(|(_, object, standing)| *standing == Standing::Fails && object.is_own_fault());
+        || troubled.iter().any(|(_, object, standing)| *standing == Standing::Fails && object.judged().is_own_fault());
 
     // Without its Pods, an eviction looks like a crash.
     let is_blind = troubled.iter().any(|(_, object, _)| {
-        object.pods().is_some_and(|(_, monitor)| monitor.missing_permission().is_some()) && !object.is_paused_by_hand()
+        object.judged().pods().is_some_and(|(_, monitor)| monitor.missing_permission().is_some())
+            && !object.judged().is_paused_by_hand()
     });
     ReleaseStatus {
         verdict: (!is_blind).then_some(verdict),
@@ -115,12 +116,12 @@ fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
                 || object.baseline.served_ports.is_some()
         }
     };
-    is_ordinary && object.baseline.is_changed && can_tell && object.standing() == Standing::Works
+    is_ordinary && object.baseline.is_changed && can_tell && object.judged().standing() == Standing::Works
 }
 
 fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Option<String> {
-    let (_, message) = object.health();
-    let pods = object.pods().map(|(_, monitor)| monitor);
+    let (_, message) = object.judged().health();
+    let pods = object.judged().pods().map(|(_, monitor)| monitor);
     let is_on_lost_node =
         pods.and_then(|monitor| monitor.finding()).is_some_and(|finding| finding.cause == Cause::NodeNotReady);
     let obstacle = match standing {
@@ -164,7 +165,7 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
 fn serving_leftover(bundle: &Bundle) -> Option<(&Identity, String)> {
     let mut kept = bundle.objects.iter().filter(|(_, object)| object.leftover == Some(Leftover::Kept));
     kept.find_map(|(identity, object)| {
-        let workload = object.lasting_workload().filter(|workload| workload.pods.desired > 0)?;
+        let workload = object.judged().lasting_workload().filter(|workload| workload.pods.desired > 0)?;
         if workload.has_readiness_probe && workload.is_down() {
             return None;
         }
@@ -202,7 +203,7 @@ fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<Strin
     if object.readiness.cron_job.as_ref().is_some_and(|check| check.is_forbidden) {
         return Some("is not checked for failed Jobs, because listing jobs is forbidden".into());
     }
-    let (_, monitor) = object.pods()?;
+    let (_, monitor) = object.judged().pods()?;
     if monitor.cannot_count_evictions() {
         return Some("has lost a Pod, and is not checked for evictions, because listing events is forbidden".into());
     }
@@ -217,7 +218,7 @@ fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<Strin
 fn idle_images(bundle: &Bundle) -> Vec<String> {
     let (mut idle, mut running) = (BTreeSet::new(), BTreeSet::new());
     for object in bundle.objects.values().filter(|object| !is_delegated(object)) {
-        let Some((workload, monitor)) = object.pods() else { continue };
+        let Some((workload, monitor)) = object.judged().pods() else { continue };
         let cannot_start = !monitor.facts().has_working
             && monitor.finding().is_some_and(|finding| {
                 matches!(

@@ -136,12 +136,13 @@ impl Watches {
             {
                 continue;
             }
-            let (was_healthy, needed_get) = (object.is_healthy(), object.requests.needs_get);
+            let (was_healthy, needed_get) = (object.is_healthy(), object.requests.needs_get());
             let previous = std::mem::replace(&mut object.observed, LiveState::Live(new));
             // If another bundle has taken the object, confirm that before correcting or pruning it.
             let owner = Owner { hub_id: &env.store.ledger().fence.hub_id, bundle: name };
-            object.requests.needs_get |=
-                object.tracked.uid.is_some() && matches!(owner::ownership(live, owner), Ownership::OtherBundle(_));
+            object.requests.request_get_if(
+                object.tracked.uid.is_some() && matches!(owner::ownership(live, owner), Ownership::OtherBundle(_)),
+            );
             if previous != object.observed {
                 object.recheck_skipped_copy();
             }
@@ -151,7 +152,7 @@ impl Watches {
             became_healthy |= !was_healthy && object.is_healthy();
             let is_sampled = object.sample.as_mut().is_some_and(|sample| sample.update(live));
             // Most events only repeat the response to our own apply.
-            let is_changed = is_sampled || previous != object.observed || object.requests.needs_get != needed_get;
+            let is_changed = is_sampled || previous != object.observed || object.requests.needs_get() != needed_get;
             // The event can also precede that response. The queued steps then end with a full pass anyway.
             let is_pass_coming = object.requests.is_in_flight() && !bundle.queued_steps.is_empty();
             if object.record_completion() {

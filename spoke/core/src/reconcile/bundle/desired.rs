@@ -10,10 +10,9 @@ use crate::object::diff::LiveState;
 use crate::object::health::{Assessment, Checks};
 use crate::object::hook_run;
 use crate::object::target::{self, DesiredObjects, UnboundObjects};
-use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
 use crate::reconcile::object_state::ObjectState;
-use crate::reconcile::{manifest, ownership};
+use crate::reconcile::ownership;
 
 impl BundleReconciler<'_> {
     /// Does nothing if the bundle is not assigned or already has a plan.
@@ -134,14 +133,6 @@ impl BundleReconciler<'_> {
             self.queue.push(self.name);
         }
     }
-
-    pub(super) fn manifest(&mut self, identity: &Identity) -> Option<Json> {
-        manifest::desired(self.bundles, &self.env, self.discovery.scopes(), self.name, identity)
-    }
-
-    pub(super) fn manifest_for_update(&mut self, identity: &Identity, live: &Live) -> Option<Json> {
-        manifest::for_update(self.bundles, &self.env, self.discovery.scopes(), self.name, identity, live)
-    }
 }
 
 /// Objects that an old or a new check applies to are Progressing until they have been read again.
@@ -154,7 +145,7 @@ fn replace_health_checks(bundle: &mut Bundle, checks: &[HealthCheck]) {
             live.assessment = Assessment::progressing("has not been evaluated since its health checks changed");
             live.workload = None;
             live.signal = None;
-            object.requests.needs_get = true;
+            object.requests.request_get();
         }
     }
 }

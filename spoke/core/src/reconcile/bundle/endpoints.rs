@@ -90,7 +90,7 @@ impl BundleReconciler<'_> {
     }
 }
 
-pub(super) fn list_endpoints(namespace: String, service: String) -> Op {
+pub(in crate::reconcile) fn list_endpoints(namespace: String, service: String) -> Op {
     let kind = Kind { kind: GroupKind::of("discovery.k8s.io/v1", "EndpointSlice"), version: "v1".into() };
     let labels = BTreeMap::from([("kubernetes.io/service-name".to_owned(), service)]);
     Op::List { kind, namespace, name: String::new(), labels }

@@ -179,7 +179,7 @@ pub(super) fn choose_run(bundle: &mut Bundle, content: &Content, manifests: &[Js
 fn set_run(bundle: &mut Bundle, run: HookRun, now: u64) {
     bundle.hooks.run = Some(run);
     bundle.plan = Plan::None;
-    bundle.objects.values_mut().for_each(|object| object.is_durable = false);
+    bundle.objects.values_mut().for_each(|object| object.stored.invalidate());
     bundle.mark_unsaved(now);
 }
 
@@ -208,7 +208,7 @@ pub(super) fn complete_non_job_hooks(bundle: &mut Bundle, now: u64) {
     }
     for object in bundle.objects.values_mut().filter(|object| is_pending(object)) {
         object.complete(true);
-        object.is_durable = false;
+        object.stored.invalidate();
     }
     bundle.mark_unsaved(now);
 }
@@ -221,15 +221,15 @@ fn pending_delete_hooks(bundle: &Bundle) -> impl Iterator<Item = (&Identity, &Ob
 }
 
 fn hook_problem((identity, hook): (&Identity, &ObjectState)) -> Option<ObjectProblem> {
-    let (is_final, message) = match (&hook.requests.retry, hook.health()) {
+    let (is_final, message) = match (&hook.requests.retry, hook.judged().health()) {
         (Some(retry), _) => (retry.is_final, format!("delete hook cannot be applied: {}", retry.message)),
         _ if !hook.is_applied() => return None,
-        (None, (Health::Degraded, cause)) if !hook.is_running_job() => {
+        (None, (Health::Degraded, cause)) if !hook.judged().is_running_job() => {
             let next_step = "delete it to retry, or annotate it drover.dev/reconcile=disabled to skip it";
             (true, format!("delete hook failed; {next_step}. Cause: {cause}"))
         }
         (None, (_, state)) => (false, format!("delete hook is running: {state}")),
     };
-    let reason = hook.reason().filter(|_| hook.requests.retry.is_none());
+    let reason = hook.judged().reason().filter(|_| hook.requests.retry.is_none());
     Some(report::problem(identity, is_final, &message).with_reason(reason))
 }

@@ -3,50 +3,37 @@
 //! A pass visits every object of the bundle. To keep large bundles cheap, steps that exceed the request limit are queued, and a
 //! routine response only starts the next queued step. The next full pass runs when the queue is empty.
 
-mod adopt;
-mod apply;
-mod autoscaler;
-pub(super) mod chart_job;
-mod cron_jobs;
 mod desired;
-mod endpoints;
-mod get;
+pub(super) mod endpoints;
 mod hooks;
-mod marks;
+mod namespace;
 mod paused;
-mod pods;
-mod preflight;
+pub(super) mod preflight;
 mod prune;
-mod readiness;
 pub(super) mod reclaim;
-mod revert;
-mod shared_crds;
+pub(super) mod revert;
 mod single_write;
 mod steps;
-mod update;
-mod upgrade;
 
 use proto_model::assign::Entry;
-use proto_model::report::ProblemReason;
 use proto_model::verdict::RolloutNotice;
-use proto_model::{Identity, Permit, name as names};
+use proto_model::{Identity, Permit};
 
 use super::bundle_state::{Bundle, Bundles, Step};
 use super::discovery::Discovery;
+use super::monitor::Monitor;
 use super::nodes::NodeMonitor;
 use super::object_state::ObjectState;
+use super::operations::{self, ObjectHandler, Running, Task, apply, delete, marks, read, webhook};
 use super::ownership::{self, Owners};
 use super::permit::PruneScope;
 use super::queue::WorkQueue;
-use super::request::{Action, Request};
 use super::scheduler::RequestScheduler;
 use super::watches::Watches;
-use super::{cross_checks, dependencies, outages, permit};
+use super::{cross_checks, dependencies, exposure, outages, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
 use crate::object::diff::SyncAction;
-use crate::port::{Failure, Live, Op, Outcome};
-use crate::retry_state::{Operation, RetryState};
 use crate::{limits, suspension};
 use steps::StepInputs;
 
@@ -98,8 +85,9 @@ impl<'a> BundleReconciler<'a> {
             Some(Entry::Remove(permit)) => self.reconcile_removal(permit),
             None => {
                 // Deleted objects must still leave the inventory, or they would block other bundles.
-                let steps =
-                    steps::read_only(bundle, self.now, self.requests.step_budget(), |object| object.requests.needs_get);
+                let steps = steps::read_only(bundle, self.now, self.requests.step_budget(), |object| {
+                    object.requests.needs_get()
+                });
                 self.execute(steps);
             }
         }
@@ -107,7 +95,7 @@ impl<'a> BundleReconciler<'a> {
         if let Some(bundle) = self.bundles.get_mut(self.name).filter(|_| self.ledger.is_assigned(self.name)) {
             outages::observe(bundle, down, self.env.cx.time());
         }
-        self.check_chart_jobs();
+        self.monitor(|monitor| monitor.check_chart_jobs());
     }
 
     /// Starts queued steps. Returns `false` if the bundle needs a full pass instead.
@@ -137,55 +125,12 @@ impl<'a> BundleReconciler<'a> {
         })
     }
 
-    pub(super) fn on_response(&mut self, identity: &Identity, action: Action, outcome: Outcome) {
-        // These are read alongside other requests for the claim or chart.
-        if !matches!(action, Action::GetStorageClass | Action::GetChartJob(_))
-            && let Some(object) = self.object_mut(identity)
-        {
-            object.requests.on_response();
-        }
-        match action {
-            Action::Get => drop(self.on_get(identity, outcome)),
-            Action::GetForDelete => {
-                if let Some(live) = self.on_get(identity, outcome) {
-                    self.try_delete(identity, &live, None);
-                }
-            }
-            Action::GetForOrphan => {
-                if let Some(live) = self.on_get(identity, outcome) {
-                    self.remove_owner_marks(&live);
-                }
-            }
-            Action::GetForUpdate(mode) => self.on_get_for_update(identity, mode, outcome),
-            Action::GetStorageClass => self.on_storage_class(identity, &outcome),
-            Action::GetChartJob(revision) => self.on_chart_job(identity, revision, outcome),
-            Action::GetStandIn(live) => self.on_stand_in(identity, &live, outcome),
-            Action::Resume => self.on_resumed(identity, outcome),
-            Action::ListEndpoints(index) => self.on_endpoints(identity, index, outcome),
-            Action::ListAutoscalers { remaining, then } => self.on_autoscalers(identity, remaining, then, outcome),
-            Action::ListContents(live) => self.on_contents(&live, outcome),
-            Action::ListForeignOwner { owner, adoption } => self.on_foreign_owner(identity, &owner, adoption, outcome),
-            Action::DryRunAdoption(live) => self.on_adoption_dry_run(identity, &live, outcome),
-            Action::DryRunDefaults { mode, live, manifest } => {
-                self.on_defaults(identity, mode, &live, manifest, outcome)
-            }
-            Action::DryRun { desired_digest, purpose } => self.on_dry_run(identity, desired_digest, purpose, outcome),
-            Action::Apply(applied) => self.on_apply(identity, applied, outcome),
-            Action::PatchManagedFields(mode) => self.on_managed_fields_patched(identity, mode, outcome),
-            Action::MigrateManagedFields => self.on_managed_fields_migrated(identity, outcome),
-            Action::AddOwnerMarks => self.on_owner_marks_added(identity, outcome),
-            Action::RemoveOwnerMarks => self.on_owner_marks_removed(identity, outcome),
-            Action::Unpause => self.on_unpaused(identity, outcome),
-            Action::Delete => self.on_deleted(identity, outcome),
-        }
-    }
-
     fn reconcile_assigned(&mut self, permit: &Permit) {
         let Some(settings) = self.env.store.settings(self.name) else { return };
         self.monitor_pods();
         self.advance_hook_run();
         self.poll_unwatched();
-        self.check_storage_classes();
+        self.monitor(|monitor| monitor.check_storage_classes());
         let mut problems = dependencies::unmet(self.bundles, self.ledger, &settings.depends_on);
         let are_dependencies_met = problems.is_empty();
         let are_kinds_settled =
@@ -225,10 +170,10 @@ impl<'a> BundleReconciler<'a> {
         {
             bundle.queued_steps = remaining.into();
         }
-        self.find_users(&[]);
+        self.monitor(|monitor| monitor.find_users(&[]));
         if self.bundles.get(self.name).is_some_and(|bundle| !bundle.release.state.needs_baseline) {
             self.monitor_endpoints();
-            self.monitor_cron_jobs();
+            self.monitor(|monitor| monitor.check_cron_jobs());
         }
         self.resume_paused_deployments();
         self.release_manifests();
@@ -266,7 +211,7 @@ impl<'a> BundleReconciler<'a> {
         self.execute(steps);
         if has_baseline {
             self.monitor_endpoints();
-            self.monitor_cron_jobs();
+            self.monitor(|monitor| monitor.check_cron_jobs());
         }
 
         self.release_manifests();
@@ -290,14 +235,17 @@ impl<'a> BundleReconciler<'a> {
         }
         match step {
             Step::CreateNamespace(namespace) => self.create_namespace(namespace),
-            Step::Get(identity) => self.get(identity, Action::Get),
-            Step::Delete(identity) => self.defer_deletions() || self.get(identity, Action::GetForDelete),
-            Step::Orphan(identity) => self.get(identity, Action::GetForOrphan),
-            Step::Preflight(identity) => self.preflight(identity),
-            Step::Apply(identity, reason) => self.apply(identity, *reason),
-            Step::CheckEndpoints(identity) => self.check_endpoints(identity, 0),
+            Step::Get(identity) => self.start(identity, read::run),
+            Step::Delete(identity) => self.defer_deletions() || self.start(identity, delete::run),
+            Step::Orphan(identity) => self.start(identity, marks::orphan),
+            Step::Preflight(identity) => self.start(identity, operations::preflight::run),
+            Step::Apply(identity, reason) => self.start(identity, |task| apply::run(task, *reason)),
+            Step::CheckEndpoints(identity) => {
+                webhook::next_service(&mut self.handler(identity), 0).is_none()
+                    || self.start(identity, webhook::check_endpoints)
+            }
             Step::FindUsers(due) => {
-                self.find_users(due);
+                self.monitor(|monitor| monitor.find_users(due));
                 true
             }
         }
@@ -341,87 +289,55 @@ impl BundleReconciler<'_> {
         }
     }
 
-    /// Records a live object from a response.
-    fn observe(&mut self, identity: &Identity, live: &Live) -> Option<&mut ObjectState> {
-        let bundle = self.bundles.get_mut(self.name)?;
-        let object = bundle.objects.get_mut(identity)?;
-        object.observe(live, self.name, &bundle.checks);
-        Some(object)
-    }
-
     fn owners(&self) -> Owners<'_> {
         Owners::new(self.bundles, self.env.store)
-    }
-
-    fn field_manager(&self) -> String {
-        names::field_manager(self.name)
-    }
-
-    fn may_act(&self) -> bool {
-        self.env.lifecycle.may_act()
-    }
-
-    /// Whether the bundle is assigned or is running its delete hooks.
-    fn has_desired_state(&self) -> bool {
-        let is_running_hooks = || self.bundles.get(self.name).is_some_and(Bundle::is_running_delete_hooks);
-        self.ledger.is_assigned(self.name) || self.ledger.entries.contains_key(self.name) && is_running_hooks()
     }
 
     fn permit_used(&self) -> u64 {
         self.bundles.get(self.name).map_or(0, |bundle| permit::used(bundle, self.ledger.entries.get(self.name)))
     }
 
-    fn mark_unsaved(&mut self) {
-        if let Some(bundle) = self.bundles.get_mut(self.name) {
-            bundle.mark_unsaved(self.now);
-        }
-    }
-
     fn admit(&mut self) -> bool {
         self.requests.admit(self.env.lifecycle, self.name)
     }
 
-    /// Sends the first request of a step if there is capacity.
-    fn start(&mut self, identity: &Identity, action: Action, op: Op) -> bool {
+    /// Starts an operation if there is capacity.
+    fn start<F>(&mut self, identity: &Identity, operation: impl FnOnce(Task) -> F) -> bool
+    where
+        F: Future<Output = Option<()>> + Send + Sync + 'static,
+    {
         let is_admitted = self.admit();
         if is_admitted {
-            self.update_object(identity, |object| object.requests.begin_step());
-            self.send(identity, action, op);
+            Running::start(&mut self.handler(identity), operation);
         }
         is_admitted
     }
 
-    /// Sends a request that was already admitted or that follows from a response.
-    fn send(&mut self, identity: &Identity, action: Action, op: Op) {
-        self.update_object(identity, |object| object.requests.on_sent());
-        let request = Request::Object { bundle: self.name.to_owned(), identity: identity.clone(), action };
-        self.requests.send(&mut self.env, self.bundles, request, op);
+    pub(super) fn handler<'a>(&'a mut self, identity: &'a Identity) -> ObjectHandler<'a> {
+        let Self { name, now, ledger, env, bundles, queue, requests, discovery, watches, .. } = self;
+        ObjectHandler {
+            name,
+            identity,
+            now: *now,
+            ledger,
+            env: env.reborrow(),
+            bundles,
+            queue,
+            requests,
+            discovery,
+            watches,
+        }
     }
 
-    /// Records a failed request and schedules the retry.
-    fn fail(&mut self, identity: &Identity, operation: Operation, failure: &Failure) {
-        let (seed, now) = (format!("{}{identity}", self.name), self.now);
-        self.update_object(identity, |object| {
-            object.requests.retry =
-                Some(RetryState::failed(object.requests.retry.as_ref(), operation, failure, &seed, now));
-        });
+    pub(super) fn monitor(&mut self, check: impl FnOnce(&mut Monitor<'_>)) {
+        if let Some(bundle) = self.bundles.get_mut(self.name) {
+            check(&mut Monitor::new(self.name, bundle, self.env.reborrow(), self.requests, self.nodes));
+        }
     }
 
-    /// Records why an operation cannot proceed and schedules the retry.
-    fn block(&mut self, identity: &Identity, operation: Operation, message: String, is_final: bool) {
-        let (seed, now) = (format!("{}{identity}", self.name), self.now);
-        self.update_object(identity, |object| {
-            object.requests.retry =
-                Some(RetryState::blocked(object.requests.retry.as_ref(), operation, message, is_final, &seed, now));
-        });
-    }
-
-    /// Like [`Self::block`], for a cause that has a code.
-    fn block_for(&mut self, identity: &Identity, operation: Operation, reason: ProblemReason, message: String) {
-        self.block(identity, operation, message, reason != ProblemReason::ReconcileDisabled);
-        self.update_object(identity, |object| {
-            object.requests.retry.iter_mut().for_each(|retry| retry.problem = Some(reason))
-        });
+    fn monitor_pods(&mut self) {
+        exposure::refresh(self.bundles, self.name);
+        self.monitor(|monitor| monitor.check_pods());
     }
 }
 

@@ -6,12 +6,9 @@ use proto_model::Identity;
 use serde_json::json;
 
 use super::BundleReconciler;
-use crate::limits;
-use crate::port::{Op, Outcome};
+use crate::port::Op;
 use crate::reconcile::object_state::ObjectState;
-use crate::reconcile::report;
-use crate::reconcile::request::{Action, into_failure};
-use crate::status::recorder::EventReason;
+use crate::reconcile::operations::unpause;
 
 impl BundleReconciler<'_> {
     pub(super) fn resume_paused_deployments(&mut self) {
@@ -31,46 +28,16 @@ impl BundleReconciler<'_> {
         let due: Vec<_> = due.map(|(identity, object)| (identity.clone(), resume(identity, object))).collect();
         for (identity, op) in due {
             match op {
-                Some(op) => drop(self.start(&identity, Action::Unpause, op)),
-                None => self.end_resuming(&identity),
+                Some(op) => drop(self.start(&identity, |task| unpause::run(task, op))),
+                None => unpause::end_resuming(&mut self.handler(&identity)),
             }
         }
-    }
-
-    pub(super) fn on_unpaused(&mut self, identity: &Identity, outcome: Outcome) {
-        let Outcome::Patched(live) = outcome else {
-            if into_failure(outcome).reason.is_final() {
-                // The report then asks for `kubectl rollout resume`.
-                self.end_resuming(identity);
-            } else if let Some(bundle) = self.bundles.get_mut(self.name) {
-                bundle.release.resume_due_at = self.now + limits::POD_READ_MILLIS;
-            }
-            return;
-        };
-        self.observe(identity, &live);
-        self.end_resuming(identity);
-        if let Some(object) = self.bundles.object(self.name, identity) {
-            let message = "resumed it, because its pause kept the Pods of a release that was rolled back";
-            report::record_object_event(
-                &mut self.env,
-                self.name,
-                identity,
-                object,
-                EventReason::ROLLOUT_RESUMED,
-                message,
-            );
-        }
-    }
-
-    fn end_resuming(&mut self, identity: &Identity) {
-        self.update_object(identity, |object| object.baseline.must_resume = false);
-        self.mark_unsaved();
     }
 }
 
 /// `None` if the pause holds nothing back, or is not Drover's to end.
 fn resume(identity: &Identity, object: &ObjectState) -> Option<Op> {
-    let pods = object.manually_paused()?.pods;
+    let pods = object.judged().manually_paused()?.pods;
     let target = object.target.as_ref()?;
     let live = object.live()?;
     let is_left_alone = object.is_reconcile_disabled() || target.ignored.iter().any(|field| field == "/spec/paused");

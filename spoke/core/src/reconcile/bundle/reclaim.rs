@@ -6,28 +6,23 @@
 
 use proto_model::Identity;
 
-use super::BundleReconciler;
-use super::marks::patch_op;
 use crate::object::progressive::{self, Delegation};
 use crate::object::target::DesiredObjects;
-use crate::port::{Live, Op, Outcome};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{ObjectState, Standing};
-use crate::reconcile::request::{Action, into_failure};
-use crate::retry_state::Operation;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::reconcile) struct Reclaim {
-    part: Delegation,
+    pub(in crate::reconcile) part: Delegation,
     /// The Argo Rollout that ran the workload's Pods.
-    rollout: Option<Identity>,
+    pub(in crate::reconcile) rollout: Option<Identity>,
     /// The patch is sent once, so that a controller which undoes it causes no loop.
-    is_resumed: bool,
+    pub(in crate::reconcile) is_resumed: bool,
 }
 
 impl ObjectState {
     /// Set until Git's manifest is applied again.
-    pub(super) fn pending_reclaim(&self) -> Option<&Reclaim> {
+    pub(in crate::reconcile) fn pending_reclaim(&self) -> Option<&Reclaim> {
         self.readiness.reclaim.as_deref().filter(|_| self.tracked.applied.is_none())
     }
 
@@ -58,7 +53,7 @@ pub(super) fn begin(bundle: &mut Bundle, desired: &DesiredObjects, now: u64) {
         let Some(object) = bundle.objects.get_mut(&identity) else { continue };
         object.readiness.reclaim = Some(Box::new(reclaim));
         object.tracked.applied = None;
-        object.is_durable = false;
+        object.stored.invalidate();
         bundle.mark_unsaved(now);
     }
 }
@@ -90,59 +85,10 @@ fn rollout_of(bundle: &Bundle, workload: &Identity) -> Option<Identity> {
 pub(super) fn awaits_pods(bundle: &Bundle) -> bool {
     let workloads = || bundle.targets().filter(|(identity, _)| identity.kind.group == "apps").map(|(_, object)| object);
     let is_ready = |object: &ObjectState| {
-        let works = object.is_healthy() || matches!(object.standing(), Standing::Unrelated(_));
+        let works = object.is_healthy() || matches!(object.judged().standing(), Standing::Unrelated(_));
         object.is_applied() && works || object.is_reconcile_disabled()
     };
     // A restart forgets which workloads were resumed before it, so then all of them count.
     let are_known = workloads().any(|object| object.readiness.reclaim.is_some());
     !workloads().filter(|object| !are_known || object.readiness.reclaim.is_some()).all(is_ready)
-}
-
-impl BundleReconciler<'_> {
-    /// Starts the Pods that the controller has stopped. Returns whether a request was sent; the next pass then starts the
-    /// update again.
-    pub(super) fn resume_reclaimed(&mut self, identity: &Identity, live: &Live) -> bool {
-        let wants_pods = |object: &&ObjectState| object.target.as_ref().is_some_and(|target| !target.has_no_replicas);
-        let Some(reclaim) = self.object(identity).filter(wants_pods).and_then(ObjectState::pending_reclaim) else {
-            return false;
-        };
-        if reclaim.is_resumed || !live.object.as_deref().is_some_and(|body| reclaim.part.has_stopped(body)) {
-            return false;
-        }
-        if reclaim.part != Delegation::Replicas {
-            self.send(identity, Action::Resume, patch_op(identity, live, reclaim.part.resume_patch(None)));
-            return true;
-        }
-        let op = match reclaim.rollout.clone() {
-            Some(rollout) => Op::Get { identity: rollout, version: "v1alpha1".into() },
-            None => {
-                let primary = Identity { name: format!("{}-primary", identity.name), ..identity.clone() };
-                Op::Get { identity: primary, version: live.version.clone() }
-            }
-        };
-        self.send(identity, Action::GetStandIn(Box::new(live.clone())), op);
-        true
-    }
-
-    pub(super) fn on_stand_in(&mut self, identity: &Identity, live: &Live, outcome: Outcome) {
-        let stand_in = match outcome {
-            Outcome::Got(found) => found.and_then(|found| found.object),
-            // One replica is better than none.
-            Outcome::Failed(failure) if failure.reason.is_final() => None,
-            other => return self.fail(identity, Operation::Apply, &into_failure(other)),
-        };
-        let is_pending = self.object(identity).and_then(ObjectState::pending_reclaim).is_some();
-        if is_pending && self.may_act() && !self.ledger.is_suspended(self.name) {
-            let patch = Delegation::Replicas.resume_patch(stand_in.as_deref());
-            self.send(identity, Action::Resume, patch_op(identity, live, patch));
-        }
-    }
-
-    pub(super) fn on_resumed(&mut self, identity: &Identity, outcome: Outcome) {
-        if let Outcome::Failed(failure) = outcome {
-            self.fail(identity, Operation::Apply, &failure);
-        } else if let Some(reclaim) = self.object_mut(identity).and_then(|object| object.readiness.reclaim.as_mut()) {
-            reclaim.is_resumed = true;
-        }
-    }
 }

@@ -6,17 +6,13 @@
 use proto_model::Identity;
 use proto_model::annotations::Prune;
 use proto_model::variant::Settings;
-use serde_json::Value as Json;
 
 use super::steps::{self, StepInputs};
 use super::{BundleReconciler, begin_pass};
 use crate::ledger::trial::{Fallback, Provenance, Trial};
-use crate::object::diff::LiveState;
-use crate::object::managed_fields;
 use crate::object::order::Stage;
-use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, Step};
-use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::object_state::{ObjectState, Phase};
 use crate::retry_state::RetryState;
 use crate::status::report;
 
@@ -46,7 +42,7 @@ impl BundleReconciler<'_> {
     fn restore(&mut self, settings: &Settings) -> (Vec<Step>, bool) {
         self.monitor_pods();
         self.poll_unwatched();
-        self.check_storage_classes();
+        self.monitor(|monitor| monitor.check_storage_classes());
         let mut problems = Vec::new();
         let is_discovered =
             self.discovery.discover(&mut self.env, self.bundles, self.requests, self.name, &mut problems);
@@ -88,41 +84,13 @@ impl BundleReconciler<'_> {
         }
         may_delete
     }
-
-    /// Marks the objects that a trial is about to create, if this is one. The inventory is written before they are applied.
-    pub(super) fn record_creations(&mut self, first: &Identity) {
-        let Some(trial) = self.ledger.trials.get(self.name).filter(|trial| trial.reverted.is_none()) else { return };
-        let is_new = |object: &ObjectState| {
-            let is_marked = object.tracked.provenance.is_some_and(|provenance| provenance.trial() == trial.id);
-            !is_marked && object.target.is_some() && object.observed == LiveState::Absent
-        };
-        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
-        if bundle.objects.get(first).is_some_and(is_new) {
-            for object in bundle.objects.values_mut().filter(|object| is_new(object)) {
-                (object.tracked.provenance, object.is_durable) = (Some(Provenance::Created(trial.id)), false);
-            }
-            bundle.mark_unsaved(self.now);
-        }
-    }
-}
-
-/// Call it with the response to an apply that should have created the object. Another field manager shows that someone else
-/// was faster.
-pub(super) fn verify_creation(object: &mut ObjectState, live: &Live) {
-    let has_other_manager =
-        |body: &Json| managed_fields::entries(body).filter(|entry| entry.subresource().is_empty()).count() > 1;
-    if let Some(Provenance::Created(id)) = object.tracked.provenance
-        && live.object.as_deref().is_some_and(has_other_manager)
-    {
-        object.tracked.provenance = Some(Provenance::Adopted(id));
-    }
 }
 
 fn is_created(trial: &Trial, object: &ObjectState) -> bool {
     object.tracked.provenance == Some(Provenance::Created(trial.id))
 }
 
-pub(super) fn is_deletable(trial: &Trial, identity: &Identity, object: &ObjectState) -> bool {
+pub(in crate::reconcile) fn is_deletable(trial: &Trial, identity: &Identity, object: &ObjectState) -> bool {
     let is_kept = !matches!(object.tracked.policy.prune, Prune::Delete | Prune::First)
         || object.live().is_some_and(|live| live.is_kept);
     object.target.is_none() && is_created(trial, object) && !is_kept && !trial.terms.protects(&identity.kind)
@@ -140,15 +108,17 @@ fn obsolete_steps(bundle: &mut Bundle, trial: &Trial, budget: usize, now: u64) -
     let last_stage = awaited.filter_map(|(identity, object)| stage_to_delete(identity, object)).max();
     let mut steps = Vec::new();
     for (identity, object) in &bundle.objects {
-        if object.target.is_some() || object.requests.is_in_flight() || !object.is_durable || steps.len() >= budget {
+        if object.target.is_some() || steps.len() >= budget {
             continue;
         }
-        if let Some(at) = object.requests.retry_pending_at(now) {
-            bundle.timer.wake_at(at);
-        } else if object.requests.needs_get || object.live().is_none_or(|live| live.deleting.is_some()) {
-            steps.push(Step::Get(identity.clone()));
-        } else if bundle.may_prune && stage_to_delete(identity, object).is_some_and(|stage| Some(stage) >= last_stage) {
-            steps.push(Step::Delete(identity.clone()));
+        let is_unconfirmed = object.requests.needs_get() || object.live().is_none_or(|live| live.deleting.is_some());
+        let is_due =
+            bundle.may_prune && stage_to_delete(identity, object).is_some_and(|stage| Some(stage) >= last_stage);
+        match Phase::of(object, now) {
+            Phase::BackingOff { until } => bundle.timer.wake_at(until),
+            Phase::Obsolete if is_unconfirmed => steps.push(Step::Get(identity.clone())),
+            Phase::Obsolete if is_due => steps.push(Step::Delete(identity.clone())),
+            _ => {}
         }
     }
     steps

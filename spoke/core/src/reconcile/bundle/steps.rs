@@ -5,10 +5,10 @@ use proto_model::variant::Drift;
 
 use super::{preflight, reclaim};
 use crate::limits;
-use crate::object::diff::{ApplyReason, LiveState, SyncAction};
+use crate::object::diff::{ApplyReason, LiveState};
 use crate::object::hook_run::Role;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
-use crate::reconcile::object_state::{ObjectState, Standing};
+use crate::reconcile::object_state::{ObjectState, Phase, Standing};
 
 pub(super) struct StepInputs {
     pub(super) now: u64,
@@ -59,7 +59,7 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         }
         // The workload that this Service waits for is in a later stage, which must go ahead.
         if object.routes_to_primary() && !inputs.is_revert && reclaim::awaits_pods(bundle) {
-            steps.extend(next_step(identity, object, false, inputs.drift, inputs.now, &mut bundle.timer));
+            steps.extend(next_step(identity, object, false, inputs.drift, inputs.now).or_wake(&mut bundle.timer));
             continue;
         }
         // An operator who disables reconciliation of an object accepts that later stages proceed without it.
@@ -68,10 +68,10 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         if inputs.is_revert {
             all_finished &= object.is_restored_or_stuck();
         } else if !(is_rollback && cannot_hold_rollback(object)) {
-            all_finished &= is_applied && !object.blocks_next_stage(identity);
+            all_finished &= is_applied && !object.judged().blocks_next_stage(identity);
             all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
         }
-        steps.extend(next_step(identity, object, may_apply, inputs.drift, inputs.now, &mut bundle.timer));
+        steps.extend(next_step(identity, object, may_apply, inputs.drift, inputs.now).or_wake(&mut bundle.timer));
     }
     if inputs.may_create_namespace && !desired.namespace_exists {
         create_namespace_first(desired, &mut steps, &mut bundle.timer, inputs.now);
@@ -85,7 +85,7 @@ fn cannot_hold_rollback(object: &ObjectState) -> bool {
     let is_refused = object.requests.retry.as_ref().is_some_and(|retry| retry.is_final);
     is_ordinary
         && if object.is_applied() {
-            !matches!(object.standing(), Standing::Waits | Standing::Fails)
+            !matches!(object.judged().standing(), Standing::Waits | Standing::Fails)
         } else {
             is_refused
         }
@@ -109,65 +109,64 @@ pub(super) fn is_still_due(step: &Step, object: &ObjectState, drift: Drift, now:
     if let Step::Preflight(_) = step {
         return preflight::is_due(object, now);
     }
-    step.identity().and_then(|identity| next_step(identity, object, true, drift, now, &mut Timer::default())).as_ref()
-        == Some(step)
+    step.identity().is_some_and(
+        |identity| matches!(next_step(identity, object, true, drift, now), Next::Start(due) if due == *step),
+    )
 }
 
-/// Returns the object's next step, or sets the timer if the step is not due yet.
-fn next_step(
-    identity: &Identity,
-    object: &ObjectState,
-    may_apply: bool,
-    drift: Drift,
-    now: u64,
-    timer: &mut Timer,
-) -> Option<Step> {
-    if object.requests.is_in_flight() || !object.is_durable {
-        return None;
+enum Next {
+    Start(Step),
+    WakeAt(u64),
+    Nothing,
+}
+
+impl Next {
+    fn or_wake(self, timer: &mut Timer) -> Option<Step> {
+        match self {
+            Self::Start(step) => return Some(step),
+            Self::WakeAt(at) => timer.wake_at(at),
+            Self::Nothing => {}
+        }
+        None
     }
-    if let Some(at) = object.requests.retry_pending_at(now) {
-        timer.wake_at(at);
-        return None;
-    }
-    if object.is_reconcile_disabled() && !object.requests.needs_get {
-        return None;
-    }
-    let action = object.next_action();
-    if (object.preflight.recreate || object.needs_cleanup() && !object.has_unexplained_failure())
-        && object.live().is_some()
-        && !object.requests.needs_get
-        && action != SyncAction::AwaitDeletion
-    {
-        return Some(Step::Delete(identity.clone()));
-    }
-    let reason = match action {
-        // Poll a terminating object, in case the watch does not report its deletion.
-        SyncAction::AwaitDeletion if object.requests.retry.is_some() => return Some(Step::Get(identity.clone())),
-        SyncAction::Get if may_apply || object.tracked.uid.is_some() => return Some(Step::Get(identity.clone())),
-        SyncAction::Apply(ApplyReason::Content) if may_apply => ApplyReason::Content,
-        SyncAction::Apply(reason @ (ApplyReason::Drifted | ApplyReason::Missing)) if drift != Drift::Report => reason,
-        _ => return None,
-    };
+}
+
+/// Chooses the next step of a desired object. Drift is corrected even if it `may_apply` no new content.
+fn next_step(identity: &Identity, object: &ObjectState, may_apply: bool, drift: Drift, now: u64) -> Next {
+    let start = |step: fn(Identity) -> Step| Next::Start(step(identity.clone()));
+    let apply = |reason| Next::Start(Step::Apply(identity.clone(), reason));
     // Someone else may have created the object since it was found missing.
-    if object.observed == LiveState::Absent && object.requests.millis_since_absent(now) >= limits::ABSENT_MILLIS {
-        return Some(Step::Get(identity.clone()));
-    }
+    let may_have_appeared =
+        object.observed == LiveState::Absent && object.requests.millis_since_absent(now) >= limits::ABSENT_MILLIS;
     let calls_services = object.target.as_ref().is_some_and(|target| !target.calls.is_empty());
-    match reason {
-        ApplyReason::Content if object.is_stale_hook() => Some(Step::Delete(identity.clone())),
-        ApplyReason::Content if calls_services && !object.readiness.endpoints_ready && !object.exists() => {
-            Some(Step::CheckEndpoints(identity.clone()))
-        }
-        ApplyReason::Content => Some(Step::Apply(identity.clone(), reason)),
+    let awaits_endpoints = calls_services && !object.readiness.endpoints_ready && !object.exists();
+    match Phase::of(object, now) {
+        Phase::BackingOff { until } => Next::WakeAt(until),
+        Phase::Unread if may_apply || object.tracked.uid.is_some() => start(Step::Get),
+        // The watch may not report its deletion.
+        Phase::Terminating if object.requests.retry.is_some() => start(Step::Get),
+        Phase::DueForDeletion => start(Step::Delete),
+
+        Phase::DueForApply(ApplyReason::Content) if !may_apply => Next::Nothing,
+        Phase::DueForApply(ApplyReason::Drifted | ApplyReason::Missing) if drift == Drift::Report => Next::Nothing,
+        Phase::DueForApply(_) if may_have_appeared => start(Step::Get),
+        Phase::DueForApply(ApplyReason::Content) if object.is_stale_hook() => start(Step::Delete),
+        Phase::DueForApply(ApplyReason::Content) if awaits_endpoints => start(Step::CheckEndpoints),
+        Phase::DueForApply(ApplyReason::Content) => apply(ApplyReason::Content),
         // The GET identifies the competing field manager.
-        _ if object.is_contested() && object.conflict_message().is_none() => Some(Step::Get(identity.clone())),
-        _ => {
-            let at = object.drift.next_correction_at(&object.observed, &identity.name);
-            if at > now {
-                timer.wake_at(at);
-            }
-            (at <= now).then(|| Step::Apply(identity.clone(), reason))
-        }
+        Phase::DueForApply(_) if object.is_contested() && object.conflict_message().is_none() => start(Step::Get),
+        Phase::DueForApply(reason) => match object.drift.next_correction_at(&object.observed, &identity.name) {
+            at if at > now => Next::WakeAt(at),
+            _ => apply(reason),
+        },
+
+        Phase::Busy
+        | Phase::Unsaved
+        | Phase::Obsolete
+        | Phase::Disabled
+        | Phase::Unread
+        | Phase::Terminating
+        | Phase::InSync => Next::Nothing,
     }
 }
 
@@ -180,14 +179,15 @@ pub(super) fn read_only(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for (identity, object) in &bundle.objects {
-        let is_ours = object.is_durable && object.tracked.uid.is_some() && object.observed != LiveState::Foreign;
-        if !is_ours || object.requests.is_in_flight() || !needs_get(object) {
+        let is_ours = object.tracked.uid.is_some() && object.observed != LiveState::Foreign;
+        if !is_ours || !needs_get(object) {
             continue;
         }
-        match object.requests.retry_pending_at(now) {
-            Some(at) => bundle.timer.wake_at(at),
-            None if steps.len() < budget => steps.push(Step::Get(identity.clone())),
-            None => break,
+        match Phase::of(object, now) {
+            Phase::Busy | Phase::Unsaved => {}
+            Phase::BackingOff { until } => bundle.timer.wake_at(until),
+            _ if steps.len() < budget => steps.push(Step::Get(identity.clone())),
+            _ => break,
         }
     }
     steps

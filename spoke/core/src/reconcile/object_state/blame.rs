@@ -2,33 +2,33 @@
 
 use proto_model::{Identity, ProblemReason};
 
-use super::{Loss, ObjectState, Standing};
+use super::{Judgement, Loss, Standing};
 use crate::limits;
 use crate::object::health::pods::{Cause, Controller};
 use crate::object::pod::PlannedExits;
 use crate::object::progressive;
 use crate::reconcile::exposure::Exposure;
 
-impl ObjectState {
+impl Judgement<'_> {
     /// Whether `crashGrace` applies. A canary needs a long deadline, and its abort is final.
-    pub(crate) fn is_crashing_update(&self, identity: &Identity) -> bool {
+    pub(crate) fn is_crashing_update(self, identity: &Identity) -> bool {
         let is_canary = (progressive::is_canary(&identity.kind) || progressive::is_rollout(&identity.kind))
             && self.has_change_to_try();
         let is_known = is_canary
             || self.keeps_crashing()
             || self.leaves_service_down()
-            || self.readiness.loss.is_some()
-            || self.readiness.cron_job.as_ref().is_some_and(|check| check.keeps_failing());
+            || self.object.readiness.loss.is_some()
+            || self.object.readiness.cron_job.as_ref().is_some_and(|check| check.keeps_failing());
         is_known && self.standing() == Standing::Fails
     }
 
     /// One crashing Pod of an unchanged template may be its node's fault.
-    fn keeps_crashing(&self) -> bool {
+    fn keeps_crashing(self) -> bool {
         self.diagnosis().is_some_and(|diagnosis| diagnosis.is_crashing_update)
             && (self.has_new_template() || self.pods().is_some_and(|(_, monitor)| !monitor.facts().has_working))
     }
 
-    pub(super) fn leaves_service_down(&self) -> bool {
+    pub(super) fn leaves_service_down(self) -> bool {
         let Some((workload, monitor)) = self.pods() else { return false };
         let facts = monitor.facts();
         let is_slow_start = match monitor.cause() {
@@ -42,53 +42,58 @@ impl ObjectState {
     }
 
     /// Whether no other bundle or workload can have caused its trouble.
-    pub(crate) fn is_own_fault(&self) -> bool {
-        match (self.readiness.loss, self.pods().and_then(|(_, monitor)| monitor.finding())) {
+    pub(crate) fn is_own_fault(self) -> bool {
+        match (self.object.readiness.loss, self.pods().and_then(|(_, monitor)| monitor.finding())) {
             (Some(Loss::Nodes), _) => true,
-            (Some(Loss::Selection | Loss::Port), _) => self.baseline.is_changed,
+            (Some(Loss::Selection | Loss::Port), _) => self.object.baseline.is_changed,
             (_, Some(finding)) if finding.cause == Cause::ImagePull => {
-                self.baseline.is_changed && self.has_new_image() && !self.readiness.has_run
+                self.object.baseline.is_changed && self.has_new_image() && !self.object.readiness.has_run
             }
             (_, finding) => finding.is_some_and(|finding| finding.is_over_limit),
         }
     }
 
-    fn has_new_image(&self) -> bool {
-        let both = self.workload().zip(self.baseline.workload.as_ref());
+    fn has_new_image(self) -> bool {
+        let both = self.object.workload().zip(self.object.baseline.workload.as_ref());
         both.is_none_or(|(workload, before)| !workload.template.images.is_subset(&before.images))
     }
 
     /// Whether it is a Job or hook Pod that makes no further attempt.
-    pub(crate) fn has_failed_for_good(&self) -> bool {
-        self.is_applied() && self.reason() == Some(ProblemReason::JobFailed) && self.readiness.cron_job.is_none()
+    pub(crate) fn has_failed_for_good(self) -> bool {
+        self.object.is_applied()
+            && self.reason() == Some(ProblemReason::JobFailed)
+            && self.object.readiness.cron_job.is_none()
     }
 
     /// Whether it worked before the release, or replaces a workload that did.
-    pub(crate) fn has_predecessor(&self) -> bool {
-        let had_pods = self.baseline.workload.as_ref().is_some_and(|before| before.had_pods);
-        self.baseline.is_successor || had_pods && self.baseline.symptom.is_none()
+    pub(crate) fn has_predecessor(self) -> bool {
+        let had_pods = self.object.baseline.workload.as_ref().is_some_and(|before| before.had_pods);
+        self.object.baseline.is_successor || had_pods && self.object.baseline.symptom.is_none()
     }
 
     /// A new template may exit with 0 only as its predecessor did. What was a crash loop in the soak remains one.
-    pub(crate) fn planned_exits(&self, is_judging: bool) -> Option<PlannedExits> {
+    pub(crate) fn planned_exits(self, is_judging: bool) -> Option<PlannedExits> {
         self.lasting_workload()?;
         let is_crashing = self.pods().is_some_and(|(_, monitor)| {
             monitor.cause().is_some_and(Cause::is_exit) && monitor.planned_run_secs().is_none()
         });
-        let is_update = self.is_applied() && self.has_new_template() && self.has_predecessor();
+        let is_update = self.object.is_applied() && self.has_new_template() && self.has_predecessor();
         let mut run_secs_min = limits::PLANNED_RUN_SECS_MIN;
         if is_update && (is_judging || is_crashing) {
-            let before = self.baseline.workload.as_ref()?.planned_run_secs?;
+            let before = self.object.baseline.workload.as_ref()?.planned_run_secs?;
             run_secs_min = run_secs_min.max(before / limits::PLANNED_RUN_FACTOR);
         }
         Some(PlannedExits { run_secs_min, is_server: self.exposure() != Exposure::Unselected })
     }
 
     /// Whether it is a worker that a rollout is about to change. Only its Pods show whether it exits by design.
-    pub(crate) fn needs_read_before_update(&self) -> bool {
+    pub(crate) fn needs_read_before_update(self) -> bool {
         let is_unread = self.pods().is_some_and(|(workload, monitor)| {
             monitor.is_stale && workload.is_observed && !workload.is_idle && !workload.is_job()
         });
-        is_unread && self.target.is_some() && !self.is_applied() && self.exposure() == Exposure::Unselected
+        is_unread
+            && self.object.target.is_some()
+            && !self.object.is_applied()
+            && self.exposure() == Exposure::Unselected
     }
 }

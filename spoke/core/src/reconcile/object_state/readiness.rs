@@ -2,17 +2,17 @@
 
 use proto_model::{Health, Identity, ProblemReason};
 
-use super::{Loss, ObjectState};
+use super::{Judgement, Loss, ObjectState};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
 use crate::object::order;
 use crate::port::Live;
-use crate::reconcile::bundle::chart_job::ChartJob;
 use crate::reconcile::bundle::reclaim::Reclaim;
 use crate::reconcile::cron_jobs::CronJobCheck;
 use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::exposure::Exposure;
+use crate::reconcile::monitor::chart_job::ChartJob;
 use crate::reconcile::outages::Outage;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
 use crate::reconcile::release::EndpointCheck;
@@ -83,14 +83,14 @@ impl Readiness {
     }
 }
 
-impl ObjectState {
+impl<'a> Judgement<'a> {
     /// The StorageClass of a PersistentVolumeClaim that appears to wait for its first consumer.
-    pub(crate) fn pending_storage_class(&self) -> Option<&str> {
-        self.live()?.assessment.storage_class.as_deref()
+    pub(crate) fn pending_storage_class(self) -> Option<&'a str> {
+        self.object.live()?.assessment.storage_class.as_deref()
     }
 
     /// The health of the live object, whichever content it has, and the reason.
-    pub(crate) fn health(&self) -> (Health, &str) {
+    pub(crate) fn health(self) -> (Health, &'a str) {
         if let Some((health, _, message)) = self.hidden_problem() {
             return (health, message);
         }
@@ -98,85 +98,93 @@ impl ObjectState {
         if let Some(diagnosis) = self.diagnosis() {
             return (diagnosis.health, &diagnosis.message);
         }
-        match &self.observed {
-            _ if self.is_preexisting || self.is_idle_hook() && !self.is_missing_hook() => (Health::Healthy, ""),
+        match &self.object.observed {
+            _ if self.object.is_preexisting || self.object.is_idle_hook() && !self.object.is_missing_hook() => {
+                (Health::Healthy, "")
+            }
             LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
             LiveState::Foreign => (Health::Degraded, ""),
             LiveState::Live(_) if let Some(found) = self.cross_checked() => (found.health, &found.message),
             LiveState::Live(_) if let Some(found) = self.chart_health() => found,
-            LiveState::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
+            LiveState::Live(live) if self.object.tracked.awaits_status && live.assessment.lacks_status => {
                 (Health::Progressing, "is waiting for its controller to write a status")
             }
-            LiveState::Live(live) => match (&self.readiness.storage_class.message, self.override_note()) {
-                (Some(message), _) if self.pending_storage_class().is_some() => (Health::Progressing, message),
-                (_, Some(message)) if live.assessment.message.is_empty() => (live.assessment.health, message),
-                _ => (live.assessment.health, &live.assessment.message),
-            },
-            LiveState::Absent => match self.tracked.finished {
-                Some(true) => (Health::Healthy, ""),
-                Some(false) => {
-                    (Health::Degraded, self.readiness.message_when_deleted.as_deref().unwrap_or(FAILED_AND_DELETED))
+            LiveState::Live(live) => {
+                match (&self.object.readiness.storage_class.message, self.object.override_note()) {
+                    (Some(message), _) if self.pending_storage_class().is_some() => (Health::Progressing, message),
+                    (_, Some(message)) if live.assessment.message.is_empty() => (live.assessment.health, message),
+                    _ => (live.assessment.health, &live.assessment.message),
                 }
+            }
+            LiveState::Absent => match self.object.tracked.finished {
+                Some(true) => (Health::Healthy, ""),
+                Some(false) => (
+                    Health::Degraded,
+                    self.object.readiness.message_when_deleted.as_deref().unwrap_or(FAILED_AND_DELETED),
+                ),
                 None => (Health::Progressing, "is missing"),
             },
         }
     }
 
     /// The code for the message of [`Self::health`].
-    pub(crate) fn reason(&self) -> Option<ProblemReason> {
+    pub(crate) fn reason(self) -> Option<ProblemReason> {
         if let Some((_, reason, _)) = self.hidden_problem() {
             return Some(reason);
         }
 
-        match (self.diagnosis(), &self.observed) {
+        match (self.diagnosis(), &self.object.observed) {
             (Some(diagnosis), _) => diagnosis.reason,
-            _ if self.is_healthy() => None,
+            _ if self.object.is_healthy() => None,
             (None, LiveState::Live(live)) => live.assessment.reason,
-            (None, LiveState::Absent) => self.tracked.finished.map(|_| ProblemReason::JobFailed),
+            (None, LiveState::Absent) => self.object.tracked.finished.map(|_| ProblemReason::JobFailed),
             (None, _) => None,
         }
     }
 
     /// A workload whose Pods keep running, unlike a Job's.
-    pub(crate) fn lasting_workload(&self) -> Option<&Workload> {
-        self.workload().filter(|workload| !workload.is_job())
+    pub(crate) fn lasting_workload(self) -> Option<&'a Workload> {
+        self.object.workload().filter(|workload| !workload.is_job())
     }
 
-    pub(crate) fn exposure(&self) -> Exposure {
-        self.readiness.exposure.unwrap_or_default()
+    pub(crate) fn exposure(self) -> Exposure {
+        self.object.readiness.exposure.unwrap_or_default()
     }
 
+    pub(super) fn diagnosis(self) -> Option<&'a Diagnosis> {
+        let monitor =
+            self.object.readiness.pods.as_ref().filter(|_| {
+                self.object.target.is_some() && !self.object.is_preexisting && !self.object.is_idle_hook()
+            })?;
+        monitor.diagnosis(self.object.workload()?, &self.object.live()?.assessment)
+    }
+
+    /// Whether it is a Job that has not failed. Such a Job can be Degraded by its Pods, and can still succeed.
+    pub(crate) fn is_running_job(self) -> bool {
+        self.object.workload().is_some_and(|workload| workload.is_job() && !workload.is_failed_job())
+    }
+
+    /// Whether it is a failed Job whose Pods have not been read. Deleting it would delete them.
+    pub(crate) fn has_unexplained_failure(self) -> bool {
+        let failed = self.object.workload().filter(|workload| workload.is_failed_job());
+        failed
+            .zip(self.object.readiness.pods.as_ref())
+            .is_some_and(|(workload, monitor)| !monitor.has_explained(workload))
+    }
+
+    /// CRDs and APIServices must be Healthy, not just applied, before the next stage starts.
+    pub(crate) fn blocks_next_stage(self, identity: &Identity) -> bool {
+        (order::is_crd(&identity.kind) || order::is_api_service(&identity.kind)) && !self.object.is_healthy()
+    }
+}
+
+impl ObjectState {
     pub(crate) fn workload(&self) -> Option<&Workload> {
         self.live()?.workload.as_deref()
     }
 
-    pub(super) fn diagnosis(&self) -> Option<&Diagnosis> {
-        let monitor = self
-            .readiness
-            .pods
-            .as_ref()
-            .filter(|_| self.target.is_some() && !self.is_preexisting && !self.is_idle_hook())?;
-        monitor.diagnosis(self.workload()?, &self.live()?.assessment)
-    }
-
-    /// Whether it is a Job that has not failed. Such a Job can be Degraded by its Pods, and can still succeed.
-    pub(crate) fn is_running_job(&self) -> bool {
-        self.workload().is_some_and(|workload| workload.is_job() && !workload.is_failed_job())
-    }
-
-    /// Whether it is a failed Job whose Pods have not been read. Deleting it would delete them.
-    pub(crate) fn has_unexplained_failure(&self) -> bool {
-        let failed = self.workload().filter(|workload| workload.is_failed_job());
-        failed.zip(self.readiness.pods.as_ref()).is_some_and(|(workload, monitor)| !monitor.has_explained(workload))
-    }
-
     pub(crate) fn is_healthy(&self) -> bool {
-        self.health().0 == Health::Healthy
-    }
-
-    /// CRDs and APIServices must be Healthy, not just applied, before the next stage starts.
-    pub(crate) fn blocks_next_stage(&self, identity: &Identity) -> bool {
-        (order::is_crd(&identity.kind) || order::is_api_service(&identity.kind)) && !self.is_healthy()
+        self.judged().health().0 == Health::Healthy
     }
 
     pub(crate) fn monitored(&mut self) -> Option<(&Workload, &mut PodMonitor)> {
@@ -210,7 +218,7 @@ impl ObjectState {
     /// After an apply, waits for the first status of a new or changed custom resource that has a status subresource.
     pub(crate) fn begin_status_wait(&mut self, applied: &Live, is_new: bool, now: u64) {
         if !applied.has_status || !self.live().is_some_and(|live| live.assessment.lacks_status) {
-            self.tracked.awaits_status = self.awaits_analysis();
+            self.tracked.awaits_status = self.judged().awaits_analysis();
         } else if is_new {
             self.tracked.awaits_status = true;
             self.readiness.status_deadline = Some(now + limits::STATUS_WAIT_MILLIS);

@@ -4,7 +4,8 @@ use crate::retry_state::{Operation, RetryState};
 
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    pub(crate) needs_get: bool,
+    /// Anyone may ask for a GET, and only a response satisfies that.
+    needs_get: bool,
     pub(crate) retry: Option<RetryState>,
     is_in_flight: bool,
     /// The object changed while a request was in flight, so the response may be stale.
@@ -18,6 +19,28 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
+    pub(crate) fn needs_get(&self) -> bool {
+        self.needs_get
+    }
+
+    pub(crate) fn request_get(&mut self) {
+        self.needs_get = true;
+    }
+
+    pub(crate) fn request_get_if(&mut self, is_needed: bool) {
+        self.needs_get |= is_needed;
+    }
+
+    pub(crate) fn on_read_unowned(&mut self) {
+        self.needs_get = false;
+    }
+
+    /// The deletion begins with a GET of its own.
+    pub(crate) fn on_recreation_allowed(&mut self, is_live: bool) {
+        self.retry = None;
+        self.needs_get = !is_live;
+    }
+
     pub(crate) fn is_in_flight(&self) -> bool {
         self.is_in_flight
     }

@@ -12,7 +12,7 @@
 
 use proto_model::{Digest, Health, ProblemReason};
 
-use super::ObjectState;
+use super::Judgement;
 use crate::ledger::release::{JobFailure, Symptom};
 use crate::limits;
 use crate::object::health::Workload;
@@ -53,17 +53,17 @@ pub(crate) enum Loss {
     Endpoints,
 }
 
-impl ObjectState {
+impl<'a> Judgement<'a> {
     /// A problem that the object's status does not show.
-    pub(super) fn hidden_problem(&self) -> Option<(Health, ProblemReason, &str)> {
-        if let Some(message) = self.readiness.cron_job.as_ref().and_then(|check| check.failure()) {
+    pub(super) fn hidden_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
+        if let Some(message) = self.object.readiness.cron_job.as_ref().and_then(|check| check.failure()) {
             return Some((Health::Degraded, ProblemReason::JobFailed, message));
         }
         if self.is_held_by_pause() {
             let message = "is paused in the cluster, not in Git, and has not finished its update; run `kubectl rollout resume` for it";
             return Some((Health::Progressing, ProblemReason::Paused, message));
         }
-        Some(match self.readiness.loss? {
+        Some(match self.object.readiness.loss? {
             Loss::Nodes => (
                 Health::Degraded,
                 ProblemReason::NoNodes,
@@ -89,72 +89,83 @@ impl ObjectState {
         })
     }
 
-    pub(crate) fn is_paused_by_hand(&self) -> bool {
+    pub(crate) fn is_paused_by_hand(self) -> bool {
         self.manually_paused().is_some_and(Workload::is_unfinished)
     }
 
     /// A pause does not hide Pods that fail.
-    fn is_held_by_pause(&self) -> bool {
+    fn is_held_by_pause(self) -> bool {
         self.is_paused_by_hand() && self.diagnosis().is_none()
     }
 
     /// The workload, if it is paused in the cluster and not in Git.
-    pub(crate) fn manually_paused(&self) -> Option<&Workload> {
-        let is_wanted = self.target.as_ref().is_some_and(|target| !target.is_paused && !target.policy.create_only);
-        self.workload().filter(|workload| workload.is_paused && is_wanted)
+    pub(crate) fn manually_paused(self) -> Option<&'a Workload> {
+        let is_wanted =
+            self.object.target.as_ref().is_some_and(|target| !target.is_paused && !target.policy.create_only);
+        self.object.workload().filter(|workload| workload.is_paused && is_wanted)
     }
 
     /// Zero replicas are intended if Git, an autoscaler or another controller has set them.
-    pub(crate) fn is_scaled_to_zero_by_hand(&self) -> bool {
-        let is_wanted = self
-            .target
-            .as_ref()
-            .is_some_and(|target| !target.has_no_replicas && !target.policy.create_only && target.delegation.is_none());
+    pub(crate) fn is_scaled_to_zero_by_hand(self) -> bool {
+        let is_wanted =
+            self.object.target.as_ref().is_some_and(|target| {
+                !target.has_no_replicas && !target.policy.create_only && target.delegation.is_none()
+            });
         let is_scalable = |workload: &Workload| workload.controller != Controller::DaemonSet && !workload.is_job();
         is_wanted
-            && self.workload().is_some_and(|workload| is_scalable(workload) && workload.pods.desired == 0)
-            && self.live().is_some_and(|live| !live.scaled)
+            && self.object.workload().is_some_and(|workload| is_scalable(workload) && workload.pods.desired == 0)
+            && self.object.live().is_some_and(|live| !live.scaled)
     }
 
     /// Also true for a workload whose earlier template is unknown.
-    pub(crate) fn has_new_template(&self) -> bool {
-        let before = self.baseline.workload.as_ref().map(|before| before.subject);
-        self.workload().is_some_and(|workload| Some(workload.subject) != before)
+    pub(crate) fn has_new_template(self) -> bool {
+        let before = self.object.baseline.workload.as_ref().map(|before| before.subject);
+        self.object.workload().is_some_and(|workload| Some(workload.subject) != before)
     }
 
-    pub(crate) fn has_lost_its_nodes(&self) -> bool {
-        let Some((workload, before)) = self.workload().zip(self.baseline.workload.as_ref()) else { return false };
+    pub(crate) fn has_lost_its_nodes(self) -> bool {
+        let Some((workload, before)) = self.object.workload().zip(self.object.baseline.workload.as_ref()) else {
+            return false;
+        };
         let is_empty =
             workload.controller == Controller::DaemonSet && workload.is_observed && workload.pods.desired == 0;
-        let is_declared = self.target.as_ref().is_none_or(|target| target.allows_empty || target.delegation.is_some());
+        let is_declared =
+            self.object.target.as_ref().is_none_or(|target| target.allows_empty || target.delegation.is_some());
         is_empty && before.had_pods && before.placement != workload.template.placement && !is_declared
     }
 
-    pub(crate) fn pods(&self) -> Option<(&Workload, &PodMonitor)> {
-        self.workload().zip(self.readiness.pods.as_deref()).filter(|(workload, monitor)| monitor.is_about(workload))
+    pub(crate) fn pods(self) -> Option<(&'a Workload, &'a PodMonitor)> {
+        self.object
+            .workload()
+            .zip(self.object.readiness.pods.as_deref())
+            .filter(|(workload, monitor)| monitor.is_about(workload))
     }
 
     /// For an object that has been applied.
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(self) -> Standing {
         match self.standing_unexcused() {
-            Standing::Fails if self.readiness.excuse.is_some() => Standing::Waits,
+            Standing::Fails if self.object.readiness.excuse.is_some() => Standing::Waits,
             standing => standing,
         }
     }
 
-    pub(crate) fn standing_unexcused(&self) -> Standing {
-        if self.readiness.is_stopped_by_hand {
+    pub(crate) fn standing_unexcused(self) -> Standing {
+        if self.object.readiness.is_stopped_by_hand {
             return Standing::Untried(Obstacle::ScaledToZero);
         }
         let (health, _) = self.health();
         if health == Health::Healthy {
-            let is_unchecked = self.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);
+            let is_unchecked = self.object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);
             return if is_unchecked { Standing::Waits } else { Standing::Works };
         }
         if self.is_held_by_pause() {
-            return if self.baseline.must_resume { Standing::Waits } else { Standing::Untried(Obstacle::Paused) };
+            return if self.object.baseline.must_resume {
+                Standing::Waits
+            } else {
+                Standing::Untried(Obstacle::Paused)
+            };
         }
-        if let Some(JobFailure::Dependency(_)) = self.baseline.job_failure.as_deref() {
+        if let Some(JobFailure::Dependency(_)) = self.object.baseline.job_failure.as_deref() {
             return self.held_by(Obstacle::Dependency);
         }
         if self.is_broken_as_before() {
@@ -165,27 +176,31 @@ impl ObjectState {
     }
 
     /// A new label gives a workload's Pods nothing new to run. A rollback has the earlier template, and Pods to replace.
-    pub(super) fn has_change_to_try(&self) -> bool {
-        let releases_another = self.target.as_ref().is_some_and(|target| target.subject.is_some());
-        let Some(workload) = self.workload() else { return self.baseline.is_changed || releases_another };
+    pub(super) fn has_change_to_try(self) -> bool {
+        let releases_another = self.object.target.as_ref().is_some_and(|target| target.subject.is_some());
+        let Some(workload) = self.object.workload() else { return self.object.baseline.is_changed || releases_another };
         let is_updating =
             !workload.is_observed || workload.pods.outdated > 0 || workload.pods.updated < workload.pods.desired;
-        self.has_new_template() || self.baseline.is_changed && is_updating
+        self.has_new_template() || self.object.baseline.is_changed && is_updating
     }
 
-    fn held_by(&self, obstacle: Obstacle) -> Standing {
-        let is_changed = self.has_change_to_try() || obstacle == Obstacle::Node && self.baseline.is_changed;
+    fn held_by(self, obstacle: Obstacle) -> Standing {
+        let is_changed = self.has_change_to_try() || obstacle == Obstacle::Node && self.object.baseline.is_changed;
         if is_changed { Standing::Untried(obstacle) } else { Standing::Unrelated(obstacle) }
     }
 
     /// `None` if the Pods add nothing to the health.
-    fn by_pods(&self, workload: &Workload, monitor: &PodMonitor, health: Health) -> Option<Standing> {
+    fn by_pods(self, workload: &Workload, monitor: &PodMonitor, health: Health) -> Option<Standing> {
         let facts = monitor.facts();
         // Outdated Pods are then being replaced by a restart, or by an edit in the cluster.
         let is_updated = workload.pods.outdated == 0 || workload.keeps_old_pods;
-        let stays_available = self.readiness.has_run && workload.pods.ready > 0 && is_updated;
-        let could_be_placed =
-            self.baseline.workload.as_ref().is_some_and(|before| before.placement == workload.template.placement);
+        let stays_available = self.object.readiness.has_run && workload.pods.ready > 0 && is_updated;
+        let could_be_placed = self
+            .object
+            .baseline
+            .workload
+            .as_ref()
+            .is_some_and(|before| before.placement == workload.template.placement);
         match monitor.finding().map(|finding| finding.cause) {
             Some(Cause::NodeNotReady) if workload.controller == Controller::DaemonSet && self.has_change_to_try() => {
                 // A new network or storage agent can be what took its node down.
@@ -195,7 +210,7 @@ impl ObjectState {
             Some(Cause::NodeNotReady | Cause::Unschedulable) if stays_available => Some(Standing::Works),
             Some(Cause::NodeNotReady) => Some(self.held_by(Obstacle::Node)),
             Some(Cause::Unschedulable)
-                if self.readiness.has_run || could_be_placed && facts.unusable_node.is_some() =>
+                if self.object.readiness.has_run || could_be_placed && facts.unusable_node.is_some() =>
             {
                 Some(self.held_by(Obstacle::Node))
             }
@@ -210,7 +225,7 @@ impl ObjectState {
         }
     }
 
-    fn symptom(&self) -> Symptom {
+    fn symptom(self) -> Symptom {
         // A crash loop passes through single exits.
         let reason = self
             .reason()
@@ -224,10 +239,14 @@ impl ObjectState {
     }
 
     /// The symptom to remember when a release begins. `None` if the object works, or is probably about to.
-    pub(crate) fn lasting_symptom(&self, now_unix_secs: u64) -> Option<Symptom> {
+    pub(crate) fn lasting_symptom(self, now_unix_secs: u64) -> Option<Symptom> {
         let is_lasting = match (self.health().0, self.pods()) {
             (Health::Healthy | Health::Unknown, _) => false,
-            _ if self.hidden_problem().is_some() || self.live().is_none() && self.tracked.finished.is_none() => false,
+            _ if self.hidden_problem().is_some()
+                || self.object.live().is_none() && self.object.tracked.finished.is_none() =>
+            {
+                false
+            }
             (health, Some((_, monitor))) => match monitor.finding() {
                 Some(finding) if finding.cause == Cause::NodeNotReady => false,
                 Some(finding) if finding.cause.is_routine() => {
@@ -237,18 +256,22 @@ impl ObjectState {
                 None => health == Health::Degraded,
             },
             // A Rollout or Canary that is busy with the previous release is not broken.
-            (Health::Progressing, None) if self.target.as_ref().is_some_and(|target| target.subject.is_some()) => false,
+            (Health::Progressing, None)
+                if self.object.target.as_ref().is_some_and(|target| target.subject.is_some()) =>
+            {
+                false
+            }
             // Changing an object makes it Progressing anyway.
-            (health, None) => health == Health::Degraded || self.is_applied(),
+            (health, None) => health == Health::Degraded || self.object.is_applied(),
         };
         // A Job that runs again is a new attempt.
-        let runs_again =
-            !self.is_applied() && (self.tracked.finished.is_some() || self.workload().is_some_and(Workload::is_job));
+        let runs_again = !self.object.is_applied()
+            && (self.object.tracked.finished.is_some() || self.object.workload().is_some_and(Workload::is_job));
         (is_lasting && !runs_again).then(|| self.symptom())
     }
 
-    fn is_broken_as_before(&self) -> bool {
-        let Some(before) = self.baseline.symptom.as_ref().filter(|_| self.health().0 != Health::Unknown) else {
+    fn is_broken_as_before(self) -> bool {
+        let Some(before) = self.object.baseline.symptom.as_ref().filter(|_| self.health().0 != Health::Unknown) else {
             return false;
         };
         let now = self.symptom();

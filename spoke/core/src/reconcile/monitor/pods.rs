@@ -5,7 +5,7 @@
 
 use proto_model::{GroupKind, Identity};
 
-use super::BundleReconciler;
+use super::Monitor;
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
@@ -14,8 +14,8 @@ use crate::object::pod::PodPage;
 use crate::port::{Failure, Kind, Op, Outcome, PageQuery, Reason};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::pod_monitor::{MonitorInputs, PodMonitor, ReadResult};
+use crate::reconcile::report;
 use crate::reconcile::request::{PodRead, PodStep, Request, into_failure};
-use crate::reconcile::{exposure, report};
 use crate::status::recorder::EventReason;
 
 /// Which StatefulSets have their stuck Pods replaced.
@@ -32,20 +32,19 @@ impl Replacement {
     }
 }
 
-impl BundleReconciler<'_> {
+impl Monitor<'_> {
     /// Updates the health of each workload, and starts the reads that are due.
-    pub(super) fn monitor_pods(&mut self) {
+    pub(in crate::reconcile) fn check_pods(&mut self) {
         let now = self.env.cx.time();
         let replacement = self.stuck_pod_replacement();
-        exposure::refresh(self.bundles, self.name);
-        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let bundle = &mut *self.bundle;
         let is_established = !bundle.is_judging();
         let (mut due, mut reading) = (Vec::new(), 0);
         let mut needs_nodes = false;
         for (identity, object) in &mut bundle.objects {
             let is_monitored = object.target.is_some() && !object.is_preexisting && !object.is_idle_hook();
             let is_soaking = bundle.release.is_soaking
-                && object.has_new_template()
+                && object.judged().has_new_template()
                 && object.is_applied()
                 && !bundle.release.state.needs_baseline;
             if let LiveState::Live(live) = &object.observed
@@ -57,14 +56,14 @@ impl BundleReconciler<'_> {
                     assessment: &live.assessment,
                     was_installed,
                     replaces_stuck_pods: replacement.covers(object),
-                    has_predecessor: object.has_predecessor(),
+                    has_predecessor: object.judged().has_predecessor(),
                     is_established,
-                    runs_behind_pause: object.manually_paused().is_some() && workload.pods.updated > 0,
-                    exposure: object.exposure(),
+                    runs_behind_pause: object.judged().manually_paused().is_some() && workload.pods.updated > 0,
+                    exposure: object.judged().exposure(),
                     is_soaking,
                     now,
                 };
-                let needs_read = bundle.release.state.needs_baseline && object.needs_read_before_update();
+                let needs_read = bundle.release.state.needs_baseline && object.judged().needs_read_before_update();
                 let monitor = object.readiness.pods.get_or_insert_default();
                 reading += usize::from(monitor.is_reading);
                 let mut due_at = monitor.update(&inputs);
@@ -101,7 +100,7 @@ impl BundleReconciler<'_> {
         if self.may_act()
             && let Some((request, op)) = self.nodes.start_read(self.now)
         {
-            self.requests.send(&mut self.env, self.bundles, request, op);
+            self.send(request, op);
         }
     }
 
@@ -124,13 +123,10 @@ impl BundleReconciler<'_> {
         let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
         let mut scan = Box::new(PodScan::new(revision, reported));
         scan.nodes = self.nodes.unusable(self.now);
-        scan.is_soaking = self.bundles.get(self.name).is_some_and(|bundle| bundle.release.is_soaking)
-            && self.object(identity).is_some_and(ObjectState::has_new_template);
-        let is_judging = self
-            .bundles
-            .get(self.name)
-            .is_some_and(|bundle| bundle.is_judging() && !bundle.release.state.needs_baseline);
-        scan.planned_exits = self.object(identity).and_then(|object| object.planned_exits(is_judging));
+        scan.is_soaking = self.bundle.release.is_soaking
+            && self.object(identity).is_some_and(|object| object.judged().has_new_template());
+        let is_judging = self.bundle.is_judging() && !self.bundle.release.state.needs_baseline;
+        scan.planned_exits = self.object(identity).and_then(|object| object.judged().planned_exits(is_judging));
         self.list_pods(identity, read, scan, None);
     }
 
@@ -144,7 +140,7 @@ impl BundleReconciler<'_> {
     fn send_for_pods(&mut self, identity: &Identity, read: PodRead, step: PodStep, op: Op) {
         self.set_reading(identity, true);
         let request = Request::Pods { bundle: self.name.to_owned(), identity: identity.clone(), read, step };
-        self.requests.send(&mut self.env, self.bundles, request, op);
+        self.send(request, op);
     }
 
     pub(in crate::reconcile) fn on_pod_response(
@@ -234,7 +230,7 @@ impl BundleReconciler<'_> {
         if failure.reason != Reason::Forbidden {
             return ReadResult::Failed { retry_after_millis: failure.retry_after_millis };
         }
-        let account = match self.bundles.get(self.name).and_then(|bundle| bundle.account.as_ref()) {
+        let account = match &self.bundle.account {
             Some(account) => format!("service account {}/{}", account.namespace, account.name),
             None => "the spoke".to_owned(),
         };
@@ -255,7 +251,7 @@ impl BundleReconciler<'_> {
         // A change that is being stored may want the Pod's revision again.
         if !is_as_assigned
             || !self.may_act()
-            || self.ledger.is_suspended(self.name)
+            || self.env.store.ledger().is_suspended(self.name)
             || self.env.store.has_pending_change()
         {
             return;
@@ -283,7 +279,7 @@ impl BundleReconciler<'_> {
             }
             return;
         }
-        let Some(object) = self.bundles.object(self.name, identity) else { return };
+        let Some(object) = self.bundle.objects.get(identity) else { return };
         let message = format!("deleted Pod {pod}, which was stuck on an abandoned revision");
         report::record_object_event(
             &mut self.env,
@@ -296,9 +292,10 @@ impl BundleReconciler<'_> {
     }
 
     fn stuck_pod_replacement(&self) -> Replacement {
-        let release = self.bundles.get(self.name).map(|bundle| &bundle.release.state);
-        let rollback = release.filter(|release| !release.has_passed).and_then(|release| release.rollback);
-        if !self.ledger.is_assigned(self.name) || rollback.is_some_and(|rollback| rollback.keeps_stuck_pods) {
+        let release = &self.bundle.release.state;
+        let rollback = release.rollback.filter(|_| !release.has_passed);
+        if !self.env.store.ledger().is_assigned(self.name) || rollback.is_some_and(|rollback| rollback.keeps_stuck_pods)
+        {
             // `replaceStuckPods: false` in Git overrides the setting of the release that comes back.
             Replacement::Never
         } else if self.env.store.settings(self.name).is_some_and(|settings| settings.replaces_stuck_pods) {

@@ -6,13 +6,13 @@ use proto_model::time::parse_unix_secs;
 use proto_model::{GroupKind, Health, Identity};
 use serde_json::Value as Json;
 
-use super::BundleReconciler;
+use super::Monitor;
 use crate::limits;
 use crate::object::health::signal::{ChartRevision, Signal};
 use crate::object::health::{self, Assessment, Checks};
 use crate::port::{Live, Op, Outcome, Reason};
-use crate::reconcile::object_state::ObjectState;
-use crate::reconcile::request::{Action, Request, into_failure};
+use crate::reconcile::object_state::Judgement;
+use crate::reconcile::request::{Request, into_failure};
 
 const UNREAD: &str = "is waiting for the result of its install Job";
 
@@ -24,27 +24,27 @@ pub(in crate::reconcile) struct ChartJob {
     due_at: Option<u64>,
 }
 
-impl ObjectState {
+impl<'a> Judgement<'a> {
     /// `None` for any other kind, and for a chart whose own status shows a problem.
-    fn chart_revision(&self) -> Option<ChartRevision> {
-        let live = self.live().filter(|live| live.assessment.health == Health::Healthy)?;
+    fn chart_revision(self) -> Option<ChartRevision> {
+        let live = self.object.live().filter(|live| live.assessment.health == Health::Healthy)?;
         if let Signal::HelmChart(revision) = live.signal.as_deref()? { Some(*revision) } else { None }
     }
 
     /// The health of a HelmChart, by its Job.
-    pub(in crate::reconcile) fn chart_health(&self) -> Option<(Health, &str)> {
+    pub(in crate::reconcile) fn chart_health(self) -> Option<(Health, &'a str)> {
         let revision = self.chart_revision()?;
-        let job = self.readiness.chart_job.as_ref().filter(|job| job.revision == revision);
+        let job = self.object.readiness.chart_job.as_ref().filter(|job| job.revision == revision);
         Some(job.map_or((Health::Progressing, UNREAD), |job| (job.result.health, &job.result.message)))
     }
 }
 
-impl BundleReconciler<'_> {
-    pub(super) fn check_chart_jobs(&mut self) {
-        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+impl Monitor<'_> {
+    pub(in crate::reconcile) fn check_chart_jobs(&mut self) {
+        let bundle = &mut *self.bundle;
         let mut due = Vec::new();
         for (identity, object) in bundle.objects.iter_mut().filter(|(_, object)| object.target.is_some()) {
-            let revision = object.chart_revision();
+            let revision = object.judged().chart_revision();
             object.readiness.chart_job.take_if(|job| Some(job.revision) != revision);
             let Some(revision) = revision else { continue };
             let unread = || Box::new(ChartJob { revision, result: Assessment::progressing(UNREAD), due_at: Some(0) });
@@ -62,13 +62,17 @@ impl BundleReconciler<'_> {
                 job.due_at = None;
             }
             let op = Op::Get { identity: job_of(&identity), version: "v1".into() };
-            let request =
-                Request::Object { bundle: self.name.to_owned(), identity, action: Action::GetChartJob(revision) };
-            self.requests.send(&mut self.env, self.bundles, request, op);
+            let request = Request::ChartJob { bundle: self.name.to_owned(), identity, revision };
+            self.send(request, op);
         }
     }
 
-    pub(super) fn on_chart_job(&mut self, identity: &Identity, revision: ChartRevision, outcome: Outcome) {
+    pub(in crate::reconcile) fn on_chart_job(
+        &mut self,
+        identity: &Identity,
+        revision: ChartRevision,
+        outcome: Outcome,
+    ) {
         let name = job_of(identity);
         let found = match outcome {
             Outcome::Got(Some(Live { object: Some(body), deleting: false, .. })) => {

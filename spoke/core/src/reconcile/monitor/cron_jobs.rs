@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use proto_model::{Digest, GroupKind, Identity};
 
-use super::BundleReconciler;
+use super::Monitor;
 use crate::limits;
 use crate::port::{Kind, Op, Outcome, PageQuery, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::cron_jobs::{CronJobCheck, JobScan};
 use crate::reconcile::request::{Request, into_failure};
 
-impl BundleReconciler<'_> {
-    pub(super) fn monitor_cron_jobs(&mut self) {
-        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+impl Monitor<'_> {
+    pub(in crate::reconcile) fn check_cron_jobs(&mut self) {
+        let bundle = &mut *self.bundle;
         for identity in due_cron_jobs(bundle, self.now) {
             if !self.admit() {
                 return;
@@ -34,7 +34,7 @@ impl BundleReconciler<'_> {
             page,
         };
         let request = Request::Jobs { bundle: self.name.to_owned(), identity, desired_digest, scan };
-        self.requests.send(&mut self.env, self.bundles, request, Op::ListPage(query));
+        self.send(request, Op::ListPage(query));
     }
 
     pub(in crate::reconcile) fn on_jobs(
@@ -44,7 +44,7 @@ impl BundleReconciler<'_> {
         mut scan: JobScan,
         outcome: Outcome,
     ) {
-        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let bundle = &mut *self.bundle;
         let Some(object) = bundle.objects.get_mut(&identity) else { return };
         let Some(check) = object.readiness.cron_job.as_mut().filter(|_| object.desired_digest == desired_digest) else {
             return;

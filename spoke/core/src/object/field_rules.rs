@@ -1,0 +1,146 @@
+//! The fields that somebody else may own, as one table. An update keeps their live values.
+
+use std::collections::BTreeSet;
+
+use proto_model::Identity;
+use proto_model::variant::Ignore;
+use serde_json::Value as Json;
+
+use crate::object::ignore::{self, REPLICAS};
+use crate::object::progressive::Delegation;
+use crate::object::target::Target;
+use crate::object::{injected_ca, kept_values, lost_fields, upgrade_step};
+
+struct Rule {
+    /// The JSON pointers that it covers in a manifest. They are no manual drift, and an update reads the object first.
+    fields: fn(&Desired<'_>) -> Vec<String>,
+    /// Whether an update must read the object although the rule lists no field.
+    needs_read: fn(&Known<'_>) -> bool,
+    keep: fn(&mut Update<'_>),
+}
+
+const NOTHING: Rule = Rule { fields: |_| Vec::new(), needs_read: |_| false, keep: |_| {} };
+
+const RULES: &[Rule] = &[
+    // The Bundle's `ignore`.
+    Rule {
+        fields: |desired| ignored(desired.ignore, desired.identity, desired.manifest),
+        needs_read: |known| known.ignore.iter().any(|rule| rule.may_select(known.identity)),
+        keep: |update| update.left_alone.extend(ignored(update.ignore, update.identity, &update.manifest)),
+    },
+    // Generated keys of a Secret.
+    Rule { fields: |desired| ignore::kept_data(desired.manifest).collect(), keep: keep_generated_keys, ..NOTHING },
+    // An injected `caBundle`.
+    Rule {
+        fields: |desired| {
+            injected_ca::fields(&desired.identity.kind, desired.manifest).iter().map(lost_fields::pointer).collect()
+        },
+        keep: |update| injected_ca::keep(&update.identity.kind, &mut update.manifest, update.live, update.manager),
+        ..NOTHING
+    },
+    // The remains of `oc adm upgrade`.
+    Rule {
+        needs_read: |known| known.identity.kind.is("config.openshift.io", "ClusterVersion"),
+        keep: |update| upgrade_step::clear_previous_update(&mut update.manifest, update.live),
+        ..NOTHING
+    },
+    // The selectors that a Rollout or Canary sets.
+    Rule { needs_read: |known| known.target.delegation.is_some(), keep: keep_delegated, ..NOTHING },
+    // Autoscaled replicas.
+    Rule { needs_read: |known| known.may_be_autoscaled, keep: keep_replicas, ..NOTHING },
+    // Values that the API server keeps by itself. Their change counts as a rejection.
+    Rule { needs_read: |known| kept_values::may_keep(&known.identity.kind) && !known.is_applied, ..NOTHING },
+];
+
+/// An object as its bundle is planned.
+pub(crate) struct Desired<'a> {
+    pub(crate) identity: &'a Identity,
+    pub(crate) manifest: &'a Json,
+    pub(crate) ignore: &'a [Ignore],
+}
+
+/// An existing object before an update, without a request.
+pub(crate) struct Known<'a> {
+    pub(crate) identity: &'a Identity,
+    pub(crate) target: &'a Target,
+    pub(crate) ignore: &'a [Ignore],
+    pub(crate) is_applied: bool,
+    pub(crate) may_be_autoscaled: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Replicas {
+    pub(crate) is_autoscaled: bool,
+    /// Whether the bundle owns the field, or may get it from a previous owner.
+    pub(crate) is_owned: bool,
+}
+
+struct Update<'a> {
+    manifest: Json,
+    /// Pointers of the fields that are omitted in the end, or sent with their live values if nobody else owns them.
+    left_alone: BTreeSet<String>,
+    identity: &'a Identity,
+    live: &'a Json,
+    manager: &'a str,
+    ignore: &'a [Ignore],
+    replicas: Replicas,
+    delegation: Option<Delegation>,
+}
+
+pub(crate) fn fields(desired: &Desired<'_>) -> Vec<String> {
+    RULES.iter().flat_map(|rule| (rule.fields)(desired)).collect()
+}
+
+pub(crate) fn need_live_object(known: &Known<'_>) -> bool {
+    !known.target.ignored.is_empty()
+        || known.target.has_upgrade_path
+        || RULES.iter().any(|rule| (rule.needs_read)(known))
+}
+
+/// The manifest with which to update `live`.
+pub(crate) fn keep(
+    manifest: Json,
+    identity: &Identity,
+    live: &Json,
+    manager: &str,
+    ignore: &[Ignore],
+    replicas: Replicas,
+    delegation: Option<Delegation>,
+) -> Json {
+    let mut update =
+        Update { manifest, left_alone: BTreeSet::new(), identity, live, manager, ignore, replicas, delegation };
+    RULES.iter().for_each(|rule| (rule.keep)(&mut update));
+    if update.left_alone.is_empty() {
+        return update.manifest;
+    }
+    ignore::for_update(&update.manifest, live, manager, &update.left_alone.iter().map(String::as_str).collect())
+}
+
+fn ignored(rules: &[Ignore], identity: &Identity, manifest: &Json) -> Vec<String> {
+    ignore::pointers(rules, identity, manifest).into_iter().map(str::to_owned).collect()
+}
+
+/// Unlike an ignored field, a generated key is created when the live Secret lacks it.
+fn keep_generated_keys(update: &mut Update<'_>) {
+    update
+        .left_alone
+        .extend(ignore::kept_data(&update.manifest).filter(|pointer| update.live.pointer(pointer).is_some()));
+}
+
+fn keep_delegated(update: &mut Update<'_>) {
+    let pointer = update.delegation.and_then(|delegation| delegation.keep(&mut update.manifest, update.live));
+    update.left_alone.extend(pointer.map(str::to_owned));
+}
+
+fn keep_replicas(update: &mut Update<'_>) {
+    if !update.replicas.is_autoscaled {
+        return;
+    }
+    update.left_alone.insert(REPLICAS.into());
+    // Giving the field up before the autoscaler has written it would reset it to one.
+    if let (Some(count), Some(Json::Object(spec))) = (update.live.pointer(REPLICAS), update.manifest.get_mut("spec"))
+        && update.replicas.is_owned
+    {
+        spec.insert("replicas".into(), count.clone());
+    }
+}

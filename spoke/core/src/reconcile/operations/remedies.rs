@@ -1,0 +1,57 @@
+//! Adds the next step to the API server's rejections.
+
+use proto_model::{GroupKind, Identity, assign};
+
+use crate::object::health;
+use crate::port::{Failure, Reason};
+use crate::reconcile::bundle_state::Bundle;
+use crate::reconcile::object_state::ObjectState;
+
+/// A custom resource in the same change may be the grant that admission looks for. The hint never displaces the denial.
+pub(super) fn add_order_hint(bundle: &Bundle, identity: &Identity, failure: &mut Failure) {
+    const HINT: &str = "; if it needs another object first, give that a lower drover.dev/order";
+    let may_grant = |(other, object): (&Identity, &ObjectState)| {
+        other != identity && !object.is_applied() && !health::is_built_in(&other.kind.group)
+    };
+    let has_room = failure.message.len() + HINT.len() <= proto_model::limits::PROBLEM_BYTES_MAX;
+    if failure.is_admission_denial && has_room && bundle.targets().any(may_grant) {
+        failure.message.push_str(HINT);
+    }
+}
+
+/// The message of a rejection, with the annotation that may resolve it.
+pub(super) fn with_remedy(bundle: &Bundle, identity: &Identity, failure: &Failure) -> String {
+    let claim_size = bundle.objects.get(identity).and_then(|object| object.live()?.claim_size.as_ref());
+    if let Some(size) = claim_size.filter(|_| failure.message.contains("can not be less than")) {
+        return format!(
+            "the claim has {size} in the cluster and cannot shrink; raise it to {size} in Git, or `ignore` \
+             /spec/resources/requests/storage"
+        );
+    }
+    let is_new = bundle.objects.get(identity).is_some_and(|object| !object.exists());
+    let may_conflict = is_new && (failure.is_admission_denial || failure.message.contains("already allocated"));
+    let is_replaced = |(other, object): &(&Identity, &ObjectState)| {
+        may_conflict && other.kind == identity.kind && object.target.is_none() && object.exists()
+    };
+    match bundle.objects.iter().find(is_replaced) {
+        Some((old, _)) => {
+            format!("{failure}; if {} is in the way, first deploy it with drover.dev/prune: first", old.name)
+        }
+        None => with_recreate_hint(&identity.kind, failure),
+    }
+}
+
+/// Adds the remedy to an error about an immutable field.
+fn with_recreate_hint(kind: &GroupKind, failure: &Failure) -> String {
+    let message = &failure.message;
+    let phrases = ["immutable", "may not change", "updates to", "can not be changed"];
+    if failure.reason != Reason::Invalid || !phrases.iter().any(|phrase| message.contains(phrase)) {
+        message.clone()
+    } else if assign::is_protected(kind) {
+        format!(
+            "this kind is never recreated, because its data would be lost; give the new object another name; {message}"
+        )
+    } else {
+        format!("annotate it drover.dev/replace: recreate to delete and recreate it; {message}")
+    }
+}
