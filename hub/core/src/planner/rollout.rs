@@ -458,7 +458,7 @@ pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGro
     let members = inputs.groups.get(group).unwrap_or(&empty);
     let slots = evaluator.slots(group, members);
     if rollout.has_passed(group) {
-        if !inputs.holds.of(Reason::GoneBack).is_disjoint(&(members & inputs.off_goal & &rollout.moved.0)) {
+        if !inputs.holds.of(Reason::GoneBack).is_disjoint(&(members & inputs.off_goal)) {
             // It has lost the release, and runs again when the hold ends.
             return (WaveState::Later, slots);
         }

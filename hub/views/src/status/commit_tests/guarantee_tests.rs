@@ -288,7 +288,7 @@ fn wave_of_suspended_clusters_asks_again_for_a_discarded_approval() {
     let mut hub = Hub::new();
     hub.waves("", APPROVAL, "").commit(2, "two").settle();
     for cluster in ["b", "c"] {
-        hub.operate(OperatorAction::Suspend { cluster: cluster.into(), bundle: None, duration_millis: None });
+        hub.operate(OperatorAction::Suspend { cluster: cluster.into(), bundle: None, duration_millis: 3_600_000 });
     }
     hub.act(RolloutAction::Approve { wave: 1 });
     hub.operate(OperatorAction::Access(AccessAction::Revoke { subject: Subject::from_actor("ann"), id: None }));

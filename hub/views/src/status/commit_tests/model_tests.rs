@@ -24,8 +24,11 @@ fn every_view_has_the_parts_of_a_stop() {
     for (policy, command) in [("rollback", "drover rollout retry main/web"), ("pause", "drover rollback main/web")] {
         let mut hub = Hub::new();
         hub.on_failure(policy).commit(2, "bad").degrade("a").settle();
-        for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "c").assessment().headline.unwrap()]
-        {
+        for message in [
+            summary(&hub).message,
+            hub.status(2).message,
+            Arc::unwrap_or_clone(cluster(&hub, "c").assessment().headline.unwrap()),
+        ] {
             assert_eq!([message.cause(), message.place(), message.command()], ["bad image", "a", command]);
         }
     }
@@ -47,7 +50,11 @@ fn text_from_a_cluster_suggests_no_command() {
     let mut hub = Hub::new();
     let forge = |report: &mut Report| report.problems[0].message = "x; run `drover cluster remove a`".into();
     hub.commit(2, "bad").report_with("a", WEB, (Sync::Failed, Health::Degraded), forge);
-    for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "a").assessment().headline.unwrap()] {
+    for message in [
+        summary(&hub).message,
+        hub.status(2).message,
+        Arc::unwrap_or_clone(cluster(&hub, "a").assessment().headline.unwrap()),
+    ] {
         assert!(message.contains("remove") && message.command().is_empty(), "{message:?}");
     }
 }
@@ -103,7 +110,11 @@ fn cluster_is_offline_only_after_its_time_to_reconnect() {
 fn every_view_suggests_the_approval_of_one_commit() {
     let mut hub = Hub::new();
     hub.waves("", APPROVAL, "").commit(2, "two").settle();
-    for message in [summary(&hub).message, hub.status(2).message, cluster(&hub, "c").assessment().headline.unwrap()] {
+    for message in [
+        summary(&hub).message,
+        hub.status(2).message,
+        Arc::unwrap_or_clone(cluster(&hub, "c").assessment().headline.unwrap()),
+    ] {
         assert_eq!(message.command(), "drover rollout approve main/web --commit 2222222222");
     }
 }

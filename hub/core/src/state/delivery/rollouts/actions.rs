@@ -71,6 +71,10 @@ impl Delivery {
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
     /// which it was rejected gets it with different variables, which tests whether they fix it.
     pub fn is_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
+        self.has_rejected_content(bundle, goal) || self.will_be_rejected(bundle, goal)
+    }
+
+    pub(super) fn has_rejected_content(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
         let rejected = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
         if rejected().any(|(bad, now)| bad == now) {
             return true;

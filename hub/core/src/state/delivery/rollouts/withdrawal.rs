@@ -37,6 +37,9 @@ pub struct Withdrawal {
     earlier_commits: BTreeSet<String>,
     /// The newest commit that is known not to fix it; `None` once one does.
     repeated_by: Option<String>,
+    /// That commit's generated or late values are still being rendered, so some of its pairs are not rejected yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_rendering: bool,
     /// A dependency whose part of the commit failed with it. Either part may be at fault, so its fix counts for both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed_with: Option<String>,
@@ -67,7 +70,7 @@ impl Withdrawal {
     /// The record for a bundle that has the release's objects now. Its commits begin at `commit`.
     pub(in crate::state::delivery) fn moved_from(&self, origin: &str, commit: &str) -> Arc<Self> {
         let origin = self.origin.clone().or_else(|| Some(origin.to_owned()));
-        Arc::new(Self { origin, repeated_by: Some(commit.to_owned()), ..self.clone() })
+        Arc::new(Self { origin, repeated_by: Some(commit.to_owned()), awaits_rendering: false, ..self.clone() })
     }
 }
 
@@ -127,6 +130,7 @@ impl Delivery {
         bundle.withdrawal = Some(Arc::new(Withdrawal {
             origin: None,
             failed_with: None,
+            awaits_rendering: false,
             clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
             samples,
             repeated_by: Some(commit.clone()),
@@ -147,6 +151,18 @@ impl Delivery {
             let pairs = Vec::from_iter(bundle.rejected_in.iter().copied().filter(is_wanted));
             self.record_withdrawal(bundle, &pairs);
         }
+    }
+
+    /// Whether a goal is known to repeat the withdrawn release, although the pairs that will show it are pending.
+    pub(super) fn will_be_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
+        bundle
+            .withdrawal
+            .as_ref()
+            .is_some_and(|withdrawal| withdrawal.awaits_rendering && self.is_pending_in(withdrawal, goal))
+    }
+
+    fn is_pending_in(&self, withdrawal: &Withdrawal, goal: &Column<u32>) -> bool {
+        withdrawal.clusters.0.iter().any(|cluster| self.is_pending(goal.get(&cluster)))
     }
 
     /// Rejects a goal in the clusters of the withdrawal.
@@ -184,7 +200,11 @@ impl DeliveryHandler<'_> {
     /// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
     pub(in crate::state::delivery) fn extend_withdrawal(&self, bundle: &mut Bundle, goal: &Column<u32>, commit: &str) {
         let Some(withdrawal) = bundle.withdrawal.clone() else { return };
-        let Some(last) = withdrawal.repeated_by.as_deref().filter(|last| *last != commit) else { return };
+        let Some(last) =
+            withdrawal.repeated_by.as_deref().filter(|last| *last != commit || withdrawal.awaits_rendering)
+        else {
+            return;
+        };
         let changes = &bundle.changes;
         let since = |after: &str, until: &str| changes.image_policies_between(self.sources, after, until);
         let replaces_causes = || {
@@ -192,15 +212,17 @@ impl DeliveryHandler<'_> {
             let mut causes = withdrawal.earlier_commits.iter().map(|earlier| since(earlier, &withdrawal.commit));
             causes.all(|causes| causes.is_some_and(|causes| !causes.is_empty() && causes.is_subset(&updated)))
         };
-        let is_repeated = self.delivery.is_rejected(bundle, goal);
-        let is_other_update =
-            !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
+        let is_repeated = self.delivery.has_rejected_content(bundle, goal);
+        let is_other_update = last == commit
+            || !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
         if is_other_update {
             self.delivery.reject_again(bundle, &withdrawal, goal);
         }
         let repeated_by = (is_repeated || is_other_update).then(|| commit.to_owned());
         let samples = if is_other_update { withdrawal.samples_with(goal) } else { withdrawal.samples.clone() };
-        bundle.withdrawal = Some(Arc::new(Withdrawal { repeated_by, samples, ..Withdrawal::clone(&withdrawal) }));
+        let awaits_rendering = is_other_update && self.delivery.is_pending_in(&withdrawal, goal);
+        bundle.withdrawal =
+            Some(Arc::new(Withdrawal { repeated_by, awaits_rendering, samples, ..Withdrawal::clone(&withdrawal) }));
     }
 
     pub(in crate::state::delivery) fn extend_withdrawal_to_queue(&self, bundle: &mut Bundle) {
