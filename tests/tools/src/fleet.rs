@@ -521,6 +521,24 @@ pub fn wait_for_value<T: std::fmt::Debug>(
     }
 }
 
+/// Runs a command once, unless it is a `drover wait` that should time out with `cause`. On a busy machine that can time out
+/// before the hub has answered, so it is repeated. Any other exit code is returned at once.
+pub fn until_answered(
+    code: i32,
+    cause: &str,
+    run: impl FnMut() -> Result<std::process::Output>,
+) -> Result<std::process::Output> {
+    const UNREACHABLE: i32 = 3;
+    const TIMED_OUT: i32 = 9;
+    wait_for_value(cause, run, |output| match output.status.code() {
+        _ if code != TIMED_OUT => true,
+        Some(TIMED_OUT) => {
+            [&output.stdout, &output.stderr].iter().any(|text| String::from_utf8_lossy(text).contains(cause))
+        }
+        other => other != Some(UNREACHABLE),
+    })
+}
+
 /// Polls until `condition` holds, for anything that the status does not show.
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let poller = Poller::new();

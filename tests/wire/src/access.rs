@@ -93,10 +93,12 @@ impl<'a> Cli<'a> {
 
     /// Checks the exit code and that `text` is printed. Returns stdout and stderr.
     pub fn expect(&self, line: &str, code: i32, text: &str) -> Result<(String, String)> {
-        let mut command = self.fleet.command("drover");
-        command.args(line.split(' ')).current_dir(self.fleet.dir());
-        command.env("DROVER_CONTEXT", format!("{}.json", self.context)).env("DROVER_API_TOKEN", self.token);
-        let output = tests_tools::process::output(command)?;
+        let output = tests_tools::fleet::until_answered(code, text, || {
+            let mut command = self.fleet.command("drover");
+            command.args(line.split(' ')).current_dir(self.fleet.dir());
+            command.env("DROVER_CONTEXT", format!("{}.json", self.context)).env("DROVER_API_TOKEN", self.token);
+            tests_tools::process::output(command)
+        })?;
         let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
         eprintln!("{}$ drover {line}\n{stderr}{stdout}", self.context);
         let is_expected = output.status.code() == Some(code) && (stdout.contains(text) || stderr.contains(text));

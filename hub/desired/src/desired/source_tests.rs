@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto_model::Digest;
 
@@ -228,16 +228,16 @@ fn reports_bundle_over_the_limit() {
 
 #[test]
 fn parsing_scales_linearly() {
-    // Ten times the bundles should take ten times as long, plus a margin for a busy machine. Quadratic work would take
+    // Ten times the bundles should take ten times as long, plus a margin for caches. Quadratic work would take
     // a hundred times as long.
     let time = |bundles: usize| {
         let snapshot = monorepo(bundles, 9);
         let mut best = Duration::MAX;
         for _ in 0..2 {
-            let start = Instant::now();
+            let start = cpu_time();
             let parsed = parse(&snapshot, "main", None, &mut Cache::default());
             assert_eq!(source_recipes(&parsed.catalog, &snapshot, "1.33".into()).recipes.len(), bundles);
-            best = best.min(start.elapsed());
+            best = best.min(cpu_time() - start);
         }
         best
     };
@@ -256,7 +256,7 @@ fn reports_large_cycle_and_many_unknown_dependencies_quickly() {
         let files: Vec<(String, String)> = documents.collect();
         snapshot(&files.iter().map(|(path, text)| (&**path, &**text)).collect::<Vec<_>>())
     };
-    let start = Instant::now();
+    let start = cpu_time();
     let cycle = all(&|index| format!("b{:05}", (index + 1) % max));
     let parsed = parse(&cycle, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
@@ -265,7 +265,7 @@ fn reports_large_cycle_and_many_unknown_dependencies_quickly() {
     let parsed = parse(&misspelled, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
     // Linear work takes seconds; quadratic work would take hours.
-    assert!(start.elapsed() < Duration::from_secs(60), "{:?}", start.elapsed());
+    assert!(cpu_time() - start < Duration::from_secs(60), "{:?}", cpu_time() - start);
 }
 
 #[test]
@@ -304,4 +304,11 @@ proptest::proptest! {
         let parsed = parse(&snapshot, "main", None, &mut Cache::default());
         let _ = source_recipes(&parsed.catalog, &snapshot, "1.33".into());
     }
+}
+
+/// Of this thread. Unlike elapsed time, it does not grow with the machine's other work.
+fn cpu_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let user_and_system = stat.rsplit(") ").next().unwrap().split(' ').skip(11).take(2);
+    Duration::from_millis(10) * user_and_system.map(|ticks| ticks.parse::<u32>().unwrap()).sum::<u32>()
 }

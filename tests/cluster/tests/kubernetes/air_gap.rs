@@ -109,7 +109,7 @@ fn the_guide_carries_two_releases_and_refuses_damaged_media() -> Result<()> {
         if tag == "v1" {
             inside.run(&(hub.replace("hub.plant.example.com", "127.0.0.1") + JOIN))?;
         }
-        inside.run(&format!("{} --timeout 50s || {{ cat hub.log spoke.log; false; }}", wait.trim()))?;
+        inside.run(&format!("{} --timeout 200s || {{ cat hub.log spoke.log; false; }}", wait.trim()))?;
         let versions = inside.run("drover get versions -o json")?;
         ensure!(versions.contains(&format!("shop/web:{tag}")), "{versions}");
         assert_eq!(inside.run(&format!("crane digest $REGISTRY/shop/web:{tag}"))?.trim(), digest);

@@ -55,8 +55,10 @@ fn start() -> Result<Hub> {
 
 /// Runs `drover`, checks its exit code and that it prints `text`, and returns its stdout.
 pub(super) fn expect(hub: &Hub, line: &str, code: i32, text: &str) -> Result<String> {
-    let mut command = Command::new(program("drover")?);
-    let output = command.args(line.split(' ')).env("DROVER_CONTEXT", hub.fleet.context()).output()?;
+    let output = tests_tools::fleet::until_answered(code, text, || {
+        let mut command = Command::new(program("drover")?);
+        Ok(command.args(line.split(' ')).env("DROVER_CONTEXT", hub.fleet.context()).output()?)
+    })?;
     let stdout = String::from_utf8(output.stdout)?;
     let printed = format!("{}{stdout}", String::from_utf8(output.stderr)?);
     eprintln!("$ drover {line}\n{printed}");

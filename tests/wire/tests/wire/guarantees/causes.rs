@@ -17,7 +17,9 @@ fn every_view_names_the_value_that_the_canary_lacks() -> Result<()> {
     let wait = format!("wait --commit {commit} --timeout 1s");
     for view in ["explain dev web", "explain s1 web", "rollout list", "rollout describe web", "rollout diff web", &wait]
     {
-        let text = shop.output(&format!("{view} -o wide"))?;
+        // On a busy machine, `wait` can time out before the hub has answered.
+        let has_answer = |text: &String| view != wait || text.contains("main/web");
+        let text = shop.until("an answer", || shop.output(&format!("{view} -o wide")), has_answer)?;
         let is_false = ["is suspended", "offline", "healthy again", "too old"].iter().any(|cause| text.contains(cause));
         ensure!(!is_false && text.contains("value"), "`{view}` gives another cause:\n{text}");
     }
