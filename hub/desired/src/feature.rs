@@ -168,6 +168,7 @@ features! {
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
     HubRecords { level: 11, text: "corrections of the log's time, last-seen times and the time of the last backup" }
     ValuesOnly { level: 11, text: "`valuesOnly` variables", fields: ["Bundle.variables.*.valuesOnly"] }
+    DriftOnly { level: 11, rules: 7, text: "`ignore` with `driftOnly`", fields: ["Bundle.ignore.driftOnly"] }
     PathVariables {
         level: 11, text: "paths with variables, and `optional` paths",
         fields: [

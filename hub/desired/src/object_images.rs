@@ -55,7 +55,7 @@ pub fn scan(manifest: &Json, settings: &Settings) -> Found {
     if identity.namespace.is_empty() {
         identity.namespace = settings.namespace.clone().unwrap_or_default();
     }
-    let rules = settings.ignore.iter().filter(|rule| rule.selects(&identity, manifest));
+    let rules = settings.ignored_in_updates().filter(|rule| rule.selects(&identity, manifest));
     let mut ignored: Vec<&str> = rules.flat_map(|rule| &rule.fields).map(String::as_str).collect();
     ignored.extend(ObjectPolicy::read(manifest).is_ok_and(|policy| policy.create_only).then_some(""));
     let is_excluded = object::annotation(manifest, bind::BIND_ANNOTATION) == Some("disabled")

@@ -17,7 +17,7 @@ pub enum Class {
     Definitions,
     /// Ordinary objects, and the hooks that run before them.
     Main,
-    /// Admission webhooks and policies.
+    /// Admission webhooks and policies without an order annotation.
     Webhooks,
     /// Hooks that run after everything else.
     PostHooks,
@@ -39,7 +39,9 @@ pub fn position(kind: &GroupKind, order: i32) -> Position {
     let (class, order) = match (kind.group.as_str(), kind.kind.as_str()) {
         ("", "Namespace") => (Class::Namespaces, 0),
         ("apiextensions.k8s.io", "CustomResourceDefinition") => (Class::Definitions, 0),
-        ("admissionregistration.k8s.io", _) => (Class::Webhooks, 0),
+        _ if is_admission(kind) && (order == 0 || order.saturating_abs() >= HOOK_ORDER_OFFSET / 2) => {
+            (Class::Webhooks, 0)
+        }
         _ if order >= HOOK_ORDER_OFFSET / 2 => (Class::PostHooks, order),
         _ => (Class::Main, order),
     };
@@ -57,7 +59,14 @@ pub fn position_of(manifest: &Json) -> Position {
     let annotation = names.into_iter().find_map(|name| object::annotation(manifest, name));
     let order = annotation.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
     let field = |name: &str| manifest.get(name).and_then(Json::as_str).unwrap_or_default();
-    position(&GroupKind::of(field("apiVersion"), field("kind")), order)
+    let found = position(&GroupKind::of(field("apiVersion"), field("kind")), order);
+    let is_explicit_zero = annotation.is_some() && order == 0;
+    if found.class == Class::Webhooks && is_explicit_zero { Position { class: Class::Main, ..found } } else { found }
+}
+
+#[must_use]
+pub fn is_admission(kind: &GroupKind) -> bool {
+    kind.group == "admissionregistration.k8s.io"
 }
 
 /// Whether the author put `earlier` before `later`, so that admission may accept the second only after the first.
@@ -93,6 +102,7 @@ fn rank(kind: &GroupKind) -> u8 {
         ("", "Pod" | "ReplicationController") | ("apps" | "autoscaling", _) => 2,
         ("batch", _) => 3,
         ("networking.k8s.io", _) | ("apiregistration.k8s.io", _) => 4,
+        _ if is_admission(kind) => 6,
         _ => 5,
     }
 }

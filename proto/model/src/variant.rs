@@ -117,6 +117,11 @@ impl Settings {
         self.apply_rules = self.apply_rules.max(POD_SETTINGS_RULES);
     }
 
+    /// The rules whose fields a change in Git does not reach.
+    pub fn ignored_in_updates(&self) -> impl Iterator<Item = &Ignore> {
+        self.ignore.iter().filter(|rule| !rule.drift_only)
+    }
+
     /// The kind of spoke that can run the variant.
     #[must_use]
     pub fn backend(&self) -> Backend {
@@ -154,6 +159,9 @@ pub struct Ignore {
     pub labels: Vec<LabelRule>,
     /// JSON pointers (RFC 6901); the segment `*` matches every item of a list and every key of a map.
     pub fields: Vec<String>,
+    /// A changed manifest is applied with these fields. Without `fields`, the rule covers the whole object.
+    #[serde(default, skip_serializing_if = "crate::stored::is_default")]
+    pub drift_only: bool,
 }
 
 impl Ignore {

@@ -41,7 +41,7 @@ impl DryRun {
             let (namespace, name) = (&account.namespace, &account.name);
             return Err(format!("{bundle} still runs as {namespace}/{name} here; try again after its rollout"));
         }
-        let ignore = assigned.map(|settings| settings.ignore.clone()).unwrap_or_default();
+        let ignore = assigned.map(|settings| settings.ignored_in_updates().cloned().collect()).unwrap_or_default();
         Ok(Self { fence: fence.clone(), bundle: bundle.to_owned(), query, ignore })
     }
 

@@ -138,6 +138,9 @@ pub const SEARCH_KINDS_NAMED_MAX: usize = 5;
 pub const UNWATCHED_MILLIS: u64 = 300_000;
 /// The same interval while the object is not Healthy.
 pub const UNWATCHED_MILLIS_MIN: u64 = 10_000;
+/// API servers load a webhook or policy a moment after it is stored, and no status shows when.
+pub const ADMISSION_LOAD_MILLIS: u64 = 2_000;
+
 /// If an object was last seen absent this long ago, it is read again before it is created.
 pub const ABSENT_MILLIS: u64 = 30_000;
 /// How often an intermediate step of an upgrade path is checked.
@@ -246,5 +249,7 @@ pub const PREPULL_REPLACE_MILLIS: u64 = 5 * 60_000;
 
 /// Time from a sign of a restore to the scan for stray objects, so that one scan covers a burst of them.
 pub const STRAY_SCAN_DELAY_MILLIS: u64 = 10_000;
+/// Interval between scans of the kinds whose last object was pruned, and that are therefore no longer watched.
+pub const STRAY_KINDS_SCAN_MILLIS: u64 = 60_000;
 /// Interval between scans for stray objects without such a sign.
 pub const STRAY_SCAN_INTERVAL_MILLIS: u64 = 6 * 3_600_000;

@@ -32,6 +32,9 @@ pub const SYSTEM_NAMESPACE: &str = "drover-system";
 /// The ConfigMap in [`SYSTEM_NAMESPACE`] that shows the cluster's status.
 pub const STATUS_NAME: &str = "drover-status";
 
+/// A resourceVersion that no object has. An apply with it creates a missing object, and conflicts with an existing one.
+pub const MUST_NOT_EXIST: &str = "1";
+
 /// A boxed future, so that [`Cluster`] can be a trait object.
 pub type ClusterFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -54,6 +57,8 @@ pub enum Op {
         manager: String,
         dry_run: bool,
     },
+    /// Checks that an object could be created if its name were free.
+    DryRunCreate { manifest: Json, manager: String },
     /// Deletes one object with background propagation. The preconditions guard against a change of owner since it was
     /// checked.
     Delete {
@@ -155,6 +160,7 @@ pub enum Outcome {
         next: Option<String>,
     },
     NamespaceReady,
+    Creatable,
     Contents(Contents),
     Failed(Failure),
 }

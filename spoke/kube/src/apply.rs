@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use http::Method;
 use serde_json::Value as Json;
 use spoke_core::object::null_fields::{self, EmptiedMaps};
+use spoke_core::port::MUST_NOT_EXIST;
 
 use crate::api::{APPLY, Api, Call, escaped};
 use crate::failure::{Error, Subject};
@@ -30,6 +31,14 @@ pub(crate) async fn send(
             Ok(applied) => return Ok(applied),
             Err(error) => error,
         };
+        // An aggregated API server may refuse any creation that has a resourceVersion.
+        if body["metadata"]["resourceVersion"] == MUST_NOT_EXIST
+            && error.is_about_resource_version()
+            && api.call(Call::get(path.to_owned())).await.is_err_and(|error| error.is_code(404))
+        {
+            body.to_mut()["metadata"].as_object_mut().and_then(|metadata| metadata.remove("resourceVersion"));
+            continue;
+        }
         let Some(rest) = null_fields::without_rejected(&body, error.null_fields()) else { break error };
         body = Cow::Owned(rest);
     };

@@ -70,6 +70,14 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    pub(crate) fn is_name_taken(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.status["reason"] == "AlreadyExists" && !refusal.message().contains("admission webhook"))
+    }
+
+    pub(crate) fn is_about_resource_version(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.code == 409 || refusal.message().to_lowercase().contains("resourceversion"))
+    }
+
     pub(crate) fn failure(self, subject: &Subject) -> Failure {
         match self {
             Self::Refused(refusal) => failure(subject, &refusal),
@@ -156,6 +164,8 @@ fn reason(subject: &Subject, refusal: &Refusal) -> Reason {
         // A CRD that is being deleted accepts no new objects.
         405 if has("terminating") => Reason::Terminating,
         409 | 412 => Reason::Conflict,
+        // The UID of an apply is a precondition: the object has been replaced.
+        422 if refusal.causes().any(|cause| cause["field"] == "metadata.uid") => Reason::Conflict,
         429 => Reason::Throttled,
         // The webhook has side effects and was not called, so the object may still be valid.
         400 if has("does not support dry run") => Reason::Webhook,

@@ -49,6 +49,7 @@ impl Inner {
             Op::Discover(kind) => self.discover(&kind).await,
             Op::Get { identity, version } => self.get(api, &identity, &version).await,
             Op::Apply { manifest, manager, dry_run } => self.apply(api, &manifest, &manager, dry_run).await,
+            Op::DryRunCreate { manifest, manager } => self.dry_run_create(api, &manifest, &manager).await,
             Op::Delete { identity, version, uid, resource_version, orphan } => {
                 let preconditions = json!({"uid": uid, "resourceVersion": resource_version});
                 self.delete(api, &identity, &version, &preconditions, orphan).await
@@ -101,12 +102,32 @@ impl Inner {
         }
     }
 
-    async fn apply(&self, api: &Api, manifest: &Json, manager: &str, dry_run: bool) -> Result<Outcome, Failure> {
+    async fn locate(&self, manifest: &Json) -> Result<(Identity, Resource), Failure> {
         let identity = object::identity(manifest)
             .map_err(|reason| new_failure(Reason::Invalid, format!("the manifest {reason}")))?;
         let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
         let version = api_version.rsplit_once('/').map_or(api_version, |(_, version)| version);
         let resource = self.discovery.find(&self.api, &kind_of(&identity, version)).await?;
+        Ok((identity, resource))
+    }
+
+    /// The API server notices that the name is taken only after validation and admission.
+    async fn dry_run_create(&self, api: &Api, manifest: &Json, manager: &str) -> Result<Outcome, Failure> {
+        let (identity, resource) = self.locate(manifest).await?;
+        let subject = subject("create", &resource, &identity)?;
+        let path = format!(
+            "{}?dryRun=All&fieldValidation=Strict&fieldManager={}",
+            resource.path(&subject.namespace, ""),
+            escaped(manager)
+        );
+        match api.call(Call::with(Method::POST, path, JSON, manifest)).await {
+            Err(error) if !error.is_name_taken() => Err(self.failed(error, &subject, &resource)),
+            _ => Ok(Outcome::Creatable),
+        }
+    }
+
+    async fn apply(&self, api: &Api, manifest: &Json, manager: &str, dry_run: bool) -> Result<Outcome, Failure> {
+        let (identity, resource) = self.locate(manifest).await?;
         let subject = subject("patch", &resource, &identity)?;
         let path = resource.path(&subject.namespace, &subject.name);
         let body = crate::service_account::with_alias(&identity.kind, manifest);

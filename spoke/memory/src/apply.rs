@@ -234,7 +234,8 @@ fn preconditions(resolved: &Resolved, manifest: &Json, identity: &Identity, old:
         let Some(wanted) = manifest["metadata"].get(key).filter(|v| !v.is_null()) else {
             continue;
         };
-        if old.is_none_or(|old| old["metadata"][key] != *wanted) {
+        // A creation disregards the resourceVersion.
+        if old.map_or(key == "uid", |old| old["metadata"][key] != *wanted) {
             let message = format!(
                 "Operation cannot be fulfilled on {} {:?}: the object has been modified ({key} differs); read it again",
                 resolved.qualified_name(),

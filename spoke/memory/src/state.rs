@@ -157,6 +157,12 @@ impl State {
             Op::Apply { manifest, manager, dry_run } => {
                 self.apply(manifest, manager, *dry_run, now_millis).map(Outcome::Applied)
             }
+            // No validation here depends on the name.
+            Op::DryRunCreate { manifest, manager } => {
+                let mut copy = manifest.clone();
+                copy["metadata"]["name"] = "drover-dry-run".into();
+                self.apply(&copy, manager, true, now_millis).map(|_| Outcome::Creatable)
+            }
             // There is no garbage collector, so dependents are never deleted.
             Op::Delete { identity, version, uid, resource_version, orphan: _ } => {
                 self.delete(identity, version, uid, resource_version, now_millis)

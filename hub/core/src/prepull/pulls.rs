@@ -142,7 +142,7 @@ impl Content {
             return pulls;
         };
         self.namespace_of(manifest).clone_into(&mut identity.namespace);
-        let rules = self.settings.ignore.iter().filter(|rule| rule.selects(&identity, manifest));
+        let rules = self.settings.ignored_in_updates().filter(|rule| rule.selects(&identity, manifest));
         let ignored: Vec<&String> = rules.flat_map(|rule| &rule.fields).collect();
         let is_hidden =
             PLACEMENT.iter().chain(&CREDENTIALS).any(|field| is_secret(manifest, &format!("{place}{field}")));

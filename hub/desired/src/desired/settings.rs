@@ -49,6 +49,7 @@ pub(super) fn settings(item: &Declared<BundleSpec>, may: Option<&spec::May>) -> 
     let depends_on = depends_on.map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     let feature = dollars.then_some(Feature::Envsubst).or(needs_rules_2.then_some(Feature::MigrationOptions));
+    let feature = spec.ignore.iter().any(|rule| rule.drift_only).then_some(Feature::DriftOnly).or(feature);
     Settings {
         ansible: super::ansible::playbooks(item),
         namespace: spec.namespace.clone(),
@@ -128,5 +129,6 @@ fn ignore(entry: &spec::Ignore) -> Ignore {
         name: target.name.clone(),
         labels: target.label_selector.iter().flat_map(|selector| selector.rules()).collect(),
         fields: entry.fields.clone(),
+        drift_only: entry.drift_only,
     }
 }

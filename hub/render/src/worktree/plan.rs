@@ -6,6 +6,7 @@ mod fold;
 pub mod live;
 mod owners;
 mod transfers;
+mod unapplied;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -91,6 +92,8 @@ pub struct ObjectChange {
     pub confirm: bool,
     /// Whether its Pods are replaced.
     pub restarts: bool,
+    /// A sentence for each part of the change that the spoke will not apply.
+    pub not_applied: Vec<String>,
     /// The changed fields. Values of Secrets and encrypted values are masked.
     pub fields: Vec<Field>,
 }
@@ -233,7 +236,13 @@ impl<'a> BundleComparison<'a> {
 
     /// With the values of Secrets.
     fn differences(&self, (old, new): Transition<'_>) -> Vec<ObjectChange> {
-        differences(&objects(self.before, self.bundle, old), &objects(self.after, self.bundle, new))
+        let before = objects(self.before, self.bundle, old);
+        let after = objects(self.after, self.bundle, new);
+        let mut changes = differences(&before, &after);
+        if let Some(rendered) = new.and_then(|content| self.after.rendered(self.bundle, &content.variant)) {
+            changes.iter_mut().for_each(|change| unapplied::mark(change, &before, &after, &rendered.variant.settings));
+        }
+        changes
     }
 
     /// Each cluster's content before and after. A cluster that is withheld or no longer declared keeps its content.
@@ -403,6 +412,7 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             also_in: None,
             confirm: false,
             restarts,
+            not_applied: Vec::new(),
             fields,
         });
     }

@@ -40,7 +40,7 @@ pub(crate) fn verb(op: &Op) -> &'static str {
         Op::Get { .. } => "get",
         Op::List { .. } | Op::ListPods { .. } | Op::ListPage(_) | Op::Contents { .. } => "list",
         Op::Apply { dry_run: false, .. } => "apply",
-        Op::Apply { dry_run: true, .. } => "dry_run",
+        Op::Apply { dry_run: true, .. } | Op::DryRunCreate { .. } => "dry_run",
         Op::Patch { .. } => "patch",
         Op::Delete { .. } => "delete",
         Op::EnsureNamespace(_) => "create_namespace",

@@ -119,7 +119,7 @@ impl Takeover<'_> {
             identity,
             &taken,
             &manager,
-            &self.settings().ignore,
+            &Vec::from_iter(self.settings().ignored_in_updates().cloned()),
             replicas,
             target.delegation,
         );

@@ -49,6 +49,9 @@ pub struct Baseline {
     /// The API server refused to roll it back.
     #[serde(skip_serializing_if = "is_default")]
     pub is_unreverted: bool,
+    /// The fields that its last apply stored with other values, for a message.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overridden: Option<Box<str>>,
     /// Set if it was broken.
     #[serde(skip_serializing_if = "is_default")]
     pub symptom: Option<Box<Symptom>>,

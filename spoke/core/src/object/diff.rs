@@ -40,6 +40,8 @@ pub struct LiveSummary {
     pub scaled: bool,
     /// Whether a user's tool, such as kubectl, shares ownership of fields with a bundle.
     pub has_shared_fields: bool,
+    /// For a webhook configuration, the names of its webhooks.
+    pub webhooks: Box<[String]>,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
     /// Fields that people set with kubectl and no bundle owns.
@@ -113,6 +115,7 @@ impl LiveSummary {
             reconcile_disabled: live.reconcile_disabled,
             scaled: live.scaled,
             has_shared_fields: live.has_shared_fields,
+            webhooks: live.webhooks.clone(),
             owns_replicas: live.owns_replicas,
             manual_fields: live.manual_fields.clone(),
             hook_run: live.hook_run.clone(),
@@ -207,6 +210,7 @@ mod tests {
             manual_fields: Vec::new(),
             hook_run: None,
             has_shared_fields: false,
+            webhooks: Box::default(),
             is_kept: false,
             is_unlabelled: false,
             assessment: Assessment::healthy(),

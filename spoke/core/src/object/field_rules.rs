@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use crate::object::ignore::{self, REPLICAS};
 use crate::object::progressive::Delegation;
 use crate::object::target::Target;
-use crate::object::{injected_ca, kept_values, lost_fields, upgrade_step};
+use crate::object::{injected_ca, kept_values, lost_fields, platform_entries, upgrade_step};
 
 struct Rule {
     /// The JSON pointers that it covers in a manifest. They are no manual drift, and an update reads the object first.
@@ -46,6 +46,24 @@ const RULES: &[Rule] = &[
     },
     // The selectors that a Rollout or Canary sets.
     Rule { needs_read: |known| known.target.delegation.is_some(), keep: keep_delegated, ..NOTHING },
+    // The namespaces that AKS excludes from a webhook.
+    Rule {
+        needs_read: |known| known.identity.kind.kind.ends_with("WebhookConfiguration"),
+        keep: |update| platform_entries::keep_namespace_exclusions(&mut update.manifest, update.live),
+        ..NOTHING
+    },
+    // The pull secret that OpenShift gives a ServiceAccount.
+    Rule {
+        needs_read: |known| known.identity.kind.is("", "ServiceAccount"),
+        keep: |update| platform_entries::keep_pull_secret(&mut update.manifest, update.live),
+        ..NOTHING
+    },
+    // Annotations that Kubernetes maintains, in an exported manifest.
+    Rule {
+        fields: |desired| maintained_annotations(desired.manifest),
+        keep: |update| update.left_alone.extend(maintained_annotations(&update.manifest)),
+        ..NOTHING
+    },
     // Autoscaled replicas.
     Rule { needs_read: |known| known.may_be_autoscaled, keep: keep_replicas, ..NOTHING },
     // Values that the API server keeps by itself. Their change counts as a rejection.
@@ -142,5 +160,46 @@ fn keep_replicas(update: &mut Update<'_>) {
         && update.replicas.is_owned
     {
         spec.insert("replicas".into(), count.clone());
+    }
+}
+
+fn maintained_annotations(manifest: &Json) -> Vec<String> {
+    const PREFIXES: [&str; 9] = [
+        "deployment.kubernetes.io/",
+        "deprecated.daemonset.template.generation",
+        "autoscaling.alpha.kubernetes.io/conditions",
+        "autoscaling.alpha.kubernetes.io/current-metrics",
+        "endpoints.kubernetes.io/last-change-trigger-time",
+        "control-plane.alpha.kubernetes.io/leader",
+        "volume.kubernetes.io/selected-node",
+        "volume.kubernetes.io/storage-",
+        "volume.beta.kubernetes.io/storage-provisioner",
+    ];
+    let keys = manifest["metadata"]["annotations"].as_object().into_iter().flat_map(serde_json::Map::keys);
+    let maintained = keys.filter(|key| PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+    maintained.map(|key| format!("/metadata/annotations/{}", key.replace('/', "~1"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn exported_annotation_keeps_the_value_that_kubernetes_gave_it() {
+        let daemon_set = |generation: &str, team: &str| {
+            json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "agent",
+                "annotations": {"deprecated.daemonset.template.generation": generation, "team": team}}})
+        };
+        let live = daemon_set("9", "old");
+        let identity = proto_model::object::identity(&live).unwrap();
+        let replicas = Replicas { is_autoscaled: false, is_owned: false };
+        assert_eq!(
+            keep(daemon_set("7", "new"), &identity, &live, "drover/main/web", &[], replicas, None),
+            daemon_set("9", "new")
+        );
     }
 }

@@ -40,10 +40,17 @@ pub(crate) fn for_update(manifest: &Json, live: &Json, ours: &str, pointers: &BT
         let is_owned_by_other = entries(live)
             .filter(|entry| !entry.is_applied_by(ours))
             .any(|entry| owned_at(entry, manifest, path).is_some());
-        match live_value(manifest, live, path).filter(|_| !is_owned_by_other) {
+        let own =
+            entries(live).filter(|entry| entry.is_applied_by(ours)).find_map(|entry| owned_at(entry, manifest, path));
+        let value = live_value(manifest, live, path).and_then(|value| match own {
+            // Omitting a map or list would remove the parts that nobody else owns.
+            Some(fields) if has_parts(fields) => Some(owned_part(fields, value)),
+            _ => (!is_owned_by_other).then(|| value.clone()),
+        });
+        match value {
             Some(value) => {
                 has_live_value = true;
-                set(&mut update, path, value.clone());
+                set(&mut update, path, value);
             }
             None => remove(&mut update, path),
         }
@@ -52,6 +59,27 @@ pub(crate) fn for_update(manifest: &Json, live: &Json, ours: &str, pointers: &BT
         update["metadata"]["resourceVersion"] = version.clone();
     }
     update
+}
+
+fn has_parts(fields: &Json) -> bool {
+    fields.as_object().is_some_and(|steps| steps.keys().any(|step| step != "."))
+}
+
+/// The part of a live value that a field set names.
+fn owned_part(fields: &Json, value: &Json) -> Json {
+    match value {
+        Json::Object(map) if has_parts(fields) => {
+            let part = |(key, child): (&String, &Json)| {
+                Some((key.clone(), owned_part(fields.get(format!("f:{key}"))?, child)))
+            };
+            Json::Object(map.iter().filter_map(part).collect())
+        }
+        Json::Array(items) if has_parts(fields) => {
+            let part = |(index, item)| Some(owned_part(&fields[step_of(fields, value, index)?], item));
+            items.iter().enumerate().filter_map(part).collect()
+        }
+        _ => value.clone(),
+    }
 }
 
 /// Expands a pointer to the manifest fields that it matches.

@@ -118,6 +118,8 @@ pub struct Live {
     pub scaled: bool,
     /// Whether a deployment tool, such as kubectl or Helm, shares ownership of fields with a bundle.
     pub has_shared_fields: bool,
+    /// For a webhook configuration, the names of its webhooks.
+    pub webhooks: Box<[String]>,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
     /// Fields that were set with kubectl and that no bundle owns.
@@ -157,6 +159,7 @@ impl Live {
             prune: prune(metadata),
             scaled: scaler::is_autoscaled(metadata),
             has_shared_fields: managed_fields::has_shared_fields(metadata),
+            webhooks: webhook_names(metadata),
             owns_replicas: managed_fields::is_owned_by_bundle(metadata, &["f:spec", "f:replicas"]),
             manual_fields: crate::object::manual_fields::find(metadata),
             hook_run: metadata["annotations"][proto_model::hook::RUN].as_str().map(str::to_owned),
@@ -174,6 +177,13 @@ impl Live {
 
 fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
     metadata.get(key).and_then(Json::as_array).into_iter().flatten()
+}
+
+/// From `managedFields`, because webhook configurations are watched by metadata alone.
+fn webhook_names(metadata: &Json) -> Box<[String]> {
+    let sets = items(metadata, "managedFields").filter_map(|entry| entry["fieldsV1"]["f:webhooks"].as_object());
+    let keys = sets.flat_map(Map::keys).filter_map(|step| serde_json::from_str::<Json>(step.strip_prefix("k:")?).ok());
+    keys.filter_map(|key| Some(key["name"].as_str()?.to_owned())).collect()
 }
 
 /// Uses only metadata, because many kinds are watched by metadata alone.

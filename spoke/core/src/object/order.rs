@@ -1,12 +1,13 @@
 //! Orders a bundle's objects into apply stages. Deletion uses the reverse order.
 //!
 //! Namespaces come first, then CRDs, ordinary objects, webhook configurations and post hooks. Ordinary objects are
-//! sorted by `drover.dev/order`, and within one value by kind, as in Helm and kubectl.
+//! sorted by `drover.dev/order`, and within one value by kind, as in Helm and kubectl. An admission object with that annotation
+//! is the last ordinary object of its value.
 
 use std::collections::BTreeSet;
 
 use proto_model::annotations::WAIT_FOR_ENDPOINTS;
-use proto_model::apply_order::{Class, Position, position};
+use proto_model::apply_order::{Class, Position, is_admission, position, position_of};
 pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION, may_depend_on};
 use proto_model::{GroupKind, object};
 use serde_json::Value as Json;
@@ -26,6 +27,22 @@ impl Stage {
     #[must_use]
     pub fn of(kind: &GroupKind, order: i32) -> Self {
         Self { position: position(kind, order), sequence: 0 }
+    }
+
+    #[must_use]
+    pub fn of_manifest(manifest: &Json) -> Self {
+        Self { position: position_of(manifest), sequence: 0 }
+    }
+
+    /// A webhook is deleted before its server whatever its order, or it would block the other deletions.
+    #[must_use]
+    pub fn for_deletion(kind: &GroupKind, order: i32) -> Self {
+        Self::of(kind, if is_admission(kind) { 0 } else { order })
+    }
+
+    #[must_use]
+    pub fn is_ordered_admission(&self, kind: &GroupKind) -> bool {
+        is_admission(kind) && self.position.class == Class::Main
     }
 
     /// A stage of its own for a hook that runs alone.

@@ -262,6 +262,7 @@ mod tests {
             manual_fields: Vec::new(),
             hook_run: None,
             has_shared_fields: false,
+            webhooks: Box::default(),
             changed_by: None,
             has_status: false,
             object: None,

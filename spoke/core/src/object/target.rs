@@ -54,6 +54,8 @@ pub struct Target {
     pub ignored: Vec<String>,
     /// Whether manually added fields are removed (`drift: strict`).
     pub is_strict: bool,
+    /// Whether a `driftOnly` rule covers the whole object.
+    pub tolerates_drift: bool,
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
     /// Whether it sets them to 0.
@@ -219,6 +221,7 @@ impl Target {
             is_lasting_hook: false,
             ignored: Vec::new(),
             is_strict: false,
+            tolerates_drift: false,
             delegation: None,
             subject: None,
             marks: proto_model::decrypted::paths(&[manifest]),
@@ -231,7 +234,7 @@ impl Target {
             service: Service::of(&identity.kind, manifest).map(Box::new),
             calls: order::called_services(&identity.kind, manifest),
             version,
-            stage: Stage::of(&identity.kind, order),
+            stage: Stage::of_manifest(manifest),
             order,
             content: Digest::of_json(manifest),
             expires: manifest.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null()),
@@ -316,6 +319,10 @@ impl DesiredObjects {
             let Some(manifest) = bound.get(target.index) else { continue };
             target.ignored =
                 field_rules::fields(&field_rules::Desired { identity, manifest, ignore: &settings.ignore });
+            target.tolerates_drift = settings
+                .ignore
+                .iter()
+                .any(|rule| rule.drift_only && rule.fields.is_empty() && rule.selects(identity, manifest));
             target.is_strict = settings.drift == Drift::Strict;
         }
     }

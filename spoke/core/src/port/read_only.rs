@@ -22,6 +22,7 @@ fn is_write(op: &Op) -> bool {
         Op::Apply { dry_run, .. } => !dry_run,
         Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_) => true,
         Op::Discover(_)
+        | Op::DryRunCreate { .. }
         | Op::Get { .. }
         | Op::List { .. }
         | Op::ListPods { .. }

@@ -290,7 +290,10 @@ impl Bundle {
         self.may_prune = false;
         self.exceeds_permit = false;
         self.users = Users::default();
-        self.objects.values_mut().for_each(|object| object.leftover = None);
+        for object in self.objects.values_mut() {
+            object.leftover = None;
+            object.preflight.goes_first = false;
+        }
     }
 
     pub(super) fn desired(&self) -> Option<&DesiredState> {

@@ -175,9 +175,7 @@ impl LiveDiff {
                 } else if let Some(manifest) =
                     manifest::for_update(bundles, env, discovery.scopes(), &name, &identity, &live)
                 {
-                    if let Some(field) =
-                        bundles.object(&name, &identity).and_then(|object| object.kept_field(&manifest, &live))
-                    {
+                    if let Some(field) = manifest::kept_field(env.store.settings(&name), &manifest, &live) {
                         diff.push(identity, Change::Unknown(kept_values::failure(field).message));
                         return self.get_next(env, bundles, requests, diff);
                     }

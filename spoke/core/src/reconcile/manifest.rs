@@ -1,6 +1,7 @@
 //! Builds the manifest that is sent to the API server for one object.
 
 use proto_model::assign::Entry;
+use proto_model::variant::Settings;
 use proto_model::{Identity, name as names};
 use serde_json::Value as Json;
 
@@ -9,7 +10,7 @@ use super::ownership::Owners;
 use crate::backend::Env;
 use crate::object::field_rules::{self, Replicas};
 use crate::object::target::{self, Scopes};
-use crate::object::{injected_ca, owner};
+use crate::object::{injected_ca, kept_values, manual_fields, owner};
 use crate::port::Live;
 
 /// The bound manifest with its owner marks. Binds the whole bundle again if its cached manifests were released.
@@ -53,13 +54,15 @@ pub(super) fn for_update(
     let is_autoscaled = object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity);
     let replicas = Replicas { is_autoscaled, is_owned: live.owns_replicas || object.tracked.previous_owner.is_some() };
     let delegation = object.target.as_ref()?.delegation;
-    Some(field_rules::keep(
-        manifest,
-        identity,
-        body,
-        &names::field_manager(name),
-        &settings.ignore,
-        replicas,
-        delegation,
-    ))
+    let ignore = Vec::from_iter(settings.ignore.iter().filter(|rule| !rule.drift_only || object.is_applied()).cloned());
+    Some(field_rules::keep(manifest, identity, body, &names::field_manager(name), &ignore, replicas, delegation))
+}
+
+/// A field that the bundle does not ignore, and whose change the API server would drop.
+pub(super) fn kept_field(settings: Option<&Settings>, manifest: &Json, live: &Live) -> Option<&'static str> {
+    let field = kept_values::find(&live.identity.kind, manifest, live.object.as_deref()?)?;
+    let path = ["f:spec".to_owned(), format!("f:{field}")];
+    let rules = settings.into_iter().flat_map(Settings::ignored_in_updates);
+    let mut ignored = rules.filter(|rule| rule.selects(&live.identity, manifest)).flat_map(|rule| &rule.fields);
+    (!ignored.any(|pointer| manual_fields::is_covered(&path, pointer))).then_some(field)
 }

@@ -2,6 +2,7 @@
 //!
 //! Every response leads either to a different next step or to a wait, never to the same request again at once.
 
+mod admission;
 mod bundle;
 mod bundle_state;
 mod cron_jobs;
@@ -55,6 +56,7 @@ use crate::ledger::release::ReleaseRecord;
 use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
+use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::encrypted::has_encrypted;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
@@ -157,6 +159,9 @@ impl Backend for Reconciler {
                 bundle.permit_usage = PermitUsage::default();
             }
         }
+        if !self.watches.former().is_empty() {
+            self.strays.schedule_former_kinds(now + limits::STRAY_SCAN_DELAY_MILLIS);
+        }
         self.queue.push_all(commit.previous.trials.keys());
         self.queue.release_commit_waiters();
     }
@@ -204,6 +209,7 @@ impl Backend for Reconciler {
             self.recovery.poll(env);
         }
         self.strays.poll(env, &self.bundles);
+        self.strays.poll_former_kinds(env, &self.bundles, self.watches.former());
         for (name, bundle) in self.bundles.iter_mut() {
             if bundle.timer.fire(env.cx.now()) {
                 self.queue.push(name);
@@ -293,6 +299,9 @@ impl Backend for Reconciler {
 
     fn update_watches(&mut self, cx: &mut Context) {
         self.watches.update(cx, &self.bundles);
+        if !self.watches.former().is_empty() {
+            self.strays.schedule_former_kinds(cx.now() + limits::STRAY_KINDS_SCAN_MILLIS);
+        }
     }
 
     fn stop_watches(&mut self, cx: &mut Context) {

@@ -18,8 +18,8 @@ use crate::ledger::release::Baseline;
 use crate::object::diff::{self, ApplyReason, LiveState, LiveSummary, SyncAction};
 use crate::object::health::Checks;
 use crate::object::hook_run::Role;
+use crate::object::manual_fields;
 use crate::object::target::Target;
-use crate::object::{kept_values, manual_fields};
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
 pub(super) use phase::{Phase, StoredEntry};
@@ -204,7 +204,7 @@ impl ObjectState {
 
     /// Whether the object is pruned before the new objects are applied.
     pub(super) fn is_pruned_first(&self) -> bool {
-        self.awaits_pruning() && self.tracked.policy.prune == Prune::First
+        self.awaits_pruning() && (self.tracked.policy.prune == Prune::First || super::admission::goes_first(self))
     }
 
     pub(super) fn awaits_pruning(&self) -> bool {
@@ -256,6 +256,7 @@ impl ObjectState {
             {
                 SyncAction::InSync
             }
+            SyncAction::Apply(ApplyReason::Drifted) if self.tolerates_drift() => SyncAction::InSync,
             SyncAction::Apply(_) if self.is_missing_hook() => SyncAction::Apply(ApplyReason::Missing),
             SyncAction::Apply(_) if self.is_idle_hook() && self.observed == LiveState::Absent => SyncAction::InSync,
             SyncAction::InSync if self.is_strict() && self.manual_fields().next().is_some() => {
@@ -263,6 +264,12 @@ impl ObjectState {
             }
             action => action,
         }
+    }
+
+    /// A replaced object and one without the owner label are still applied, because the spoke would lose track of them.
+    fn tolerates_drift(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.tolerates_drift)
+            && self.live().is_some_and(|live| self.has_uid(&live.uid) && !live.is_unlabelled)
     }
 
     pub(super) fn is_drifted(&self) -> bool {
@@ -286,18 +293,12 @@ impl ObjectState {
     /// Fields that were set with kubectl and that the bundle neither sets nor ignores.
     pub(super) fn manual_fields(&self) -> impl Iterator<Item = &FieldPath> {
         let (fields, ignored) = match (self.live(), &self.target) {
-            (Some(live), Some(target)) if !target.policy.create_only => (&*live.manual_fields, &*target.ignored),
+            (Some(live), Some(target)) if !target.policy.create_only && !target.tolerates_drift => {
+                (&*live.manual_fields, &*target.ignored)
+            }
             _ => (&[][..], &[][..]),
         };
         fields.iter().filter(|path| !ignored.iter().any(|pointer| manual_fields::is_covered(path, pointer)))
-    }
-
-    /// A field that the bundle does not ignore, and whose change the API server would drop.
-    pub(super) fn kept_field(&self, manifest: &serde_json::Value, live: &Live) -> Option<&'static str> {
-        let field = kept_values::find(&live.identity.kind, manifest, live.object.as_deref()?)?;
-        let path = vec!["f:spec".to_owned(), format!("f:{field}")];
-        let is_ignored = self.target.as_ref()?.ignored.iter().any(|pointer| manual_fields::is_covered(&path, pointer));
-        (!is_ignored).then_some(field)
     }
 
     pub(super) fn has_only_manual_drift(&self) -> bool {

@@ -53,13 +53,16 @@ impl RequestScheduler {
 
     pub(super) fn send_as(&mut self, env: &mut Env<'_>, account: Option<&ServiceAccount>, request: Request, op: Op) {
         let id = env.cx.next_id();
-        if let Op::Apply { manifest, .. } = &op {
+        if let Op::Apply { manifest, .. } | Op::DryRunCreate { manifest, .. } = &op {
             self.redactors.extend(Redactor::of(manifest).map(|redactor| (id, redactor)));
         }
         let is_write = match op {
-            Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_) | Op::As(..) => {
-                !request.is_diff()
-            }
+            Op::Apply { .. }
+            | Op::DryRunCreate { .. }
+            | Op::Delete { .. }
+            | Op::Patch { .. }
+            | Op::EnsureNamespace(_)
+            | Op::As(..) => !request.is_diff(),
             Op::Discover(_)
             | Op::Get { .. }
             | Op::List { .. }

@@ -23,7 +23,7 @@ use crate::effect::Effect;
 use crate::ledger::Ledger;
 use crate::ledger::inventory::Tracked;
 use crate::limits;
-use crate::port::{Failure, Live, Marked, Observation};
+use crate::port::{Failure, Kind, Live, Marked, Observation};
 
 #[derive(Debug, Default)]
 pub(super) struct StrayFinder {
@@ -34,6 +34,10 @@ pub(super) struct StrayFinder {
     check_at: Option<u64>,
     /// Watches miss the kinds that no bundle uses any more.
     routine_scan_at: Option<u64>,
+    /// The next scan of the kinds that are no longer watched.
+    former_kinds_scan_at: Option<u64>,
+    /// The kinds of the scan in flight; empty for all.
+    scanned_kinds: BTreeSet<Kind>,
     /// The objects that had an inventory entry when the scan in flight began. It may list them and they may be pruned meanwhile.
     scan: Option<BTreeSet<Identity>>,
 }
@@ -77,7 +81,7 @@ impl StrayFinder {
     }
 
     pub(super) fn next_wake(&self) -> Option<u64> {
-        self.check_at
+        self.check_at.into_iter().chain(self.former_kinds_scan_at).min()
     }
 
     pub(super) fn is_scanning(&self) -> bool {
@@ -101,8 +105,25 @@ impl StrayFinder {
             return;
         }
         (self.must_scan, self.routine_scan_at) = (false, None);
+        self.start_scan(env, bundles, BTreeSet::new());
+    }
+
+    /// Call it when there are kinds that are no longer watched.
+    pub(super) fn schedule_former_kinds(&mut self, at: u64) {
+        self.former_kinds_scan_at = Some(self.former_kinds_scan_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    pub(super) fn poll_former_kinds(&mut self, env: &mut Env<'_>, bundles: &Bundles, kinds: &BTreeSet<Kind>) {
+        let is_due = self.former_kinds_scan_at.take_if(|at| *at <= env.cx.now()).is_some() && !kinds.is_empty();
+        if is_due && !self.is_scanning() && env.lifecycle.may_act() && env.store.ledger().has_complete_inventories {
+            self.start_scan(env, bundles, kinds.clone());
+        }
+    }
+
+    fn start_scan(&mut self, env: &mut Env<'_>, bundles: &Bundles, only: BTreeSet<Kind>) {
         self.scan = Some(bundles.all_objects().map(|(identity, _)| identity.clone()).collect());
-        env.cx.emit(Effect::Recover { only: Default::default() });
+        self.scanned_kinds.clone_from(&only);
+        env.cx.emit(Effect::Recover { only });
     }
 
     pub(super) fn on_result(
@@ -118,7 +139,10 @@ impl StrayFinder {
             return;
         };
         for (name, bundle) in bundles.iter_mut().filter(|(_, bundle)| !bundle.strays.is_empty()) {
-            bundle.strays.clear();
+            let kinds = &self.scanned_kinds;
+            bundle
+                .strays
+                .retain(|identity, _| !kinds.is_empty() && kinds.iter().all(|kind| kind.kind != identity.kind));
             queue.push(name);
         }
         for live in found.iter().filter(|live| !tracked.contains(&live.identity)) {

@@ -39,8 +39,15 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
     let gaps = bundle.targets().filter_map(|(identity, object)| {
         Some((identity, missing_permission(object, nodes).or_else(|| untried.as_ref()?.note(identity, object))?))
     });
+    let overridden = bundle.targets().filter_map(|(identity, object)| {
+        let fields = object.baseline.overridden.as_ref()?;
+        Some((
+            identity,
+            format!("does not have Git's value at {fields}; a mutating webhook or the API server changed it"),
+        ))
+    });
     let strays = bundle.strays.keys().map(|identity| (identity, STRAY.to_owned()));
-    let mut others = serving.into_iter().chain(causes).chain(leftovers).chain(strays).chain(gaps);
+    let mut others = serving.into_iter().chain(causes).chain(overridden).chain(leftovers).chain(strays).chain(gaps);
     let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
     let notes = obstacle.into_iter().chain(hook_effects::notes(bundle)).chain(others).take(NOTES_MAX);
     let is_own_fault = bundle.release.foreign_services.has_loss()

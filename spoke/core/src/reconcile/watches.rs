@@ -2,7 +2,7 @@
 //!
 //! Watches select by owner label, so an object is polled if it lacks the label or if RBAC forbids watching its kind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::{GroupKind, Identity, name as names};
 
@@ -32,12 +32,18 @@ pub(super) struct Watches {
     requested: BTreeMap<Kind, Depth>,
     states: BTreeMap<GroupKind, WatchState>,
     needs_update: bool,
+    /// The kinds that this process has stopped watching.
+    former: BTreeSet<Kind>,
 }
 
 impl Watches {
     /// Makes the next [`Self::update`] recompute the set of kinds.
     pub(super) fn invalidate(&mut self) {
         self.needs_update = true;
+    }
+
+    pub(super) fn former(&self) -> &BTreeSet<Kind> {
+        &self.former
     }
 
     pub(super) fn is_watched(&self, kind: &GroupKind, version: &str) -> bool {
@@ -99,6 +105,8 @@ impl Watches {
         let desired: BTreeMap<Kind, Depth> = versions.iter().map(watch).collect();
         if desired != self.requested {
             self.states.retain(|kind, _| versions.contains_key(kind));
+            self.former.extend(self.requested.keys().cloned());
+            self.former.retain(|kind| !versions.contains_key(&kind.kind));
             self.requested.clone_from(&desired);
             cx.emit(Effect::Watch(desired));
         }

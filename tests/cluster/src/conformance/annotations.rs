@@ -273,3 +273,29 @@ async fn until_deleted(driver: &mut Driver, world: &World, identity: &Identity) 
     }
     panic!("{identity} was not deleted");
 }
+
+pub async fn drift_only_tolerates_edits_and_applies_commits(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let rules = [("field", vec!["/data/key".to_owned()]), ("map", vec!["/data".into()]), ("whole", Vec::new())];
+    let rule =
+        |(name, fields): (&str, _)| Ignore { name: Some(name.into()), fields, drift_only: true, ..Ignore::default() };
+    let settings = Settings { ignore: rules.clone().map(rule).into(), ..Settings::default() };
+    let names = rules.map(|(name, _)| name);
+    for value in ["1", "2"] {
+        let manifest =
+            |name| annotated(without_owner(world.config_map(name, json!({"key": value, "more": "1"}))), "note", "git");
+        driver.assign(settings.clone(), &names.map(manifest));
+        driver.until_summary(APPLIED_HEALTHY).await;
+        for id in names.map(|name| world.config_map_id(name)) {
+            assert_eq!(world.object(&id).await["data"]["key"], value, "{id}");
+            world.edit(&id, json!({"data": {"key": "theirs"}, "metadata": {"annotations": {"note": "theirs"}}})).await;
+        }
+        for name in ["field", "map"] {
+            until_corrected(&mut driver, world, &world.config_map_id(name), "/metadata/annotations/note", "git").await;
+        }
+        driver.run_for(700).await;
+        for id in names.map(|name| world.config_map_id(name)) {
+            assert_eq!(world.object(&id).await["data"], json!({"key": "theirs", "more": "1"}), "{id}");
+        }
+    }
+}

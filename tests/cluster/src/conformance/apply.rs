@@ -158,3 +158,20 @@ pub async fn all_kinds_and_all_owned_objects_are_listed(world: &World) {
         Kind { kind: GroupKind { group: "nowhere.example.com".into(), kind: "X".into() }, version: "v1".into() };
     assert_eq!(world.cluster.owned(missing).await.unwrap_err().reason, Reason::NoSuchKind);
 }
+
+pub async fn an_apply_can_require_absence_or_a_uid(world: &World) {
+    let with = |key: &str, value: &str| {
+        let mut manifest = world.config_map("a", json!({"key": key}));
+        manifest["metadata"][key] = value.into();
+        manifest
+    };
+    let creation = with("resourceVersion", spoke_core::port::MUST_NOT_EXIST);
+    let first = world.applied(&creation).await;
+    assert_eq!(world.apply_rejected(&creation).await.reason, Reason::Conflict);
+    let update = with("uid", &first.uid);
+    world.applied(&update).await;
+    world.remove(&first.identity).await;
+    assert_eq!(world.apply_rejected(&update).await.reason, Reason::Conflict);
+    world.applied(&creation).await;
+    assert_eq!(world.apply_rejected(&update).await.reason, Reason::Conflict);
+}

@@ -40,6 +40,7 @@ macro_rules! conformance_cases {
             apply: apply_removes_omitted_fields
             apply: a_dry_run_changes_nothing
             apply: a_stale_resource_version_is_a_conflict
+            apply: an_apply_can_require_absence_or_a_uid
             apply: secret_string_data_becomes_data
             apply: cluster_scoped_object_needs_no_namespace
             apply: all_kinds_and_all_owned_objects_are_listed
@@ -114,6 +115,7 @@ macro_rules! conformance_cases {
             annotations: replace_annotation_recreates_immutable_object
             annotations: reconcile_disabled_stops_updates_and_deletion
             annotations: an_ignored_field_is_set_once_and_left_to_others
+            annotations: drift_only_tolerates_edits_and_applies_commits
             annotations: autoscaler_owns_replicas
             annotations: webhook_waits_for_its_service_endpoint
             spoke: drift_correction_records_an_event

@@ -48,6 +48,7 @@ mod live_plan;
 mod observe;
 mod offline;
 mod order;
+mod other_writers;
 mod packages;
 mod preflight;
 mod private_charts;

@@ -368,7 +368,12 @@ pub struct Ignore {
     /// Selects the objects.
     pub target: IgnoreTarget,
     /// JSON pointers (RFC 6901), such as `/spec/replicas`. The segment `*` matches every list item and every map key.
+    /// With `driftOnly`, omit them to cover the whole object.
+    #[serde(default)]
     pub fields: Vec<String>,
+    /// Tolerates changes in the cluster, but still applies the fields whenever Git changes the object.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drift_only: bool,
 }
 
 /// Selects objects of a bundle. All fields that are set must match.

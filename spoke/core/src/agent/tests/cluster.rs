@@ -125,22 +125,8 @@ impl World {
             Op::Contents { of, inventoried } => {
                 vec![done(Outcome::Contents(self.contents(&of, inventoried)))]
             }
-            Op::Apply { manifest, manager, dry_run } => {
-                let identity = object::identity(&manifest).unwrap();
-                if self.immutable.contains(&identity.kind.kind) && self.objects.contains_key(&identity) {
-                    let error = failure(Reason::Invalid, "field is immutable");
-                    return vec![done(Outcome::Failed(error))];
-                }
-                if dry_run {
-                    return vec![done(Outcome::Applied(self.dry_run_result(manifest)))];
-                }
-                let live = self.apply(manifest, manager);
-                let mut events = vec![done(Outcome::Applied(live.clone()))];
-                if self.watched.keys().any(|kind| kind.kind == live.identity.kind) {
-                    events.push(Event::Observed(Observation::Seen(live)));
-                }
-                events
-            }
+            Op::Apply { manifest, manager, dry_run } => self.execute_apply(id, manifest, manager, dry_run),
+            Op::DryRunCreate { .. } => vec![done(Outcome::Creatable)],
             Op::Delete { identity, uid, resource_version, .. } => self.delete(id, identity, uid, &resource_version),
             Op::Patch { identity, uid, resource_version, patch, .. } => {
                 vec![done(self.patch(&identity, &uid, &resource_version, &patch))]
@@ -159,6 +145,44 @@ impl World {
             }
             Op::As(_, op) => self.execute(id, *op),
         }
+    }
+
+    fn execute_apply(&mut self, id: u64, mut manifest: Json, manager: String, dry_run: bool) -> Vec<Event> {
+        let done = |outcome| Event::Done { id, outcome };
+        let stored = self.objects.get(&object::identity(&manifest).unwrap());
+        let metadata = manifest["metadata"].as_object_mut().unwrap();
+        // Workloads in these tests bring a `uid` for their Pods' owner references. That one is content, not a precondition.
+        let uid = metadata.remove("uid");
+        let required = uid.as_ref().and_then(Json::as_str).filter(|uid| {
+            uid.strip_prefix('u').is_some_and(|serial| serial.parse::<u64>().is_ok())
+                || stored.is_some_and(|stored| stored.uid == *uid)
+        });
+        let is_replaced = required.is_some_and(|uid| stored.is_none_or(|stored| stored.uid != uid));
+        let own_uid = if required.is_some() {
+            stored.and_then(|stored| stored.manifest["metadata"].get("uid").cloned())
+        } else {
+            uid
+        };
+        metadata.extend(own_uid.map(|uid| ("uid".to_owned(), uid)));
+        let must_not_exist =
+            metadata.remove("resourceVersion").is_some_and(|version| version == crate::port::MUST_NOT_EXIST);
+        if is_replaced || must_not_exist && stored.is_some() {
+            return vec![done(Outcome::Failed(failure(Reason::Conflict, "it was modified")))];
+        }
+        let identity = object::identity(&manifest).unwrap();
+        if self.immutable.contains(&identity.kind.kind) && self.objects.contains_key(&identity) {
+            let error = failure(Reason::Invalid, "field is immutable");
+            return vec![done(Outcome::Failed(error))];
+        }
+        if dry_run {
+            return vec![done(Outcome::Applied(self.dry_run_result(manifest)))];
+        }
+        let live = self.apply(manifest, manager);
+        let mut events = vec![done(Outcome::Applied(live.clone()))];
+        if self.watched.keys().any(|kind| kind.kind == live.identity.kind) {
+            events.push(Event::Observed(Observation::Seen(live)));
+        }
+        events
     }
 
     fn pods(&self, labels: &BTreeMap<String, String>, after: Option<&str>) -> PodPage {
@@ -310,6 +334,12 @@ pub(super) fn live(identity: &Identity, stored: &StoredObject) -> Live {
         owns_replicas: false,
         manual_fields: Vec::new(),
         hook_run: object::annotation(&stored.manifest, proto_model::hook::RUN).map(str::to_owned),
+        webhooks: stored.manifest["webhooks"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|webhook| Some(webhook["name"].as_str()?.to_owned()))
+            .collect(),
         has_shared_fields: crate::object::managed_fields::has_shared_fields(&stored.manifest["metadata"]),
         changed_by: crate::object::competing_manager::last_writer(&stored.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",

@@ -84,6 +84,7 @@ pub(super) fn describe(op: &Op) -> String {
             let verb = if *dry_run { "dry-run" } else { "apply" };
             format!("{verb} {}", object::identity(manifest).unwrap())
         }
+        Op::DryRunCreate { manifest, .. } => format!("dry-run creating {}", object::identity(manifest).unwrap()),
         Op::Contents { of, .. } => format!("contents of {of}"),
         Op::Delete { identity, .. } => format!("delete {identity}"),
         Op::EnsureNamespace(name) => format!("ensure namespace {name}"),

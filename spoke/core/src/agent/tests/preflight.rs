@@ -282,6 +282,7 @@ fn dry_runs_creation_before_deleting_an_immutable_object() {
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     world.immutable.insert("Job".into());
     reject(&mut world, "dry-run Job.batch shop/drover-", Reason::Invalid);
+    reject(&mut world, "dry-run creating Job.batch", Reason::Invalid);
     world.log();
     world.assign("main/web", in_shop(), &[job("bad")]);
     world.advance(1_000);

@@ -151,6 +151,7 @@ fn immutable_object_is_deleted_only_if_it_can_be_recreated() {
     complete(&mut world, "j");
     world.immutable.insert("Job".into());
     reject(&mut world, "dry-run Job.batch shop/drover-");
+    reject(&mut world, "dry-run creating Job.batch");
     world.assign("main/web", without_preflight(), &job("2"));
     world.advance(limits::RETRY_MILLIS_MAX * 2);
     assert_eq!(world.deletes(), [""; 0]);

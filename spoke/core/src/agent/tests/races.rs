@@ -320,3 +320,23 @@ fn previous_owner_does_not_overwrite_object_that_lost_its_owner_labels() {
     assert_eq!(world.summary("main/new"), "Applied Healthy");
     assert_eq!(world.object_mut("a").manifest["data"]["value"], "new");
 }
+
+#[test]
+fn object_that_someone_creates_or_replaces_just_before_the_apply_is_left_alone() {
+    for existed in [false, true] {
+        let mut world = World::new();
+        if existed {
+            world.assign("main/web", Settings::default(), &[config("a", "1")]);
+        }
+        world.is_held = true;
+        world.assign("main/web", Settings::default(), &[config("a", "2")]);
+        world.release_until("apply");
+        world.put(config("a", "theirs"));
+        world.release();
+        world.advance(60_000);
+        assert!(world.summary("main/web").contains("not ours"), "{}", world.summary("main/web"));
+        world.remove("main/web", permit(1));
+        world.advance(120_000);
+        assert_eq!(world.object_mut("a").manifest["data"]["value"], "theirs");
+    }
+}

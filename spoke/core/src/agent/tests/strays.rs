@@ -64,3 +64,17 @@ fn copy_and_deleted_object_are_no_strays() {
     world.destroy("worker");
     assert!(reported(&world).is_empty());
 }
+
+#[test]
+fn stray_of_a_kind_that_is_no_longer_watched_is_found() {
+    let mut world = World::new();
+    let binding = super::fake::manifest("rbac.authorization.k8s.io/v1", "RoleBinding", "contractors");
+    world.assign(WEB, Settings::default(), &[config("web", "1"), binding]);
+    let identity = world.find("contractors");
+    let backup = world.object_mut("contractors").clone();
+    world.assign_with(WEB, Settings::default(), &[config("web", "1")], permit(1));
+    world.advance(600_000);
+    world.objects.insert(identity, backup);
+    world.advance(crate::limits::STRAY_KINDS_SCAN_MILLIS);
+    assert_eq!(reported(&world), ["contractors"]);
+}

@@ -2,6 +2,7 @@
 
 use super::BundleReconciler;
 use crate::port::{Op, Outcome, Reason};
+use crate::reconcile::admission;
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::request::{Request, into_failure};
 use crate::retry_state::{Operation, RetryState};
@@ -31,6 +32,9 @@ impl BundleReconciler<'_> {
             let retry =
                 RetryState::failed(previous.as_ref(), Operation::CreateNamespace, &failure, self.name, self.now);
             desired.namespace_retry = Some(retry);
+            if let Some(bundle) = self.bundle_mut() {
+                admission::put_cause_first(bundle, &failure);
+            }
         }
     }
 }

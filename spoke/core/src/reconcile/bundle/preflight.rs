@@ -17,6 +17,7 @@ use proto_model::{GroupKind, Identity, apply_order};
 use super::steps::StepInputs;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::port::Reason;
+use crate::reconcile::admission;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
 use crate::reconcile::object_state::{Deferral, ObjectState, Phase};
 use crate::retry_state::Operation;
@@ -70,6 +71,9 @@ pub(super) fn steps(
 
 /// Repeats the deferred dry-runs whose turn has come. Returns whether one of them has yet to pass.
 pub(super) fn resume_deferred(bundle: &mut Bundle) -> bool {
+    if bundle.objects.values().any(admission::goes_first) {
+        return false;
+    }
     let is_due = |(identity, object): &(&Identity, &ObjectState)| {
         object.preflight.deferral == Deferral::Waiting && pending_before(bundle, identity).next().is_none()
     };

@@ -65,7 +65,8 @@ impl BundleReconciler<'_> {
                 permit.orphan || is_removal && permit.keep.contains(identity),
             )
         };
-        let stage_of = |identity: &Identity, object: &ObjectState| Stage::of(&identity.kind, object.tracked.order);
+        let stage_of =
+            |identity: &Identity, object: &ObjectState| Stage::for_deletion(&identity.kind, object.tracked.order);
         let (mut steps, mut all_confirmed, mut last_stage) = (Vec::new(), true, None);
         for (identity, object) in bundle.objects.iter_mut().filter(|(_, object)| scope.includes(object)) {
             let is_confirmed = object.live().is_some() && object.tracked.uid.is_some() && object.stored.is_current();

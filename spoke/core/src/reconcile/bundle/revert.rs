@@ -102,7 +102,7 @@ fn obsolete_steps(bundle: &mut Bundle, trial: &Trial, budget: usize, now: u64) -
     let stage_to_delete = |identity: &Identity, object: &ObjectState| {
         // An object of an unknown kind may turn out to be desired.
         let is_due = is_deletable(trial, identity, object) && unknown.iter().all(|kind| kind.kind != identity.kind);
-        is_due.then(|| Stage::of(&identity.kind, object.tracked.order))
+        is_due.then(|| Stage::for_deletion(&identity.kind, object.tracked.order))
     };
     let awaited = bundle.objects.iter().filter(|(_, object)| !object.is_stuck());
     let last_stage = awaited.filter_map(|(identity, object)| stage_to_delete(identity, object)).max();

@@ -7,6 +7,7 @@ use super::{preflight, reclaim};
 use crate::limits;
 use crate::object::diff::{ApplyReason, LiveState};
 use crate::object::hook_run::Role;
+use crate::reconcile::admission;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
 use crate::reconcile::object_state::{ObjectState, Phase, Standing};
 
@@ -44,6 +45,8 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
     let must_prune_first =
         may_apply && !inputs.is_removal && !inputs.is_revert && bundle.objects.iter().any(blocks_apply);
     may_apply &= !must_prune_first;
+    let may_apply_first = may_apply;
+    may_apply &= !bundle.targets().any(|(_, object)| admission::goes_first(object));
     let is_rollback = bundle.release.state.rollback.is_some() && !inputs.is_removal;
     bundle.waits_for_health = false;
     let (mut stage, mut all_finished, mut all_healthy) = (None, true, true);
@@ -71,7 +74,12 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
             all_finished &= is_applied && !object.judged().blocks_next_stage(identity);
             all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
         }
-        steps.extend(next_step(identity, object, may_apply, inputs.drift, inputs.now).or_wake(&mut bundle.timer));
+        if inputs.now < object.readiness.in_force_at {
+            bundle.timer.wake_at(object.readiness.in_force_at);
+            all_finished = false;
+        }
+        let is_due = may_apply || may_apply_first && admission::goes_first(object);
+        steps.extend(next_step(identity, object, is_due, inputs.drift, inputs.now).or_wake(&mut bundle.timer));
     }
     if inputs.may_create_namespace && !desired.namespace_exists {
         create_namespace_first(desired, &mut steps, &mut bundle.timer, inputs.now);

@@ -17,6 +17,8 @@ pub(crate) struct Preflight {
     pub(crate) single_write: Option<Box<SingleWrite>>,
     /// Such an apply has failed.
     pub(crate) is_required: bool,
+    /// Another object has failed on this admission object; see [`crate::reconcile::admission`].
+    pub(crate) goes_first: bool,
     pub(crate) deferral: Deferral,
     pub(crate) skipped_copy: Option<SkippedCopy>,
 }

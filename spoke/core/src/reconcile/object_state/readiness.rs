@@ -21,6 +21,8 @@ const FAILED_AND_DELETED: &str = "failed and was deleted; change it in Git to ru
 
 #[derive(Debug, Default)]
 pub(in crate::reconcile) struct Readiness {
+    /// For an admission object with an order, the time by which the API servers should have loaded it.
+    pub(crate) in_force_at: u64,
     pub(crate) storage_class: StorageClassCheck,
     /// The Services that this webhook configuration calls have endpoints, or the wait timed out.
     pub(crate) endpoints_ready: bool,
@@ -217,6 +219,11 @@ impl ObjectState {
 
     /// After an apply, waits for the first status of a new or changed custom resource that has a status subresource.
     pub(crate) fn begin_status_wait(&mut self, applied: &Live, is_new: bool, now: u64) {
+        if is_new
+            && self.target.as_ref().is_some_and(|target| target.stage.is_ordered_admission(&applied.identity.kind))
+        {
+            self.readiness.in_force_at = now + limits::ADMISSION_LOAD_MILLIS;
+        }
         if !applied.has_status || !self.live().is_some_and(|live| live.assessment.lacks_status) {
             self.tracked.awaits_status = self.judged().awaits_analysis();
         } else if is_new {

@@ -152,7 +152,7 @@ fn adopt_if_equal(handler: &mut ObjectHandler<'_>, live: &Live, result: &Live) -
     let current = live.object.as_deref()?;
     let desired = result.object.as_deref()?;
     let mut pointers = differences(current, desired);
-    let kept = handler.manifest().and_then(|manifest| handler.object()?.kept_field(&manifest, live));
+    let kept = handler.manifest().and_then(|manifest| handler.kept_field(&manifest, live));
     pointers.extend(kept.map(|field| format!("/spec/{field}")));
     pointers.extend(managed_fields::abandoned_entries(current, desired, &handler.field_manager()));
     if pointers.is_empty() {

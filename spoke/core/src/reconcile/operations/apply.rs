@@ -13,12 +13,12 @@ use super::upgrade::{self, Stepped, await_upgrade_step};
 use super::{ObjectHandler, Task, marks};
 use crate::ledger::trial::Provenance;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
-use crate::object::{kept_values, lost_fields, managed_fields};
-use crate::port::{Failure, Live, Op, Outcome, Reason};
+use crate::object::{kept_values, lost_fields, managed_fields, overridden_values, platform_entries};
+use crate::port::{Failure, Live, MUST_NOT_EXIST, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{ObjectState, SingleWrite};
 use crate::reconcile::request::{Action, into_failure};
-use crate::reconcile::{drift, ownership};
+use crate::reconcile::{admission, drift, ownership};
 use crate::retry_state::Operation;
 use crate::status::recorder::EventReason;
 
@@ -39,6 +39,7 @@ struct AppliedState {
     /// The status message, if the manifest has an intermediate version of its upgrade path.
     upgrade_step: Option<String>,
     single_write: Option<Box<SingleWrite>>,
+    manifest: Json,
 }
 
 struct Recreation {
@@ -66,8 +67,8 @@ pub(in crate::reconcile) async fn run(task: Task, reason: ApplyReason) -> Option
     };
 
     // An immutable field has changed. If the object can be created again, the next pass deletes it.
-    let result = dry_run.send(&task).await?;
-    task.step(move |handler| on_recreation_checked(handler, &apply_error, result)).await
+    let result = dry_run.check_recreation(&task, &apply_error).await?;
+    task.step(|handler| on_recreation_checked(handler, result)).await
 }
 
 fn may_begin(handler: &mut ObjectHandler<'_>, reason: ApplyReason) -> bool {
@@ -152,6 +153,7 @@ fn write_for_live_object(handler: &mut ObjectHandler<'_>, reason: ApplyReason, l
         // The copy was compared with this version of the CRD.
         manifest["metadata"]["resourceVersion"] = live.resource_version.as_str().into();
     }
+    let kept = handler.kept_field(&manifest, live);
     let object = handler.object_mut()?;
     // Newer content may have arrived since the GET, and then the inventory must be written first.
     if !object.stored.is_current() || reason == ApplyReason::Content && object.has_outdated_content() {
@@ -160,7 +162,7 @@ fn write_for_live_object(handler: &mut ObjectHandler<'_>, reason: ApplyReason, l
     if object.needs_only_owner_marks() {
         return marks::addition(handler, live).map(Write::OwnerMarks);
     }
-    if let Some(field) = object.kept_field(&manifest, live).filter(|_| reason == ApplyReason::Content) {
+    if let Some(field) = kept.filter(|_| reason == ApplyReason::Content) {
         let digest = object.desired_digest;
         let single_write = object.preflight.single_write.take();
         return on_rejected(handler, digest, single_write.as_deref(), kept_values::failure(field)).map(Write::Recreate);
@@ -211,7 +213,9 @@ fn begin_request(handler: &mut ObjectHandler<'_>, reason: ApplyReason, stepped: 
         policy: target.policy,
         upgrade_step: stepped.message,
         single_write: object.preflight.single_write.take(),
+        manifest: stepped.manifest.clone(),
     };
+    let manifest = with_precondition(handler.identity, &object.observed, stepped.manifest);
     object.drift.on_apply_sent(&object.observed, reason, handler.now);
     object.requests.on_apply_sent();
     if reason == ApplyReason::Content {
@@ -220,11 +224,37 @@ fn begin_request(handler: &mut ObjectHandler<'_>, reason: ApplyReason, stepped: 
         // An autoscaler may have been added or removed since the last check.
         object.preflight.is_autoscaled = None;
     }
-    Some((Op::Apply { manifest: stepped.manifest, manager: handler.field_manager(), dry_run: false }, applied))
+    Some((Op::Apply { manifest, manager: handler.field_manager(), dry_run: false }, applied))
+}
+
+/// Makes the apply fail if someone has created or replaced the object since it was last seen.
+fn with_precondition(identity: &Identity, observed: &LiveState, mut manifest: Json) -> Json {
+    // Kubernetes and OpenShift create these in a new namespace, at the same time as the bundle that configures them.
+    let comes_with_namespace =
+        identity.kind.is("", "ServiceAccount") && ["default", "builder", "deployer"].contains(&identity.name.as_str());
+    match observed {
+        LiveState::Live(live) => manifest["metadata"]["uid"] = live.uid.as_str().into(),
+        LiveState::Absent if !comes_with_namespace => manifest["metadata"]["resourceVersion"] = MUST_NOT_EXIST.into(),
+        _ => {}
+    }
+    manifest
+}
+
+/// Notes the fields that the API server has stored with another value than it was sent.
+fn record_overridden(handler: &mut ObjectHandler<'_>, sent: &Json, live: &Live) -> Option<()> {
+    let object = handler.object_mut()?;
+    let fields = overridden_values::find(sent, live.object.as_deref()?, &object.target.as_ref()?.ignored);
+    let fields = (!fields.is_empty()).then(|| drift::list_pointers(&fields).into());
+    if object.baseline.overridden != fields {
+        object.baseline.overridden = fields;
+        handler.mark_unsaved();
+    }
+    Some(())
 }
 
 fn on_response(handler: &mut ObjectHandler<'_>, applied: AppliedState, outcome: Outcome) -> Option<Recreation> {
     let recreation = if let Outcome::Applied(live) = outcome {
+        record_overridden(handler, &applied.manifest, &live);
         on_apply_succeeded(handler, applied, &live);
         None
     } else {
@@ -239,6 +269,8 @@ fn report_correction(handler: &mut ObjectHandler<'_>) {
     let Some(reason) = object.drift.take_correction().filter(|_| object.requests.retry.is_none()) else { return };
     let message = match (reason, object.drift.changed_by.take()) {
         (ApplyReason::Missing, _) => "was missing and has been recreated".to_owned(),
+        // Its entries have stayed.
+        (_, Some(manager)) if platform_entries::is_platform(&manager) => return,
         (_, Some(manager)) => format!("had drifted (last modified by field manager {manager}) and has been restored"),
         (_, None) => "had drifted and has been restored".to_owned(),
     };
@@ -366,6 +398,10 @@ fn on_apply_failed(handler: &mut ObjectHandler<'_>, mut failure: Failure) -> Opt
     {
         desired.namespace_exists = false;
     }
+    if admission::put_cause_first(handler.bundle_mut()?, &failure) {
+        // The retry follows that change, so a denial is not final yet.
+        failure.reason = Reason::Webhook;
+    }
     let object = handler.object_mut()?;
     if object.exists() && object.preflight.rejection.retry(&failure) {
         object.drift.on_apply_failed();
@@ -423,14 +459,8 @@ fn leave_unreverted(handler: &mut ObjectHandler<'_>) -> bool {
 }
 
 /// Only an explicit success allows the deletion.
-fn on_recreation_checked(
-    handler: &mut ObjectHandler<'_>,
-    apply_error: &str,
-    result: Result<(), Failure>,
-) -> Option<()> {
-    if let Err(mut failure) = result {
-        failure.message =
-            format!("{apply_error}; not recreating it, because a dry-run of the creation failed: {failure}");
+fn on_recreation_checked(handler: &mut ObjectHandler<'_>, result: Result<(), Failure>) -> Option<()> {
+    if let Err(failure) = result {
         handler.fail(Operation::Apply, &failure);
         return None;
     }

@@ -105,6 +105,10 @@ impl ObjectHandler<'_> {
         manifest::for_update(self.bundles, &self.env, self.discovery.scopes(), self.name, identity, live)
     }
 
+    pub(super) fn kept_field(&self, manifest: &Json, live: &Live) -> Option<&'static str> {
+        manifest::kept_field(self.env.store.settings(self.name), manifest, live)
+    }
+
     pub(super) fn dry_run_op(&self, manifest: Json) -> Op {
         Op::Apply { manifest, manager: self.field_manager(), dry_run: true }
     }

@@ -4,12 +4,13 @@ use proto_model::annotations::Replace;
 use proto_model::{Digest, Identity, assign};
 use serde_json::Value as Json;
 
-use super::remedies::{add_order_hint, with_remedy};
+use super::remedies::{add_order_hint, not_recreated, with_remedy};
 use super::update::{self, UpdateMode};
 use super::{ObjectHandler, Task, upgrade};
 use crate::limits;
 use crate::object::{kept_values, order, recreation};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
+use crate::reconcile::admission;
 use crate::reconcile::bundle::preflight::pending_before;
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{Deferral, ObjectState};
@@ -32,8 +33,9 @@ pub(in crate::reconcile) async fn run(task: Task) -> Option<()> {
         Err(failure) => failure,
     };
 
+    let update_error = failure.message.clone();
     let recreation = task.step(|handler| on_preflight_failed(handler, true, failure)).await?;
-    match recreation.send(&task).await? {
+    match recreation.check_recreation(&task, &update_error).await? {
         Ok(()) => task.step(|handler| handler.object_mut().map(pass)).await,
         Err(failure) => task.step(|handler| on_preflight_failed(handler, false, failure)).await.map(drop),
     }
@@ -55,10 +57,26 @@ impl DryRun {
         Self::of(handler, recreation::as_new_object(handler.name, handler.identity, manifest))
     }
 
+    /// Sends the dry-run of a renamed copy. That can be refused for its name, or because the original still has its host
+    /// name, so the creation under the real name has the last word.
+    pub(super) async fn check_recreation(self, task: &Task, update_error: &str) -> Option<Result<(), Failure>> {
+        let mut result = self.send(task).await?;
+        if result.as_ref().is_err_and(|failure| failure.reason.is_final()) {
+            result = task.step(Self::of_creation).await?.send(task).await?;
+        }
+        Some(result.map_err(|failure| not_recreated(update_error, failure)))
+    }
+
+    fn of_creation(handler: &mut ObjectHandler<'_>) -> Option<Self> {
+        let manifest = recreation::without_claims(handler.identity, handler.manifest()?);
+        let op = Op::DryRunCreate { manifest, manager: handler.field_manager() };
+        Some(Self { op, desired_digest: handler.object()?.desired_digest })
+    }
+
     /// `None` if the desired state has changed during the request.
-    pub(super) async fn send(self, task: &Task) -> Option<Result<(), Failure>> {
+    async fn send(self, task: &Task) -> Option<Result<(), Failure>> {
         let result = match task.send(Action::DryRun, self.op).await {
-            Outcome::Applied(_) => Ok(()),
+            Outcome::Applied(_) | Outcome::Creatable => Ok(()),
             other => Err(into_failure(other)),
         };
         let is_current =
@@ -75,7 +93,7 @@ fn plain_dry_run(handler: &mut ObjectHandler<'_>) -> Option<DryRun> {
 /// An error is a rejection that the API server would not send.
 fn dry_run_for_live_object(handler: &mut ObjectHandler<'_>, live: &Live) -> Option<Result<DryRun, Failure>> {
     let manifest = handler.manifest_for_update(live)?;
-    let kept = handler.object()?.kept_field(&manifest, live);
+    let kept = handler.kept_field(&manifest, live);
     let stepped = upgrade::next_step(handler, Operation::Preflight, manifest, live.object.as_deref())?;
     match kept.filter(|_| stepped.message.is_none()) {
         Some(field) => Some(Err(kept_values::failure(field))),
@@ -100,12 +118,14 @@ fn on_dry_run(handler: &mut ObjectHandler<'_>, result: Result<(), Failure>) -> O
 fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut failure: Failure) -> Option<DryRun> {
     let identity = handler.identity;
     let bundle = handler.bundles.get_mut(handler.name)?;
+    let awaits_admission_change =
+        failure.is_admission_denial && failure.reason.is_final() && admission::put_cause_first(bundle, &failure);
     let object = bundle.objects.get(identity)?;
     let may_recreate =
         is_update && object.tracked.uid.is_some() && object.policy().replace_policy(&identity.kind) != Replace::Never;
     let attempts = object.requests.retry.as_ref().map_or(0, |retry| retry.attempts) + 1;
     match failure.reason {
-        Reason::Invalid | Reason::Forbidden if may_defer(bundle, identity, &failure) => {
+        Reason::Invalid | Reason::Forbidden if awaits_admission_change || may_defer(bundle, identity, &failure) => {
             handler.update_object(|object| {
                 pass(object);
                 object.preflight.deferral = Deferral::Waiting;

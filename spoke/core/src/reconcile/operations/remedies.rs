@@ -1,11 +1,15 @@
 //! Adds the next step to the API server's rejections.
 
+use proto_model::annotations::Replace;
 use proto_model::{GroupKind, Identity, assign};
 
 use crate::object::health;
 use crate::port::{Failure, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::ObjectState;
+
+/// Leaves room in a report for a second error.
+const UPDATE_ERROR_BYTES_MAX: usize = 60;
 
 /// A custom resource in the same change may be the grant that admission looks for. The hint never displaces the denial.
 pub(super) fn add_order_hint(bundle: &Bundle, identity: &Identity, failure: &mut Failure) {
@@ -37,6 +41,13 @@ pub(super) fn with_remedy(bundle: &Bundle, identity: &Identity, failure: &Failur
         Some((old, _)) => {
             format!("{failure}; if {} is in the way, first deploy it with drover.dev/prune: first", old.name)
         }
+        None if bundle
+            .objects
+            .get(identity)
+            .is_some_and(|object| object.policy().replace_policy(&identity.kind) != Replace::Never) =>
+        {
+            failure.message.clone()
+        }
         None => with_recreate_hint(&identity.kind, failure),
     }
 }
@@ -44,7 +55,7 @@ pub(super) fn with_remedy(bundle: &Bundle, identity: &Identity, failure: &Failur
 /// Adds the remedy to an error about an immutable field.
 fn with_recreate_hint(kind: &GroupKind, failure: &Failure) -> String {
     let message = &failure.message;
-    let phrases = ["immutable", "may not change", "updates to", "can not be changed"];
+    let phrases = ["immutable", "may not change", "updates to", "not be changed", "cannot change", "not be updated"];
     if failure.reason != Reason::Invalid || !phrases.iter().any(|phrase| message.contains(phrase)) {
         message.clone()
     } else if assign::is_protected(kind) {
@@ -54,4 +65,16 @@ fn with_recreate_hint(kind: &GroupKind, failure: &Failure) -> String {
     } else {
         format!("annotate it drover.dev/replace: recreate to delete and recreate it; {message}")
     }
+}
+
+/// Joins the rejection of an update with that of the creation which would have replaced it.
+pub(super) fn not_recreated(update_error: &str, mut failure: Failure) -> Failure {
+    // Equal errors mean that the manifest is invalid, and no field is immutable.
+    if failure.message != update_error {
+        let field = update_error.split_once(" is invalid: ").map_or(update_error, |(_, field)| field);
+        let remedy = if failure.reason == Reason::Quota { "delete it by hand" } else { "not recreating it" };
+        let field = proto_model::printable::truncate(field.to_owned(), UPDATE_ERROR_BYTES_MAX);
+        failure.message = format!("{field}; {remedy}, because a dry-run of the creation failed: {failure}");
+    }
+    failure
 }

@@ -46,7 +46,7 @@ fn check_ignore(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleS
         findings.selector(&format!("{path}.target.labelSelector"), selector);
     }
     let index = format!("{path}.fields");
-    if ignore.fields.is_empty() {
+    if ignore.fields.is_empty() && !ignore.drift_only {
         findings.defect(&index, "`fields` is empty; list the fields to ignore, such as /spec/replicas");
     }
     findings.at_most(&index, ignore.fields.len(), limits::IGNORED_FIELDS_MAX);
@@ -65,7 +65,9 @@ fn check_pointer(pointer: &str) -> Result<(), String> {
     }
     let error = |reason: &str| Err(format!("{pointer:?} {reason}"));
     if pointer.is_empty() {
-        return error("would ignore the whole object; remove the object from the bundle instead");
+        return error(
+            "would ignore the whole object; omit `fields` and set `driftOnly: true`, or remove the object from the bundle",
+        );
     }
     let Some(rest) = pointer.strip_prefix('/') else {
         return error(
