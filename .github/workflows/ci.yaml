@@ -15,7 +15,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
     - uses: actions/checkout@v5
       with:
@@ -25,4 +25,4 @@ jobs:
     - uses: actions/setup-go@v6
       with: {go-version: "1.26", cache: false}
     - uses: mamba-org/setup-micromamba@v2
-    - run: .ci/run
+    - run: .ci/run --all
