@@ -21,7 +21,7 @@ use serde_json::Value as Json;
 pub use crate::facts::Nodes;
 pub use crate::object::contents::Contents;
 pub use crate::object::live::{
-    Depth, Failure, FieldPath, Kind, Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark, Reason,
+    Admission, Depth, Failure, FieldPath, Kind, Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark, Reason,
 };
 pub use crate::object::pod::{Pod, PodPage};
 pub use crate::port::event::{EventSubject, KubeEvent};

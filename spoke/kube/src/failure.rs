@@ -1,7 +1,7 @@
 //! Maps API server errors to a [`Failure`]: a [`Reason`] for the agent and a message without object content.
 
 use serde_json::Value as Json;
-use spoke_core::port::{Failure, Reason};
+use spoke_core::port::{Admission, Failure, Reason};
 
 use crate::api::list;
 use crate::{limits, redact};
@@ -131,7 +131,17 @@ pub(crate) fn failure(subject: &Subject, refusal: &Refusal) -> Failure {
         is_admission_denial: [" denied the request", " denied request:"]
             .iter()
             .any(|phrase| refusal.message().contains(phrase)),
+        admission: admission(refusal.message()).map(Box::new),
     }
+}
+
+fn admission(message: &str) -> Option<Admission> {
+    let quoted = |start: &str, end: char| Some(message.split_once(start)?.1.split_once(end)?.0.to_owned());
+    if redact::webhook(message).is_some() {
+        return quoted("webhook \"", '"').map(Admission::Webhook);
+    }
+    let name = quoted("ValidatingAdmissionPolicy '", '\'')?;
+    Some(Admission::Policy { name, binding: quoted("with binding '", '\'').unwrap_or_default() })
 }
 
 /// Puts the policy's own sentence first and drops the repetitions of the object's name, so that it fits into a report.

@@ -35,12 +35,20 @@ pub struct Failure {
     pub retry_after_millis: Option<u64>,
     /// Whether an admission webhook or policy denied the request. These choose their own status code.
     pub is_admission_denial: bool,
+    pub admission: Option<Box<Admission>>,
+}
+
+/// What denied a request, or could not be called for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Webhook(String),
+    Policy { name: String, binding: String },
 }
 
 impl Failure {
     #[must_use]
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), retry_after_millis: None, is_admission_denial: false }
+        Self { reason, message: message.into(), retry_after_millis: None, is_admission_denial: false, admission: None }
     }
 }
 

@@ -8,16 +8,21 @@ use proto_model::apply_order::is_admission;
 
 use super::bundle_state::Bundle;
 use super::object_state::ObjectState;
-use crate::port::{Failure, Reason};
+use crate::port::{Admission, Failure};
 
 /// Moves the pending change or removal of the object that caused a failure to the front. Returns whether there is one.
 pub(super) fn put_cause_first(bundle: &mut Bundle, failure: &Failure) -> bool {
-    if failure.reason != Reason::Webhook && !failure.is_admission_denial {
-        return false;
-    }
+    let Some(cause) = failure.admission.as_deref() else { return false };
+    // The API server names a webhook, but not its configuration. If one that stays has the name too, a removal may not help.
+    let stays = matches!(cause, Admission::Webhook(_))
+        && bundle.objects.iter().any(|(identity, object)| {
+            object.target.is_some() && object.is_applied() && is_named(identity, object, cause)
+        });
     let mut is_found = false;
     for (identity, object) in &mut bundle.objects {
-        if is_admission(&identity.kind) && is_named(identity, object, &failure.message) && can_change(object) {
+        let is_transferred = bundle.new_owners.as_ref().is_some_and(|owners| owners.contains_key(identity));
+        let may_help = object.target.is_some() || !stays && !is_transferred;
+        if may_help && is_named(identity, object, cause) && can_change(object) {
             object.preflight.goes_first = true;
             is_found = true;
         }
@@ -35,11 +40,12 @@ fn can_change(object: &ObjectState) -> bool {
     is_pending && !object.is_stuck() && !object.is_reconcile_disabled()
 }
 
-fn is_named(identity: &Identity, object: &ObjectState, message: &str) -> bool {
-    let Some(live) = object.live() else { return false };
-    match identity.kind.kind.as_str() {
-        "ValidatingAdmissionPolicy" => message.contains(&format!("Policy '{}'", identity.name)),
-        "ValidatingAdmissionPolicyBinding" => message.contains(&format!("binding '{}'", identity.name)),
-        _ => live.webhooks.iter().any(|name| message.contains(&format!("webhook \"{name}\""))),
+fn is_named(identity: &Identity, object: &ObjectState, cause: &Admission) -> bool {
+    let Some(live) = object.live().filter(|_| is_admission(&identity.kind)) else { return false };
+    match (cause, identity.kind.kind.as_str()) {
+        (Admission::Webhook(name), _) => live.webhooks.contains(name),
+        (Admission::Policy { name, .. }, "ValidatingAdmissionPolicy") => *name == identity.name,
+        (Admission::Policy { binding, .. }, "ValidatingAdmissionPolicyBinding") => *binding == identity.name,
+        (Admission::Policy { .. }, _) => false,
     }
 }

@@ -233,8 +233,12 @@ impl ActiveDiff {
             object.is_idle_hook() && !object.is_missing_hook()
                 || object.tracked.finished.is_some() && !object.exists() && object.is_applied()
         };
+        let is_left_alone = |object: &ObjectState| {
+            let tolerates_drift = object.target.as_ref().is_some_and(|target| target.tolerates_drift);
+            is_inactive_hook(object) || tolerates_drift && object.exists() && object.is_applied()
+        };
         let mut targets =
-            desired.order.iter().filter(|identity| !bundle.objects.get(*identity).is_some_and(is_inactive_hook));
+            desired.order.iter().filter(|identity| !bundle.objects.get(*identity).is_some_and(is_left_alone));
         let capacity = limits::LIVE_DIFF_OBJECTS_MAX.saturating_sub(self.result.objects.len());
         self.remaining.extend(targets.by_ref().take(capacity).cloned());
         self.result.skipped += targets.count() as u64;

@@ -16,6 +16,7 @@ fn the_spoke_gets_along_with_webhooks_and_platforms() -> Result<()> {
     let authority = &admin_config(&site.cluster)?["clusters"][0]["cluster"]["certificate-authority-data"];
     let client = json!({"url": format!("https://127.0.0.1:{port}/"), "caBundle": authority});
     commit_repairs_the_webhook_that_blocks_it(&site, &client)?;
+    commit_repairs_the_policy_that_blocks_it(&site)?;
     ordered_webhook_sees_later_objects_and_its_changes_are_reported(&site, &client)?;
     platform_entries_stay_while_git_changes_the_list(&site, &client)?;
     recreation_passes_where_only_the_copy_would_fail(&site, &client)
@@ -75,6 +76,26 @@ fn commit_repairs_the_webhook_that_blocks_it(site: &Site, client: &Json) -> Resu
         let count = if matches!(name, "removed" | "dropped") { 1 } else { 2 };
         deploy(site, name, &[&settings(value), &webhook][..count])?;
         ensure!(site.object("configmap", "settings", name)?["data"]["key"] == value, "{name}");
+    }
+    Ok(())
+}
+
+fn commit_repairs_the_policy_that_blocks_it(site: &Site) -> Result<()> {
+    for (name, count) in [("relaxed", 3), ("unbound", 2)] {
+        let object = |kind: &str, spec: Json| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+        let scope = &webhook(name, &Json::Null)["webhooks"][0];
+        let constraints = json!({"resourceRules": scope["rules"], "namespaceSelector": scope["namespaceSelector"]});
+        let spec = json!({"matchConstraints": constraints, "validations": [{"expression": "object.data.key == '1'"}]});
+        let mut policy = object("ValidatingAdmissionPolicy", spec);
+        let binding =
+            object("ValidatingAdmissionPolicyBinding", json!({"policyName": name, "validationActions": ["Deny"]}));
+        deploy(site, name, &[&settings("1"), &policy, &binding])?;
+        wait_for_webhook(site, name)?;
+        if name == "relaxed" {
+            policy["spec"]["validations"][0]["expression"] = "true".into();
+        }
+        deploy(site, name, &[&settings("2"), &policy, &binding][..count])?;
+        ensure!(site.object("configmap", "settings", name)?["data"]["key"] == "2", "{name}");
     }
     Ok(())
 }

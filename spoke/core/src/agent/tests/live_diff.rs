@@ -59,6 +59,18 @@ fn diff_is_empty_after_apply() {
 }
 
 #[test]
+fn tolerated_edits_are_no_difference() {
+    let mut world = World::new();
+    let ignore = vec![proto_model::variant::Ignore { name: Some("a".into()), drift_only: true, ..Default::default() }];
+    world.assign("main/web", Settings { ignore, ..Settings::default() }, &[config("a", "1"), config("b", "1")]);
+    for name in ["a", "b"] {
+        world.object_mut(name).manifest["data"]["value"] = "theirs".into();
+    }
+    let diff = world.request_diff(7, "main/web").unwrap().unwrap();
+    assert_eq!(Vec::from_iter(diff.objects.iter().map(|one| one.object.name.as_str())), ["b"]);
+}
+
+#[test]
 fn reports_differences_per_object() {
     let mut world = World::new();
     let all = [config("a", "1"), config("b", "1"), config("c", "1"), config("d", "1")];
