@@ -31,6 +31,7 @@ pub mod desired;
 pub mod feature;
 pub mod goal;
 pub mod http_response;
+pub mod ignored_fields;
 pub mod image_polling;
 pub mod image_updates;
 pub mod limits;

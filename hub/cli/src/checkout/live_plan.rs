@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use hub_render::worktree::plan::live::{self, Candidate, Rendering};
 use hub_render::worktree::plan::{ChangeKind, Plan};
 use hub_render::worktree::{FleetCluster, SourceRole, Worktree};
+use proto_model::apply_order::is_admission;
 use proto_model::dry_run;
 use proto_wire::status::{DryRunObjectRequest, DryRunObjectResponse, DryRunVerdict, ListPlanClustersRequest};
 use serde_json::Value as Json;
@@ -127,11 +128,14 @@ impl Checker {
                 self.send(cluster, rendering.bundle, control).await?.verdict() != DryRunVerdict::Accepted;
         }
         let changes = plan.changes.iter().filter(|change| change.clusters.iter().any(|name| name == cluster));
+        let own = changes.clone().filter(|change| change.bundle == rendering.bundle).flat_map(|change| &change.objects);
+        let edited = own.filter(|entry| matches!(entry.kind, ChangeKind::Changed | ChangeKind::Removed));
         let objects = changes.flat_map(|change| &change.objects);
         let applied = objects.filter(|entry| matches!(entry.kind, ChangeKind::Added | ChangeKind::Changed));
         let circumstances = Circumstances {
             changed: applied.map(|entry| &entry.object).collect(),
             follows: candidate.follows.as_ref(),
+            admission: edited.map(|entry| &entry.object).find(|object| is_admission(&object.kind)),
             has_placeholders,
             changes_account: rendering.accounts()[1] != response.service_account,
         };

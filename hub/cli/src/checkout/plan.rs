@@ -195,7 +195,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
             other: entry.other_bundle,
             confirm: entry.confirm,
             restarts: entry.restarts,
-            not_applied: entry.not_applied,
+            warnings: entry.warnings,
             fields: fields.collect(),
         }
     };

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::ResumeHub;
 use proto_wire::control::execute_request::Command;
-use proto_wire::status::{FleetStatus, GetFleetStatusRequest};
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -44,7 +44,8 @@ pub struct Arguments {
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let status = client.status(GetFleetStatusRequest::default()).await?;
     if status.recovery.is_some() {
-        output::write_stderr(describe_changes(&status).trim_end());
+        let rollouts = client.rollouts().await?.rollouts;
+        output::write_stderr(describe_changes(&status, &rollouts).trim_end());
     } else if arguments.dry_run {
         return Err(Error::Refused("the hub is not paused for recovery, so there is nothing to resume".into()).into());
     }
@@ -62,7 +63,8 @@ struct Change<'a> {
     action: String,
 }
 
-fn describe_changes(status: &FleetStatus) -> String {
+fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String {
+    let pinned = Vec::from_iter(rollouts.iter().filter(|one| !one.pinned.is_empty()).map(|one| &one.bundle));
     let mut changes: BTreeMap<Change<'_>, Vec<&str>> = BTreeMap::new();
     for cluster in &status.clusters {
         for deployment in cluster.deployments.iter().filter(|deployment| !deployment.up_to_date) {
@@ -73,6 +75,8 @@ fn describe_changes(status: &FleetStatus) -> String {
                 "install".to_owned()
             } else if deployment.may_be_rolled_back {
                 "hold, because the hub may have lost a rollback".to_owned()
+            } else if pinned.contains(&bundle) {
+                "follow the pinned release instead of Git".to_owned()
             } else if deployment.change_commit.is_empty() {
                 "update from a commit that is not in the backup".to_owned()
             } else {
@@ -102,7 +106,7 @@ mod tests {
 
     #[test]
     fn guide_quotes_the_list_that_is_printed() {
-        assert!(describe_changes(&FleetStatus::default()).ends_with(FORGOTTEN));
+        assert!(describe_changes(&FleetStatus::default(), &[]).ends_with(FORGOTTEN));
         assert!(include_str!("../../../../docs/guides/disaster-recovery.md").contains(FORGOTTEN));
     }
 }

@@ -127,9 +127,9 @@ pub struct Object {
     pub confirm: bool,
     /// Whether the change replaces the Pods of a Deployment, StatefulSet or DaemonSet.
     pub restarts: bool,
-    /// The parts of the change that will not be applied to the existing object, each with its cause.
+    /// The parts of the change that will not be applied to the existing object, and tolerated edits that will be overwritten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub not_applied: Vec<String>,
+    pub warnings: Vec<String>,
     /// The differing fields of a changed object.
     pub fields: Vec<Field>,
 }

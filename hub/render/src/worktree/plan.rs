@@ -92,10 +92,25 @@ pub struct ObjectChange {
     pub confirm: bool,
     /// Whether its Pods are replaced.
     pub restarts: bool,
-    /// A sentence for each part of the change that the spoke will not apply.
-    pub not_applied: Vec<String>,
+    /// A sentence for each part of the change that the spoke will not apply, and for tolerated edits that it will overwrite.
+    pub warnings: Vec<String>,
     /// The changed fields. Values of Secrets and encrypted values are masked.
     pub fields: Vec<Field>,
+}
+
+impl ObjectChange {
+    fn new(kind: ChangeKind, object: &Identity) -> Self {
+        Self {
+            kind,
+            object: object.clone(),
+            other_bundle: None,
+            also_in: None,
+            confirm: false,
+            restarts: false,
+            warnings: Vec::new(),
+            fields: Vec::new(),
+        }
+    }
 }
 
 /// Deletions that would need an operator's approval.
@@ -241,6 +256,14 @@ impl<'a> BundleComparison<'a> {
         let mut changes = differences(&before, &after);
         if let Some(rendered) = new.and_then(|content| self.after.rendered(self.bundle, &content.variant)) {
             changes.iter_mut().for_each(|change| unapplied::mark(change, &before, &after, &rendered.variant.settings));
+            if let Some(earlier) = old.and_then(|content| self.before.rendered(self.bundle, &content.variant)) {
+                unapplied::add_resets(
+                    &mut changes,
+                    &before,
+                    &after,
+                    [&earlier.variant.settings, &rendered.variant.settings],
+                );
+            }
         }
         changes
     }
@@ -405,16 +428,7 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             (_, None) => (ChangeKind::Removed, Vec::new()),
         };
         let restarts = old.get(id).zip(new.get(id)).is_some_and(|(old, new)| restart::replaces_pods(old, new));
-        found.push(ObjectChange {
-            kind,
-            object: id.clone(),
-            other_bundle: None,
-            also_in: None,
-            confirm: false,
-            restarts,
-            not_applied: Vec::new(),
-            fields,
-        });
+        found.push(ObjectChange { restarts, fields, ..ObjectChange::new(kind, id) });
     }
     found
 }

@@ -319,14 +319,21 @@ impl Comparer<'_> {
         digest = with_fields(digest, &format!("{restarts:?}"), &[]);
         set.restarts_omitted = restarts.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
         set.restarts = restarts.into_iter().take(limits::CHANGED_OBJECTS_MAX).collect();
-        let (old, new) = (old.objects(form)?, new.objects(form)?);
+        let (content, old, mut new) = (&new, old.objects(form)?, new.objects(form)?);
+        let is_rollback = self.event == Event::Rollback && before.is_some();
+        // A rollback must not promise to restore an ignored field.
+        let restored: Vec<(&Identity, Json)> = old
+            .iter()
+            .filter(|_| is_rollback)
+            .filter_map(|(object, was)| Some((object, content.updated(object, was, new.get(object)?))))
+            .collect();
+        new.extend(restored.iter().map(|(object, manifest)| ((*object).clone(), manifest)));
         let kind = |object: &Identity| match (old.contains_key(object), new.contains_key(object)) {
             (true, true) => ChangeKind::Changed,
             (true, false) => ChangeKind::Removed,
             (false, _) => ChangeKind::Added,
         };
         let differing = old.keys().chain(new.keys()).filter(|object| old.get(*object) != new.get(*object));
-        let is_rollback = self.event == Event::Rollback && before.is_some();
         let differing =
             differing.filter(|object| !(is_rollback && new.get(*object).is_some_and(|one| is_idle_in_rollback(one))));
         let objects: BTreeSet<_> = differing.map(|object| (kind(object), object)).collect();

@@ -16,6 +16,8 @@ pub(super) struct Circumstances<'a> {
     pub(super) changed: Vec<&'a Identity>,
     /// One of them that the bundle orders before this object.
     pub(super) follows: Option<&'a Identity>,
+    /// An admission webhook or policy that the bundle changes or removes. The spoke does that first if it denies this object.
+    pub(super) admission: Option<&'a Identity>,
     /// Whether placeholders may have decided the answer.
     pub(super) has_placeholders: bool,
     pub(super) changes_account: bool,
@@ -38,6 +40,9 @@ impl Circumstances<'_> {
             Answer::Forbidden if self.changes_account => doubtful(ACCOUNT),
             _ if self.has_placeholders && depends_on_values(answer) => doubtful(PLACEHOLDERS),
             Answer::Denied if let Some(earlier) = self.follows => doubtful(&format!("{earlier} is applied first")),
+            Answer::Denied if let Some(other) = self.admission => {
+                doubtful(&format!("the change to {other} may resolve that"))
+            }
             _ => match self.changed.iter().find(|other| may_resolve(other, object, answer)) {
                 Some(other) => doubtful(&format!("the change to {other} may resolve that")),
                 None => (Rejected, Some(message.into())),
@@ -77,6 +82,8 @@ mod tests {
         let placeholders = Circumstances { has_placeholders: true, ..Circumstances::default() };
         let account = Circumstances { changes_account: true, ..Circumstances::default() };
         let ordered = Circumstances { follows: Some(&widget), ..Circumstances::default() };
+        let webhook = identity("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "policies");
+        let repaired = Circumstances { admission: Some(&webhook), ..Circumstances::default() };
         for (circumstances, object, answer, expected) in [
             (&plain, &web, Answer::Unspecified, Unchecked),
             (&plain, &web, Answer::UnknownKind, Rejected),
@@ -90,6 +97,8 @@ mod tests {
             (&placeholders, &web, Answer::UnknownField, Rejected),
             (&account, &web, Answer::Forbidden, Unchecked),
             (&account, &web, Answer::Denied, Rejected),
+            (&repaired, &web, Answer::Denied, Unchecked),
+            (&repaired, &web, Answer::Invalid, Rejected),
             (&ordered, &web, Answer::Denied, Unchecked),
             (&ordered, &web, Answer::Invalid, Rejected),
         ] {

@@ -50,7 +50,7 @@ fn entries<'a>(group: &[&'a Change], index: usize, first: &'a Object) -> Vec<Ent
     let entry = |object: &'a Object, label: &str, lines: Vec<String>| Entry {
         object,
         title: format!("{}{}{label}", object.object, change_note(object)),
-        lines: object.not_applied.iter().map(|text| format!("warning: {text}")).chain(lines).collect(),
+        lines: object.warnings.iter().map(|text| format!("warning: {text}")).chain(lines).collect(),
     };
     if group.iter().filter_map(|change| change.objects.get(index)).any(|other| other.object != first.object) {
         return examples(group, |change| change.objects.get(index))

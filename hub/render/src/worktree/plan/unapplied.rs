@@ -1,23 +1,22 @@
-//! Finds the changes in Git that a spoke will not apply to an existing object.
+//! Finds the changes in Git that a spoke will not apply to an existing object, and the edits that it will overwrite.
 
 use std::collections::BTreeMap;
 
+use hub_desired::ignored_fields;
 use proto_model::variant::Settings;
-use proto_model::{Identity, ObjectPolicy, restart};
+use proto_model::{Identity, restart};
 use serde_json::Value as Json;
 
-use super::ObjectChange;
+use super::{ChangeKind, ObjectChange};
 
 type Objects = BTreeMap<Identity, Json>;
 
 pub(super) fn mark(change: &mut ObjectChange, old: &Objects, new: &Objects, settings: &Settings) {
     let Some((before, after)) = old.get(&change.object).zip(new.get(&change.object)) else { return };
-    let rules = settings.ignored_in_updates().filter(|rule| rule.selects(&change.object, after));
-    let mut kept: Vec<(&str, &str)> =
-        rules.flat_map(|rule| &rule.fields).map(|pointer| (&**pointer, "`ignore`")).collect();
-    if ObjectPolicy::read(after).is_ok_and(|policy| policy.create_only) {
-        kept = vec![("", "drover.dev/apply: createOnly")];
-    } else if before["spec"]["replicas"] != after["spec"]["replicas"] && is_autoscaled(&change.object, new) {
+    let ignored = ignored_fields::pointers(&change.object, after, settings);
+    let cause = if ignored == [""] { "drover.dev/apply: createOnly" } else { "`ignore`" };
+    let mut kept = Vec::from_iter(ignored.into_iter().map(|pointer| (pointer, cause)));
+    if before["spec"]["replicas"] != after["spec"]["replicas"] && is_autoscaled(&change.object, new) {
         kept.push(("/spec/replicas", "its autoscaler"));
     }
     if kept.is_empty() {
@@ -25,14 +24,39 @@ pub(super) fn mark(change: &mut ObjectChange, old: &Objects, new: &Objects, sett
     }
     let mut applied = after.clone();
     for (pointer, cause) in kept {
-        let wanted = applied.clone();
-        restore(&mut applied, before, &Vec::from_iter(pointer.split('/').skip(1)));
+        let wanted = applied;
+        applied = ignored_fields::updated(before, &wanted, &[pointer]);
         if wanted != applied {
             let subject = if pointer.is_empty() { "this change" } else { pointer };
-            change.not_applied.push(format!("{subject} is not applied where the object exists, because of {cause}"));
+            change.warnings.push(format!("{subject} is not applied where the object exists, because of {cause}"));
         }
     }
     change.restarts &= restart::replaces_pods(before, &applied);
+}
+
+/// Warns where edits that `ignore` has tolerated will be overwritten. `changes` stays sorted by object.
+pub(super) fn add_resets(changes: &mut Vec<ObjectChange>, old: &Objects, new: &Objects, [was, now]: [&Settings; 2]) {
+    for (identity, before) in old {
+        let rules = Vec::from_iter(was.ignore.iter().filter(|rule| rule.selects(identity, before)));
+        let Some(after) = new.get(identity).filter(|_| !rules.is_empty()) else { continue };
+        if before == after && rules == Vec::from_iter(now.ignore.iter().filter(|rule| rule.selects(identity, after))) {
+            continue;
+        }
+        let mut reset: Vec<&str> = rules.iter().flat_map(|rule| &rule.fields).map(|pointer| &**pointer).collect();
+        if rules.iter().any(|rule| rule.fields.is_empty()) {
+            reset = vec![""];
+        }
+        let kept = ignored_fields::pointers(identity, after, now);
+        reset.retain(|pointer| !kept.iter().any(|other| format!("{pointer}/").starts_with(&format!("{other}/"))));
+        for pointer in reset {
+            let position = changes.binary_search_by(|change| change.object.cmp(identity)).unwrap_or_else(|position| {
+                changes.insert(position, ObjectChange::new(ChangeKind::Changed, identity));
+                position
+            });
+            let subject = if pointer.is_empty() { "this object" } else { pointer };
+            changes[position].warnings.push(format!("edits to {subject} in the cluster are replaced by Git's values"));
+        }
+    }
 }
 
 fn is_autoscaled(workload: &Identity, objects: &Objects) -> bool {
@@ -43,31 +67,6 @@ fn is_autoscaled(workload: &Identity, objects: &Objects) -> bool {
             && target["name"] == workload.name.as_str()
             && target["kind"].as_str().unwrap_or("Deployment") == workload.kind.kind
     })
-}
-
-/// Gives the fields that a pointer matches their earlier values; null if they had none.
-fn restore(value: &mut Json, before: &Json, pointer: &[&str]) {
-    let Some((segment, rest)) = pointer.split_first() else { return value.clone_from(before) };
-    let name = segment.replace("~1", "/").replace("~0", "~");
-    let matches = |key: &str| name == "*" || name == key;
-    match value {
-        Json::Object(fields) => {
-            for (key, child) in fields.iter_mut().filter(|(key, _)| matches(key)) {
-                restore(child, &before[key], rest);
-            }
-        }
-        Json::Array(items) => {
-            for (index, item) in items.iter_mut().enumerate().filter(|(index, _)| matches(&index.to_string())) {
-                let mut earlier = before.as_array().into_iter().flatten();
-                let same = match item.get("name") {
-                    Some(name) => earlier.find(|other| other["name"] == *name),
-                    None => earlier.nth(index),
-                };
-                restore(item, same.unwrap_or(&Json::Null), rest);
-            }
-        }
-        _ => {}
-    }
 }
 
 #[cfg(test)]
@@ -87,6 +86,19 @@ mod tests {
     }
 
     #[test]
+    fn a_rule_that_goes_is_a_change_and_one_that_widens_is_not() {
+        let ignoring = |pointer: &str| Settings {
+            ignore: vec![Ignore { fields: vec![pointer.into()], ..Ignore::default() }],
+            ..Settings::default()
+        };
+        for (now, count) in [(Settings::default(), 1), (ignoring("/spec"), 0), (ignoring("/spec/replicas"), 0)] {
+            let mut changes = Vec::new();
+            add_resets(&mut changes, &web("web:1"), &web("web:1"), [&ignoring("/spec/replicas"), &now]);
+            assert_eq!(changes.iter().flat_map(|change| &change.warnings).count(), count);
+        }
+    }
+
+    #[test]
     fn an_ignored_change_is_named_and_restarts_nothing() {
         let image = "/spec/template/spec/containers/*/image";
         let cases =
@@ -95,7 +107,7 @@ mod tests {
             let ignore = vec![Ignore { fields: vec![pointer.into()], drift_only, ..Ignore::default() }];
             let mut change = super::super::differences(&web("web:1"), &web("web:2")).pop().unwrap();
             mark(&mut change, &web("web:1"), &web("web:2"), &Settings { ignore, ..Settings::default() });
-            assert_eq!([change.not_applied.is_empty(), change.restarts], [is_applied; 2], "{pointer}");
+            assert_eq!([change.warnings.is_empty(), change.restarts], [is_applied; 2], "{pointer}");
         }
     }
 }

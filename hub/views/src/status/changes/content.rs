@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::ignored_fields;
 use proto_model::{Identity, Settings, Variables, ansible, bind, encrypted, object, restart};
 use serde_json::Value as Json;
 
@@ -56,8 +57,19 @@ impl<'a> Content<'a> {
     /// The workloads whose Pods are replaced on the way from `before`, by their names before binding.
     pub(super) fn restarts(&self, before: &Content<'_>, form: Form) -> BTreeSet<Identity> {
         let (old, mut new) = (before.stamped(form), self.stamped(form));
-        new.retain(|identity, new| old.get(identity).is_some_and(|old| restart::replaces_pods(old, new)));
+        new.retain(|identity, new| {
+            old.get(identity).is_some_and(|old| restart::replaces_pods(old, &self.updated(identity, old, new)))
+        });
         new.into_keys().collect()
+    }
+
+    /// What becomes of an existing object, whose ignored fields keep their values.
+    pub(super) fn updated(&self, identity: &Identity, old: &Json, new: &Json) -> Json {
+        let mut identity = identity.clone();
+        if identity.namespace.is_empty() {
+            identity.namespace = self.settings.namespace.clone().unwrap_or_default();
+        }
+        ignored_fields::updated(old, new, &ignored_fields::pointers(&identity, new, self.settings))
     }
 
     fn stamped(&self, form: Form) -> BTreeMap<Identity, Json> {
