@@ -14,7 +14,7 @@ use crate::case::{Case, programs, programs_with, to_error};
 
 pub(crate) fn rejects_oversized_output() -> Result<()> {
     let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {a: {{ repeat 100000000 \"x\" }}}\n";
-    let programs = programs_with(Limits { memory_bytes: 1 << 33, ..Limits::default() })?;
+    let programs = programs_with(Limits { secs: 300, memory_bytes: 1 << 33, ..Limits::default() })?;
     Case::template(text).assert_defect(&programs, "app", 0, "helm exceeded the output limit of 67108864 bytes")
 }
 
