@@ -164,7 +164,10 @@ impl<'a> Judge<'a> {
         };
         let hidden: RoaringBitmap = (earlier - &unready).into_iter().filter(is_hidden).collect();
         let undecided = match is_dependent {
-            true => (&degraded & (failing_after_reinstall(other) | &other.verdicts.no_evidence.0)) - &hidden,
+            true => {
+                let doubtful = &degraded & (failing_after_reinstall(other) | &other.verdicts.no_evidence.0);
+                (doubtful | self.unrecovered_installations(name, other)) - &hidden
+            }
             false => RoaringBitmap::new(),
         };
         let troubled = Some((unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
@@ -173,6 +176,16 @@ impl<'a> Judge<'a> {
         let broken = &troubled & ((other.failing_alone() - &undecided) | (hidden & degraded));
         let others = troubled - &broken - &baseline.unready.0;
         Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
+    }
+
+    /// A dependent that has failed since its reinstallation holds the release until it works. Its own rollback clears its
+    /// verdict, which is no recovery.
+    fn unrecovered_installations(&self, name: &str, other: &Bundle) -> RoaringBitmap {
+        let is_hold = |finding: &&Finding| finding.bundle == name && finding.effect == Effect::NeighbourBroken;
+        let Some(hold) = self.bundle.findings().iter().find(is_hold) else { return RoaringBitmap::new() };
+        let exempt = &other.suspended.0 | &other.removing.0 | &other.verdicts.with_own_fault.0;
+        let unrecovered = &hold.clusters.0 - &other.installed.0 - exempt;
+        unrecovered.into_iter().filter(|cluster| other.assigned.contains_key(cluster)).collect()
     }
 
     fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {

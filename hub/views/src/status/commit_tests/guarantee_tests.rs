@@ -131,7 +131,8 @@ fn release_that_a_lost_rollback_undid_starts_at_the_first_wave_again() {
         hub.roll_back().settle().restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub).settle();
         let views = clusters(&hub.fleet, &hub.replica, &[], &[]);
         assert!(views.iter().all(|cluster| cluster.bundles[0].may_be_rolled_back));
-        assert_eq!(wave_states(&hub)[0], WaveState::Later);
+        // A finished release gets a new rollout, whose first wave is held like any current wave.
+        assert_eq!(wave_states(&hub)[0], if is_finished { WaveState::InProgress } else { WaveState::Later });
         assert!(action_warning(&hub.fleet, WEB, &approve).unwrap().contains("may have been rolled back"));
         assert!(hub.act(way_out).settle().advance(9).assigns(["two", "one", "one"]));
         if summary(hub.advance(2)).state == RolloutState::AwaitingApproval && is_finished {
