@@ -45,7 +45,7 @@ pub(crate) trait Answers {
     fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>);
     fn cancel_diff(&mut self);
     fn list_objects(&self, ledger: &Ledger, name: &str, query: &ObjectQuery) -> Result<ObjectPage, String>;
-    /// What may be read from the cluster on a bundle's behalf. The caller checks `--ask`.
+    /// The scope of the cluster reads that are allowed for a bundle. The caller checks `--ask`.
     fn scope(&self, _store: &LedgerStore, _name: &str) -> Result<Scope, String> {
         Err("this spoke manages hosts, which have no Pods, events or manifests".into())
     }

@@ -38,7 +38,7 @@ pub struct Failure {
     pub admission: Option<Box<Admission>>,
 }
 
-/// What denied a request, or could not be called for it.
+/// The admission webhook or policy that denied a request, or could not be called for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     Webhook(String),

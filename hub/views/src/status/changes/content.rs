@@ -63,7 +63,7 @@ impl<'a> Content<'a> {
         new.into_keys().collect()
     }
 
-    /// What becomes of an existing object, whose ignored fields keep their values.
+    /// An existing object after the update. Its ignored fields keep their values.
     pub(super) fn updated(&self, identity: &Identity, old: &Json, new: &Json) -> Json {
         let mut identity = identity.clone();
         if identity.namespace.is_empty() {
