@@ -80,7 +80,7 @@ fn seeds_with_freezes() {
 /// In the first seed, an earlier delta arrives late. In the others, the spoke loses the bundle's content.
 #[test]
 fn spoke_returns_with_another_entry_for_a_parked_bundle() {
-    for seed in [20_000_036, 20_000_062, 20_000_065] {
+    for seed in [20_000_036, 20_000_062, 20_000_065, 76_800_018, 76_800_137] {
         let outcome = run(Settings { seed, bug: None, is_traced: false });
         assert_eq!(outcome.violation.map(|violation| violation.to_string()), None, "seed {seed}");
     }

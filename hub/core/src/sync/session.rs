@@ -150,6 +150,8 @@ pub struct Session {
     is_resynced: bool,
     fence: Fence,
     held: Option<Holding>,
+    /// The entries that a spoke which may have lost content has for parked bundles; `None` unless it was asked.
+    kept_entries: Option<BTreeMap<String, Entry>>,
     /// The parts that the spoke kept from an interrupted delta; `None` until it has listed them.
     received: Option<ReceivedVariants>,
     items: VecDeque<Item>,
@@ -181,7 +183,10 @@ impl Session {
         if !fresh && target.as_ref().is_some_and(is_foreign) {
             return Err(Refusal::ForeignFence);
         }
-        let held = target.as_ref().and_then(|target| {
+        // A spoke that has lost content withholds its fence. Only it knows the entry that it kept in place of a parked one.
+        let lists_entries =
+            fresh && hello.recount_version > 0 && target.as_ref().is_some_and(|target| !target.parked.is_empty());
+        let held = target.as_ref().filter(|_| !lists_entries).and_then(|target| {
             if hello.root == assign::root(&BTreeMap::new()) {
                 return Some(Holding::default());
             }
@@ -190,13 +195,14 @@ impl Session {
         let welcome = Item::Welcome {
             want_holding: held.is_none(),
             want_reports: level != Some(hello.reports_digest),
-            want_recount: target.is_none(),
+            want_recount: target.is_none() || lists_entries,
         };
         let mut session = Self {
             target,
             is_resynced: false,
             fence: hello.fence.clone(),
             held,
+            kept_entries: lists_entries.then(BTreeMap::new),
             received: (!hello.interrupted.has_parts).then(ReceivedVariants::new),
             items: std::iter::once(welcome).chain(hello.interrupted.has_parts.then_some(Item::ResumeRequest)).collect(),
             in_flight: None,
@@ -281,8 +287,14 @@ impl Session {
                 self.advance();
                 self.target.is_none().then_some(SessionEvent::ResyncComplete)
             }
-            ToHub::Recount(_) if self.target.is_some() => {
-                Some(SessionEvent::ProtocolError("unrequested Recount message"))
+            ToHub::Recount(recount) if self.target.is_some() => {
+                let Some(kept) = &mut self.kept_entries else {
+                    return Some(SessionEvent::ProtocolError("unrequested Recount message"));
+                };
+                if self.target.as_ref()?.may_resend(&recount.bundle, &recount.entry) {
+                    kept.insert(recount.bundle, recount.entry);
+                }
+                None
             }
             ToHub::Recount(recount) => Some(SessionEvent::ResyncItem(recount)),
             ToHub::Resume(received) => {
@@ -377,6 +389,7 @@ impl Session {
         }
         self.held = Some(in_flight.held);
         self.fence = in_flight.fence;
+        self.kept_entries = None;
         self.end_delta();
         self.advance();
         Some(SessionEvent::Acked(generation))
@@ -411,9 +424,12 @@ impl Session {
         if self.in_flight.is_some() || self.fence == target.fence || self.refused == Some(generation) {
             return;
         }
-        let (wanted, claimed) = target.deliverable(held);
+        let mut lost = self.kept_entries.clone().unwrap_or_default();
+        lost.retain(|name, entry| held.get(name).is_none() && target.may_resend(name, entry));
+        let (wanted, claimed) = target.deliverable(held, &lost);
         let mut set = target.missing_from(held);
-        set.retain(|name, _| !target.parked.contains(name));
+        set.retain(|name, _| !target.parked.contains_key(name));
+        set.append(&mut lost);
         let forget = held.iter().filter(|(name, _)| wanted.get(name).is_none()).map(|(name, _)| name.into()).collect();
         let bundles = set
             .iter()

@@ -77,8 +77,8 @@ pub struct Target {
     /// they may belong to another cluster.
     pub claimed: BTreeSet<Digest>,
     pub(super) holding: Holding,
-    /// Bundles whose entry a freeze keeps from the spoke.
-    pub(super) parked: BTreeSet<String>,
+    /// Bundles whose entry a freeze keeps from the spoke, each with the pairs that the cluster is known to have run.
+    pub(super) parked: BTreeMap<String, Vec<Pair>>,
     /// In the order of `holding`.
     entries: Box<[SharedEntry]>,
 }
@@ -148,18 +148,30 @@ impl Target {
     }
 
     /// The entries of a spoke after its next delta, and the variants among them that only the spoke vouches for.
-    pub(super) fn deliverable(&self, held: &Holding) -> (Holding, BTreeSet<Digest>) {
+    /// `lost` are the entries that it gets back in place of parked ones.
+    pub(super) fn deliverable(&self, held: &Holding, lost: &BTreeMap<String, Entry>) -> (Holding, BTreeSet<Digest>) {
         let mut claimed = self.claimed.clone();
         if self.parked.is_empty() {
             return (self.holding.clone(), claimed);
         }
         let is_foreign = |variant: &Digest| self.holding.iter().all(|(_, own)| own.variant != Some(*variant));
-        claimed.extend(self.parked.iter().filter_map(|name| held.get(name)?.variant).filter(is_foreign));
+        claimed.extend(self.parked.keys().filter_map(|name| held.get(name)?.variant).filter(is_foreign));
         let entries = self.holding.0.iter().filter_map(|(name, entry)| {
-            let entry = if self.parked.contains(&**name) { held.get(name)? } else { entry };
-            Some((Arc::clone(name), *entry))
+            let entry = match lost.get(&**name) {
+                Some(lost) => HeldEntry { digest: lost.digest(), variant: lost.assignment().map(|run| run.variant) },
+                None if self.parked.contains_key(&**name) => *held.get(name)?,
+                None => *entry,
+            };
+            Some((Arc::clone(name), entry))
         });
         (Holding(entries.collect()), claimed)
+    }
+
+    /// Whether the hub knows that the cluster ran this entry of a parked bundle. A spoke's word alone gets it no content.
+    pub(super) fn may_resend(&self, bundle: &str, entry: &Entry) -> bool {
+        let pair = entry.assignment().map(|run| Pair { variant: run.variant, variables: run.variables.digest() });
+        self.parked.get(bundle).zip(pair).is_some_and(|(known, pair)| known.contains(&pair))
+            && self.holding.get(bundle).is_some()
     }
 
     /// All entries, by full bundle name.
@@ -171,15 +183,15 @@ impl Target {
 
 /// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
 /// may be the new owner.
-fn parked(fleet: &Fleet, cluster: u32) -> BTreeSet<String> {
+fn parked(fleet: &Fleet, cluster: u32) -> BTreeMap<String, Vec<Pair>> {
     if !fleet.bundles().values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
-        return BTreeSet::new();
+        return BTreeMap::new();
     }
     let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
         let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
         bundle.frozen.parked.contains(cluster) || is_giving
     });
-    waiting.map(|(name, _)| name.clone()).collect()
+    waiting.map(|(name, bundle)| (name.clone(), fleet.delivery().received_pairs(bundle, cluster))).collect()
 }
 
 #[cfg(test)]
@@ -193,7 +205,7 @@ impl Target {
         };
         let entries: Box<[SharedEntry]> = variants.values().map(entry).collect();
         let holding: BTreeMap<_, _> = variants.into_keys().zip(entries.iter().map(SharedEntry::held)).collect();
-        Self { fence, claimed: BTreeSet::new(), parked: BTreeSet::new(), holding: holding.into(), entries }
+        Self { fence, claimed: BTreeSet::new(), parked: BTreeMap::new(), holding: holding.into(), entries }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Checks that nothing but a rollback or an admin's order changes a frozen cluster: it gets no other assignment, and is not
-//! sent one that it had not reported on when the freeze began.
+//! sent one that it had not reported on when the freeze began. The entry that its ledger already has may be sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,7 +124,7 @@ impl Invariant for FrozenUnchanged {
         "frozen"
     }
 
-    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
             Occurrence::BackedUp => self.backup = self.model.clone(),
             Occurrence::Recovered => self.model = self.backup.clone(),
@@ -143,7 +143,7 @@ impl Invariant for FrozenUnchanged {
             }
             Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } => {
                 let mut forbidden = self.forbidden.get(&key(cluster, &delta.fence)).into_iter().flatten();
-                if let Some(bundle) = forbidden.find(|bundle| delta.set.contains_key(*bundle)) {
+                if let Some(bundle) = forbidden.find(|bundle| context.sets_new_entry(cluster, delta, bundle)) {
                     return Err(format!(
                         "frozen cluster {cluster} was sent an assignment of {bundle} from before the freeze"
                     ));

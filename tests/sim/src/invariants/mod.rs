@@ -59,7 +59,7 @@ use hub_core::state::command::Entry;
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Guard;
 use proto_model::Identity;
-use proto_model::delta::{ToHub, ToSpoke};
+use proto_model::delta::{Delta, ToHub, ToSpoke};
 use serde_json::Value as Json;
 use spoke_core::port::{Op, Outcome};
 use spoke_core::status::local::Suspended;
@@ -166,6 +166,12 @@ pub struct Context<'a> {
 impl Context<'_> {
     pub fn ledger(&self, cluster: &str) -> Result<&History, String> {
         self.ledgers.get(cluster).ok_or_else(|| format!("{cluster} has no ledger yet"))
+    }
+
+    /// Whether a delta sets a bundle to anything but the entry in the cluster's ledger.
+    fn sets_new_entry(&self, cluster: &str, delta: &Delta, bundle: &str) -> bool {
+        let ledger = self.ledgers.get(cluster);
+        delta.set.get(bundle).is_some_and(|entry| ledger.is_none_or(|ledger| !ledger.has_entry(bundle, entry)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Rule 5: a fence (epoch, incarnation, generation) always identifies the same content. Checked in Fleet, in deltas and
 //! in ledgers.
 //!
-//! The content of a parked bundle is the entry that the spoke already has, if any. So a delta must leave that entry alone,
+//! The content of a parked bundle is the entry that the spoke already has, if any. So a delta must not change that entry,
 //! the other entries must be the same under one fence, and a ledger must hold a root that the hub sent with its fence.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +76,7 @@ impl OneContent {
         Ok(())
     }
 
-    fn check_delta(&mut self, cluster: &str, delta: &Delta) -> Result<(), String> {
+    fn check_delta(&mut self, cluster: &str, delta: &Delta, context: &Context<'_>) -> Result<(), String> {
         let mut entries = self.entries.get(&delta.base).cloned().unwrap_or_default();
         entries.retain(|name, _| !delta.forget.contains(name));
         entries.extend(delta.set.iter().map(|(name, entry)| (name.clone(), entry.digest())));
@@ -88,7 +88,8 @@ impl OneContent {
         if root != delta.root {
             return Err(format!("a delta of {cluster} produces root {root:?}, but declares {:?}", delta.root));
         }
-        if let Some(bundle) = delta.set.keys().chain(&delta.forget).find(|name| parked.bundles.contains(*name)) {
+        let is_changed = |name: &&String| delta.forget.contains(*name) || context.sets_new_entry(cluster, delta, name);
+        if let Some(bundle) = parked.bundles.iter().find(is_changed) {
             return Err(format!("a delta of {cluster} changes {bundle}, which is parked at {:?}", delta.fence));
         }
         parked.sent_roots.insert(root);
@@ -128,7 +129,9 @@ impl Invariant for OneContent {
     fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
             Occurrence::Applied { after, .. } => self.check_fleet(after),
-            Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } => self.check_delta(cluster, delta),
+            Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } => {
+                self.check_delta(cluster, delta, context)
+            }
             Occurrence::SpokeSent { message: ToHub::Holding(held), .. } => {
                 let entries = held.iter().map(|(name, entry)| (name.clone(), entry.digest)).collect();
                 self.entries.insert(assign::root(&entries), entries);

@@ -372,8 +372,35 @@ fn suspensions_are_sent_with_their_remaining_time() {
 fn parked_bundle_keeps_the_entry_of_the_spoke_and_grants_no_content() {
     let held = target(1, &[("main/web", "v1")]);
     let mut next = target(2, &[("main/db", "v2"), ("main/new", "v2"), ("main/web", "v2")]);
-    next.parked = ["main/new".to_owned(), "main/web".to_owned()].into();
-    let (holding, claimed) = next.deliverable(&held.holding);
+    next.parked = ["main/new", "main/web"].map(|name| (name.to_owned(), Vec::new())).into();
+    let (holding, claimed) = next.deliverable(&held.holding, &BTreeMap::new());
     assert_eq!(holding.root(), target(2, &[("main/db", "v2"), ("main/web", "v1")]).root());
     assert_eq!(claimed, [digest("v1")].into());
+}
+
+#[test]
+fn spoke_gets_lost_content_back_in_a_freeze_if_the_hub_knows_that_it_ran_it() {
+    let before = target(1, &[("main/web", "v1")]);
+    let entry = before.entries().remove("main/web").unwrap();
+    let ran =
+        hub_desired::goal::Pair { variant: digest("v1"), variables: entry.assignment().unwrap().variables.digest() };
+    for (known, expected) in [(vec![ran], before.entries()), (Vec::new(), BTreeMap::new())] {
+        let mut frozen = target(2, &[("main/web", "v2")]);
+        frozen.parked = [("main/web".to_owned(), known)].into();
+        let mut session = open(None, frozen);
+        assert_eq!(
+            drain(&mut session),
+            [Item::Welcome { want_holding: true, want_reports: false, want_recount: true }]
+        );
+        let recount =
+            Recount { bundle: "main/web".into(), entry: entry.clone(), objects: BTreeMap::new(), orphans: false };
+        assert!(session.receive(ToHub::Recount(recount)).is_none());
+        session.receive(ToHub::Holding(BTreeMap::new()));
+        let items = drain(&mut session);
+        assert!(
+            matches!(&items[0], Item::Delta(delta) if delta.set == expected && (delta.root == before.root()) != expected.is_empty())
+        );
+        // The variant and its two objects.
+        assert_eq!(items.len(), 1 + 3 * expected.len());
+    }
 }

@@ -126,6 +126,13 @@ impl Bundle {
 }
 
 impl Delivery {
+    /// The pairs that a cluster may hold before it reports on its assignment.
+    pub(crate) fn received_pairs(&self, bundle: &Bundle, cluster: u32) -> Vec<Pair> {
+        let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten().map(|(pair, _)| pair);
+        let all = abandoned.chain(bundle.applied.earlier.get(&cluster)).chain(bundle.assigned.get(&cluster));
+        all.filter_map(|pair| self.pairs.pair(*pair)).filter(|_| !bundle.discovered.contains(cluster)).collect()
+    }
+
     /// The content that a cluster has begun to apply since its last applied content, oldest first.
     pub fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
         let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten();
