@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use crate::object::field_rules::{self, Replicas};
 use crate::object::owner::{self, Owner, Ownership};
-use crate::object::recreation::as_new_object;
+use crate::object::recreation::{self, as_new_object};
 use crate::object::{hook_run, injected_ca, kept_values, leftover_fields, target};
 use crate::port::{Cluster, Failure, Kind, Live, Op, Outcome, Reason};
 
@@ -133,7 +133,7 @@ impl DryRun {
         // The real apply first deletes the object or its leftover fields.
         let has_leftovers = !leftover_fields::find(&failure.message, manifest, body).is_empty();
         if failure.reason == Reason::Invalid && (may_recreate || has_leftovers) {
-            return self.create_copy(cluster, identity, manifest).await;
+            return self.recreate(cluster, identity, manifest).await;
         }
         // Only an object that Drover itself has applied has marks for its secrets.
         if decrypted::is_marked(body) || !live.managed.contains_key(&manager) {
@@ -143,6 +143,24 @@ impl DryRun {
             }
         }
         Err(failure)
+    }
+
+    /// As in a real recreation, a rejection that only the renamed copy gets does not count.
+    async fn recreate(&self, cluster: &dyn Cluster, identity: &Identity, manifest: &Json) -> Result<Finding, Failure> {
+        let mut result = self.create_copy(cluster, identity, manifest).await;
+        if result.as_ref().is_err_and(|failure| failure.reason.is_final()) {
+            let manifest = recreation::without_claims(identity, manifest.clone());
+            let create = Op::DryRunCreate { manifest, manager: names::field_manager(&self.bundle) };
+            if matches!(self.send(cluster, create).await, Outcome::Applied(_) | Outcome::Creatable) {
+                result = Ok(Verdict::Accepted.because(""));
+            }
+        }
+        match result {
+            Err(failure) if recreation::lacks_only_its_own_slot(identity, manifest, &failure) => {
+                Ok(Verdict::Accepted.because(""))
+            }
+            result => result,
+        }
     }
 
     async fn create_copy(

@@ -3,6 +3,8 @@
 use proto_model::{Digest, Identity};
 use serde_json::Value as Json;
 
+use crate::port::{Failure, Reason};
+
 /// Renames a manifest so that a dry-run treats it as a creation.
 pub(crate) fn as_new_object(bundle: &str, identity: &Identity, mut manifest: Json) -> Json {
     let digest = Digest::of_parts([bundle.as_bytes(), identity.name.as_bytes()]);
@@ -30,4 +32,16 @@ pub(crate) fn without_claims(identity: &Identity, mut manifest: Json) -> Json {
         }
     }
     manifest
+}
+
+/// Whether a creation was refused only because a quota counts the existing object, whose deletion makes room.
+///
+/// Quota is the last admission check, so all others have passed. The API server names only the first full quota, which is
+/// not enough for an object that also uses CPU, storage or ports.
+pub(crate) fn lacks_only_its_own_slot(identity: &Identity, manifest: &Json, failure: &Failure) -> bool {
+    let has_ports = ["NodePort", "LoadBalancer"].iter().any(|kind| manifest["spec"]["type"] == *kind);
+    let uses_more = ["Pod", "PersistentVolumeClaim", "ResourceClaim"].contains(&&*identity.kind.kind)
+        || identity.kind.is("", "Service") && has_ports;
+    let amounts = failure.message.split_once(", used: ").and_then(|(_, rest)| rest.split_once(", limited: "));
+    failure.reason == Reason::Quota && !uses_more && amounts.is_some_and(|(used, limit)| used == limit)
 }

@@ -19,6 +19,8 @@ fn the_spoke_gets_along_with_webhooks_and_platforms() -> Result<()> {
     commit_repairs_the_policy_that_blocks_it(&site)?;
     ordered_webhook_sees_later_objects_and_its_changes_are_reported(&site, &client)?;
     platform_entries_stay_while_git_changes_the_list(&site, &client)?;
+    recreation_passes_under_a_full_quota(&site)?;
+    shared_webhook_name_removes_nothing_early(&site, &client)?;
     recreation_passes_where_only_the_copy_would_fail(&site, &client)
 }
 
@@ -152,4 +154,46 @@ fn recreation_passes_where_only_the_copy_would_fail(site: &Site, client: &Json) 
         ensure!(site.object("configmap", "settings", "recreated")?["data"] == config["data"]);
     }
     Ok(())
+}
+
+/// This cluster has no controllers, so the test keeps the quota's count.
+fn recreation_passes_under_a_full_quota(site: &Site) -> Result<()> {
+    let immutable = |value: &str| {
+        let mut config = settings(value);
+        config["metadata"]["annotations"] = json!({"drover.dev/replace": "recreate"});
+        config["immutable"] = true.into();
+        config
+    };
+    let set_used = |used: &str| {
+        let status = json!({"status": {"hard": {"configmaps": "1"}, "used": {"configmaps": used}}}).to_string();
+        site.kubectl(&["patch", "quota", "one", "-n", "counted", "--subresource=status", "--type=merge", "-p", &status])
+    };
+    deploy(site, "counted", &[&immutable("1")])?;
+    site.kubectl(&["create", "quota", "one", "-n", "counted", "--hard=configmaps=1"])?;
+    set_used("2")?;
+    wait_for_webhook(site, "counted")?;
+    site.write("counted/all.yaml", &immutable("2").to_string())?;
+    site.fleet.repo.commit("over the limit")?;
+    site.wait_explained("main/counted", &["delete it by hand"])?;
+    ensure!(site.object("configmap", "settings", "counted")?["data"]["key"] == "1");
+
+    set_used("1")?;
+    fleet::wait_for("the deletion", || Ok(site.get("configmap", "settings", "counted")?.is_none()))?;
+    set_used("0")?;
+    site.wait_sync("main/counted", "Applied")?;
+    ensure!(site.object("configmap", "settings", "counted")?["data"]["key"] == "2");
+    Ok(())
+}
+
+fn shared_webhook_name_removes_nothing_early(site: &Site, client: &Json) -> Result<()> {
+    let staying = webhook("twins", client);
+    let mut leaving = staying.clone();
+    leaving["metadata"]["name"] = "twins-leaving".into();
+    deploy(site, "twins", &[&settings("1"), &staying, &leaving])?;
+    wait_for_webhook(site, "twins")?;
+    site.write("twins/all.yaml", &format!("{}\n---\n{staying}", settings("denied")))?;
+    site.fleet.repo.commit("denied by both")?;
+    site.wait_sync("main/twins", "Failed")?;
+    ensure!(site.get("mutatingwebhookconfiguration", "twins-leaving", "")?.is_some());
+    deploy(site, "twins", &[&settings("2"), &staying])
 }

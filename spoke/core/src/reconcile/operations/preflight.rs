@@ -64,7 +64,15 @@ impl DryRun {
         if result.as_ref().is_err_and(|failure| failure.reason.is_final()) {
             result = task.step(Self::of_creation).await?.send(task).await?;
         }
-        Some(result.map_err(|failure| not_recreated(update_error, failure)))
+        let Err(failure) = result else { return Some(Ok(())) };
+        let refusal = failure.clone();
+        let has_room = task
+            .step(move |handler| {
+                let manifest = handler.manifest()?;
+                Some(recreation::lacks_only_its_own_slot(handler.identity, &manifest, &refusal))
+            })
+            .await?;
+        Some(if has_room { Ok(()) } else { Err(not_recreated(update_error, failure)) })
     }
 
     fn of_creation(handler: &mut ObjectHandler<'_>) -> Option<Self> {
