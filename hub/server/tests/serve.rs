@@ -165,7 +165,24 @@ async fn a_token_admits_its_names_once_per_key() {
     assert_eq!(renew(&key).await, Err(Code::PermissionDenied), "not after a revocation");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Stops the runtime's clock one second from now, so that `work` can take any real time but no later timer fires.
+async fn within_a_virtual_second<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    // A running blocking task keeps the paused clock from advancing by itself.
+    let (_guard, dropped) = std::sync::mpsc::channel::<()>();
+    let watchdog = tokio::task::spawn_blocking(move || dropped.recv_timeout(Duration::from_secs(120)));
+    for _ in 0..100 {
+        tokio::time::advance(Duration::from_millis(10)).await;
+    }
+    let result = tokio::select! {
+        result = work => Some(result),
+        _ = watchdog => None,
+    };
+    tokio::time::resume();
+    result.expect("the work needs no timer beyond a second")
+}
+
+#[tokio::test]
 async fn a_revoked_stream_ends_within_a_second() {
     let world = world().await;
     let mut spoke = world.spoke("a").await;
@@ -173,8 +190,7 @@ async fn a_revoked_stream_ends_within_a_second() {
     spoke.follow(&mut stream, |spoke| !spoke.reports.is_empty()).await;
     let revoke = Operator::RevokeCluster(RevokeCluster { cluster: "a".into() });
     world.execute("revoke", revoke).await.unwrap();
-    let ended = tokio::time::timeout(Duration::from_secs(1), stream.refusal()).await;
-    assert_eq!(ended.unwrap(), Refusal::Revoked);
+    assert_eq!(within_a_virtual_second(stream.refusal()).await, Refusal::Revoked);
     let mut again = spoke.connect(&world).await.unwrap();
     assert_eq!(again.refusal().await, Refusal::Revoked);
     let unknown = Operator::RevokeCluster(RevokeCluster { cluster: "unknown".into() });

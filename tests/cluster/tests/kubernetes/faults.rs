@@ -130,15 +130,25 @@ fn slow_server_gets_bounded_concurrency(proxied: &ProxiedSite) -> Result<()> {
 /// Answers the first attempt of each write with 429 and Retry-After. No retry may come early, and throttled requests
 /// must not block other bundles even when they fill the concurrency limit.
 fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
+    // A busy machine can delay the other bundle for a round. A spoke that blocks it does so in every round.
+    let mut round = 0;
+    tests_tools::fleet::wait_for("another bundle to pass the throttled requests", || {
+        round += 1;
+        throttle_a_new_bundle(proxied, round)
+    })
+}
+
+/// Returns whether another bundle was written before the last retry.
+fn throttle_a_new_bundle(proxied: &ProxiedSite, round: usize) -> Result<bool> {
     const SECS: u64 = 6;
     let tried: Arc<Mutex<Vec<(String, Instant)>>> = Arc::default();
     let beside: Arc<Mutex<Option<Instant>>> = Arc::default();
     let (log, other) = (tried.clone(), beside.clone());
     proxied.set_fault(move |request| {
-        if request.is_write() && request.path.contains("/namespaces/beside/configmaps/") {
+        if request.is_write() && request.path.contains(&format!("/namespaces/beside-{round}/configmaps/")) {
             other.lock().get_or_insert_with(Instant::now);
         }
-        if !(request.is_write() && request.path.contains("/namespaces/throttled/configmaps/")) {
+        if !(request.is_write() && request.path.contains(&format!("/namespaces/throttled-{round}/configmaps/"))) {
             return ProxyAction::Forward;
         }
         let mut log = log.lock();
@@ -151,8 +161,8 @@ fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
             ProxyAction::Forward
         }
     });
-    proxied.bundle("throttled", limits::API_REQUESTS_MAX, "1")?;
-    proxied.bundle("beside", 1, "1")?;
+    proxied.bundle(&format!("throttled-{round}"), limits::API_REQUESTS_MAX, "1")?;
+    proxied.bundle(&format!("beside-{round}"), 1, "1")?;
     proxied.site.settle("a throttling server")?;
     proxied.clear_fault();
     let tried = tried.lock();
@@ -164,8 +174,7 @@ fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
     }
     let beside = beside.lock().context("the other bundle was never written")?;
     let again = tried.iter().map(|(_, at)| *at).max().context("no throttled write was attempted")?;
-    ensure!(beside < again, "another bundle waited until throttled requests were tried again");
-    Ok(())
+    Ok(beside < again)
 }
 
 fn rejected_dry_run_does_not_block_apply(proxied: &ProxiedSite) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Tests authorization by client certificate, and certificate expiry, renewal and revocation.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
 use hub_server::identity::{Authority, Context, Name, Role};
@@ -149,8 +149,9 @@ async fn stream_ends_when_its_certificate_expires() -> Result<()> {
     poll_until("TLS rejects the expired certificate", async || Ok(is_refused_by_tls(hub, &expired).await)).await
 }
 
+/// `a_revoked_stream_ends_within_a_second` checks the delay, on a paused clock.
 #[tokio::test]
-async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Result<()> {
+async fn revoked_cluster_is_disconnected_permanently() -> Result<()> {
     let mut hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;
     let mut other = Spoke::join(&hub, "b").await?;
@@ -158,10 +159,8 @@ async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Re
     spoke.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
     other.sync_until(&mut other_stream, |spoke| !spoke.entries.is_empty()).await?;
 
-    let started = Instant::now();
     hub.execute(revoke("a")).await?;
     assert_eq!(stream.refusal().await?, Refusal::Revoked);
-    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Revoked);
     let refused = hub.renew(&spoke.certificate, &spoke.key).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);

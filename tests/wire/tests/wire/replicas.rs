@@ -44,7 +44,9 @@ fn survives_the_loss_of_any_replica() -> Result<()> {
 
 #[test]
 fn leader_transfers_leadership_on_sigterm() -> Result<()> {
-    let mut hub = hub()?;
+    // With these timeouts, a busy machine starts no election of its own.
+    let files = [("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))];
+    let mut hub = Replicas::start_with(3, &files, &["--timeouts", "regions"])?;
     let (leader, elections) = (hub.leader()?, hub.elections());
     hub.stop(leader)?;
     ensure!(hub.logs().contains("transferred leadership"), "the leader stopped without a successor: {}", hub.logs());

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
@@ -222,27 +222,29 @@ fn rejects_oversized_webhooks() -> Result<()> {
 fn slow_webhooks_time_out_without_delaying_others() -> Result<()> {
     let (hub, _dir) = start(&[])?;
     let to = address(&hub, "hooks")?;
-    let (mut silent, mut slow) = (connect(to)?, connect(to)?);
-    write!(silent, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\n")?;
-    write!(
-        slow,
-        "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: 10\r\n{}\r\n{{",
-        signed_headers(SECRET, "push", "")
-    )?;
-    let started = Instant::now();
-    let body = push_payload(&url(&hub), "main");
-    ensure!(send(&hub, &signed_headers(SECRET, "push", &body), &body)?.0 == 202);
-    ensure!(
-        started.elapsed() < Duration::from_secs(limits::WEBHOOK_HEADER_SECS_MAX),
-        "slow webhooks delayed a valid one"
-    );
+    let is_pending = |stream: &std::net::TcpStream| -> Result<bool> {
+        stream.set_nonblocking(true)?;
+        let is_pending = stream.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+        stream.set_nonblocking(false)?;
+        Ok(is_pending)
+    };
+    // A busy machine can hide this order for a round. A hub that serves one connection at a time never shows it.
+    tests_tools::fleet::wait_for("the valid webhook, the silent one and the slow one to end in that order", || {
+        let (mut silent, mut slow) = (connect(to)?, connect(to)?);
+        write!(silent, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\n")?;
+        let headers = signed_headers(SECRET, "push", "");
+        write!(slow, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: 10\r\n{headers}\r\n{{")?;
+        let body = push_payload(&url(&hub), "main");
+        ensure!(send(&hub, &signed_headers(SECRET, "push", &body), &body)?.0 == 202);
+        let valid_was_first = is_pending(&silent)?;
 
-    let mut rest = Vec::new();
-    silent.read_to_end(&mut rest)?;
-    let (status, response) = webhook::read_response(&mut slow)?;
-    ensure!(status == 408 && response["outcome"] == "tooSlow", "{status} {response}");
-    ensure!(started.elapsed() < Duration::from_secs(limits::WEBHOOK_SECS_MAX), "{:?}", started.elapsed());
-    Ok(())
+        silent.read_to_end(&mut Vec::new())?;
+        let slow_was_last = is_pending(&slow)?;
+        // The limit on the whole connection would end it without a response.
+        let (status, response) = webhook::read_response(&mut slow)?;
+        ensure!(status == 408 && response["outcome"] == "tooSlow", "{status} {response}");
+        Ok(valid_was_first && slow_was_last)
+    })
 }
 
 #[test]

@@ -63,7 +63,8 @@ fn late_value_that_renders_differently_holds_only_its_store() -> Result<()> {
 
 #[test]
 fn suspension_on_site_fails_no_release() -> Result<()> {
-    let policy = "deadline: 30s, onFailure: rollback, waves: [{name: all, maxConcurrent: 100%}]";
+    // A rollout that waited for the suspended store's deadline would not end during the test.
+    let policy = "deadline: 1h, onFailure: rollback, waves: [{name: all, maxConcurrent: 100%}]";
     let shop = Shop::new(&single(""))?.start(policy)?;
     let on_site = |args: &[&str]| {
         let mut command = shop.fleet.command("drover-spoke");
