@@ -14,6 +14,7 @@ pub mod live_fields;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::desired::OverrideDigest;
 use hub_desired::desired::{DeployedBundles, GoalCache, Goals};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
@@ -44,6 +45,7 @@ pub struct DesiredBundle {
     pub site_dependencies: Vec<SiteDependency>,
     pub depends_on: Vec<String>,
     pub keeps_stuck_pods: bool,
+    pub overrides: Vec<OverrideDigest>,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -169,6 +171,7 @@ impl BundleUpdate {
                 site_dependencies: desired.site_dependencies.clone(),
                 depends_on: depends_on(fleet, desired).to_vec(),
                 keeps_stuck_pods: keeps_stuck_pods(fleet, desired),
+                overrides: desired.overrides.clone(),
                 chart: String::new(),
                 other_charts: BTreeMap::new(),
                 stage: desired.stage.clone(),
@@ -354,7 +357,8 @@ fn split_heads(
             + head.replaces.iter().chain(&head.depends_on).map(|other| other.len() + 4).sum::<usize>();
         let charts = head.chart.len() + head.other_charts.values().map(|chart| chart.len() + 80).sum::<usize>();
         let removed = head.amends_without.as_ref().map_or(0, |clusters| clusters.0.serialized_size() + 24);
-        reserve(&mut part, names + head.path.len() + charts + kinds + sites + removed + 256);
+        let overrides: usize = head.overrides.iter().map(OverrideDigest::bytes).sum();
+        reserve(&mut part, names + head.path.len() + charts + overrides + kinds + sites + removed + 256);
         part.bundles.push(head);
     }
     for name in removed {
@@ -431,13 +435,17 @@ fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
 fn new_settings(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<BundleHead> {
     let bundle = fleet.bundles().get(name)?;
     let (depends_on, keeps_stuck_pods) = (depends_on(fleet, desired), keeps_stuck_pods(fleet, desired));
-    (bundle.depends_on != depends_on || bundle.keeps_stuck_pods != keeps_stuck_pods).then(|| BundleHead {
-        bundle: name.to_owned(),
-        depends_on: depends_on.to_vec(),
-        keeps_stuck_pods,
-        is_settings_only: true,
-        ..BundleHead::default()
-    })
+    (bundle.depends_on != depends_on
+        || bundle.keeps_stuck_pods != keeps_stuck_pods
+        || bundle.overrides.head != desired.overrides)
+        .then(|| BundleHead {
+            overrides: desired.overrides.clone(),
+            bundle: name.to_owned(),
+            depends_on: depends_on.to_vec(),
+            keeps_stuck_pods,
+            is_settings_only: true,
+            ..BundleHead::default()
+        })
 }
 
 /// Whether the bundle has all of `desired` besides its goal and [`new_settings`].

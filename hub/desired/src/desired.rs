@@ -42,6 +42,7 @@ pub mod lock;
 mod manifests;
 pub mod meta;
 mod no_effect;
+mod override_digests;
 mod patch;
 mod path_matches;
 mod paths;
@@ -81,6 +82,7 @@ pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_gener
 pub use late_values::{listed_name, sampled_note};
 pub use meta::{Contents, ObjectMeta, VariantMeta, playbook_identity};
 pub use no_effect::{unknown_labels, unused_policies};
+pub use override_digests::{OverrideDigest, changed_overrides};
 pub use paths::join as resolve;
 pub use previous_plan::PreviousPlan;
 pub use recipe::{Recipe, RecipeOptions};

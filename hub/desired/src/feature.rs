@@ -168,6 +168,8 @@ features! {
     TrackRecords { level: 11, text: "rollbacks, withdrawals and reverts that follow each cluster's own history" }
     HubRecords { level: 11, text: "corrections of the log's time, last-seen times and the time of the last backup" }
     ValuesOnly { level: 11, text: "`valuesOnly` variables", fields: ["Bundle.variables.*.valuesOnly"] }
+    Cover { level: 11, text: "`cover`", fields: ["RolloutPolicy.waves.cover"] }
+    LapsedProofs { level: 11, text: "holds for a stage or metric gate that fails after it has passed" }
     DriftOnly { level: 11, rules: 7, text: "`ignore` with `driftOnly`", fields: ["Bundle.ignore.driftOnly"] }
     PathVariables {
         level: 11, text: "paths with variables, and `optional` paths",

@@ -84,6 +84,11 @@ pub const REPLACES_PER_BUNDLE_MAX: usize = 50;
 /// Targets or overrides of one bundle.
 pub const TARGETS_PER_BUNDLE_MAX: usize = 100;
 pub const WAVES_PER_POLICY_MAX: usize = 100;
+pub const COVER_LABELS_MAX: usize = 8;
+/// The clusters that `cover` adds to one wave.
+pub const COVER_CLUSTERS_MAX: usize = 20;
+/// The overrides of a bundle with `cover`, as one log entry lists them.
+pub const COVER_OVERRIDES_BYTES_MAX: usize = 48 * 1024;
 
 /// Stages in a row in one pipeline.
 pub const STAGES_MAX: usize = 10;

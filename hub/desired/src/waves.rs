@@ -10,6 +10,7 @@
 //! | `c` | `env=prod, region=us` | wave 1, `us` |
 //! | `d` | `env=test` | wave 2, which holds the clusters that match no wave |
 
+pub mod cover;
 mod lint;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ pub use lint::{lint_policy, missing_windows};
 
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::source::selector::Index;
+use crate::source::selector::{Index, Selector};
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,7 +66,17 @@ pub fn assign_groups(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> 
     let mut index = WaveIndex::default();
     clusters.iter().for_each(|cluster| index.insert(cluster.number, cluster.name, cluster.labels));
     let deferred = clusters.iter().filter(|cluster| cluster.is_deferred).map(|cluster| cluster.number).collect();
-    index.groups(policy, index.labels.all(), &RoaringBitmap::new(), &deferred)
+    index.groups(policy, index.labels.all(), &Preferences { deferred, ..Preferences::default() })
+}
+
+/// The inputs of one rollout by which `take` and `cover` choose.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Preferences {
+    /// The clusters that get a new revision. A wave chooses among them, if it matches any.
+    pub changing: RoaringBitmap,
+    /// Other clusters stand in for these.
+    pub deferred: RoaringBitmap,
+    pub changed_overrides: Vec<Selector>,
 }
 
 /// Clusters by label and in the order in which `take` chooses them, so that grouping visits few of them.
@@ -89,16 +100,15 @@ impl WaveIndex {
         self.order.remove(&Digest::of(name.as_bytes()));
     }
 
-    /// Puts each of `clusters` into the first wave that it matches. A wave with `take` chooses among the `changing`
-    /// clusters, if it matches any, and prefers those that are not `deferred`.
+    /// Puts each of `clusters` into the first wave that it matches.
     #[must_use]
     pub fn groups(
         &self,
         policy: &RolloutPolicySpec,
         clusters: &RoaringBitmap,
-        changing: &RoaringBitmap,
-        deferred: &RoaringBitmap,
+        preferences: &Preferences,
     ) -> GroupMembers {
+        let Preferences { changing, deferred, changed_overrides } = preferences;
         let (mut groups, mut remaining) = (GroupMembers::new(), clusters & self.labels.all());
         for (index, wave) in (0..).zip(&policy.waves) {
             let mut matching = self.labels.select(&wave.selector) & &remaining;
@@ -107,8 +117,12 @@ impl WaveIndex {
                     matching &= changing;
                 }
                 let count = at_least_one(take, matching.len());
-                let preferred = self.first(&(&matching - deferred), count);
+                let available = &matching - deferred;
+                let preferred = self.first(&available, count);
                 matching = self.first(&(matching & deferred), count - preferred.len()) | preferred;
+                if let Some(keys) = &wave.cover {
+                    matching |= self.covering(keys, changed_overrides, &available, &matching);
+                }
             }
             remaining -= &matching;
             let values = wave.group_by.iter().flat_map(|label| self.labels.values_of(label));

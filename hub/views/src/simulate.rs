@@ -28,6 +28,7 @@ use proto_model::{Digest, Health, Report, Settings, Sync, Variables};
 use roaring::RoaringBitmap;
 
 use crate::status;
+use crate::status::coverage::Review;
 
 mod status_source;
 
@@ -366,6 +367,11 @@ impl Simulation {
             if matches!(view.rollout.state, State::Aborted(_)) {
                 continue;
             }
+            let bundle = self.fleet.bundles().get(&view.bundle).filter(|_| view.rollout.passed.is_empty());
+            let review = bundle.map(|bundle| Review { fleet: &self.fleet, name: &view.bundle, bundle, scope: None });
+            for choice in review.map(Review::canaries).unwrap_or_default() {
+                self.record_event(&view.bundle, choice);
+            }
             for wave in &view.waves {
                 let (name, size) = (&wave.title, wave.clusters);
                 match wave.state {
@@ -401,6 +407,15 @@ impl Simulation {
             .map(|(view, wave)| (view.bundle.clone(), view.rollout.goal, wave.wave, wave.title.clone()))
             .collect();
         for (bundle, goal, wave, title) in &pending {
+            let review = self.fleet.bundles().get(bundle).map(|known| Review {
+                fleet: &self.fleet,
+                name: bundle,
+                bundle: known,
+                scope: None,
+            });
+            if let Some(note) = review.and_then(|review| review.untested(&self.connectivity.offline)) {
+                self.record_event(bundle, note);
+            }
             self.record_event(bundle, format!("{title} needs approval (granted in this simulation)"));
             let rollout = self.fleet.bundles().get(bundle).and_then(|known| known.rollout.as_ref());
             let people = rollout.and_then(|rollout| Some(rollout.approvers_of(*wave)?.0.clone()));

@@ -9,12 +9,14 @@ mod commit_reverts;
 mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
+pub mod coverage;
 mod deployment;
 mod failing;
 mod freeze;
 mod hold;
 mod host_holds;
 pub mod index;
+pub(crate) mod lapse;
 mod live_fields;
 mod message;
 mod names;

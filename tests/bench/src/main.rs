@@ -139,8 +139,12 @@ enum Measure {
     Release,
     /// The cost of `watch: all` for one rollout, with 10,000 clusters and 30 bundles
     WatchAll,
+    /// The cost of `cover` for planning, with 10,000 clusters
+    Cover,
     /// The status index, its queries and a watch without a network, with 10,000 clusters and 30 bundles
     StatusCosts,
+    /// Time to find the attributes that failing clusters share among 50,000, against the rest of GetSummary
+    Hints,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
     /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
@@ -268,7 +272,9 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
             Measure::Release => planner::release::run()?,
+            Measure::Hints => planner::hints::run()?,
             Measure::StatusCosts => planner::status_costs::run()?,
+            Measure::Cover => planner::release::run_covering()?,
             Measure::WatchAll => planner::release::run_watching()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,

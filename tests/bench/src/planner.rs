@@ -1,6 +1,7 @@
 //! Benchmarks the planner per report and per clock tick in a large fleet. It runs in this process, without a log, disk
 //! or network.
 
+pub(crate) mod hints;
 pub(crate) mod release;
 pub(crate) mod status_costs;
 

@@ -224,6 +224,7 @@ impl SimulatedFleet {
                 site_dependencies,
                 depends_on: goal.depends_on.clone(),
                 keeps_stuck_pods: goal.keeps_stuck_pods,
+                overrides: goal.overrides.clone(),
                 stage: goal.stage.clone(),
                 replaces: goal.replaces.clone(),
             };

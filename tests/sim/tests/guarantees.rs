@@ -250,3 +250,24 @@ fn shrinking_keeps_only_the_actions_that_matter() {
     month.actions.push(needed[1]);
     assert_eq!(shrink(month, |month| needed.iter().all(|action| month.actions.contains(action))).actions, needed);
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn checker_notices_a_release_that_goes_on_after_its_proof_has_lapsed() {
+    use hub_core::planner::decision::{Reason, testing};
+
+    let release = Action::Commit(Edit::ReleaseAll);
+    let approve = Action::Steer(App::Web, Env::Prod, Verb::APPROVE);
+    for (failure, row, rule) in [
+        (Action::CrashWorkload("stg"), Reason::LapsedProof, "lapsed-proof"),
+        (Action::SlowWorkload("store1"), Reason::LapsedGate, "lapsed-gate"),
+    ] {
+        let setup = Setup { approves_rest: true, has_metric_gates: true, rolls_back: true, ..Setup::default() };
+        let actions = vec![release, Action::Settle, failure, Action::WaitSecs(15), approve, Action::Settle, release];
+        let month = Month { setup, actions };
+        testing::SWITCHED_OFF.set(None);
+        assert_eq!(month.play().breaches, []);
+        testing::SWITCHED_OFF.set(Some(row));
+        assert!(month.play().breaches.iter().any(|breach| breach.rule == rule), "{rule}");
+    }
+}

@@ -91,6 +91,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
                 site_dependencies: Vec::new(),
                 depends_on: Vec::new(),
                 keeps_stuck_pods: false,
+                overrides: Vec::new(),
                 stage: None,
                 replaces: Vec::new(),
             },

@@ -100,6 +100,13 @@ async fn failing_releases(client: &mut Client, filter: &Filter) -> Result<String
     Ok(if text.is_empty() { text } else { text + "\n" })
 }
 
+/// The frequent errors of a bundle whose clusters have something in common.
+pub(crate) async fn errors_with_hints(client: &mut Client, bundle: &str) -> Result<Vec<ErrorCount>, Error> {
+    let filter = Filter { bundles: vec![bundle.to_owned()], ..Filter::default() };
+    let errors = Summary::new(fetch(client, &filter, None).await?, &[]).errors;
+    Ok(errors.into_iter().filter(|error| error.hint.is_some()).collect())
+}
+
 async fn fetch(
     client: &mut Client,
     filter: &Filter,
@@ -228,14 +235,22 @@ fn count_list<K>(counts: &BTreeMap<K, u32>, name: impl Fn(&K) -> String) -> Stri
     counts.into_iter().map(|(key, count)| format!("{count} {}", name(key))).collect::<Vec<_>>().join(", ")
 }
 
-fn errors(summary: &Summary) -> String {
+pub(crate) fn error_list(errors: &[ErrorCount]) -> String {
     let mut text = String::new();
-    for ErrorCount { bundle, message, clusters, example_clusters, .. } in &summary.errors {
+    for ErrorCount { bundle, message, clusters, example_clusters, hint, .. } in errors {
         output::push_line(&mut text, &format!("{}: {message}", output::count(u64::from(*clusters), "cluster")));
         let others = u64::from(*clusters).saturating_sub(example_clusters.len() as u64);
         let others = if others == 0 { String::new() } else { format!(" and {others} more") };
         output::push_line(&mut text, &format!("  {bundle} on {}{others}", example_clusters.join(", ")));
+        if let Some(hint) = hint {
+            output::push_line(&mut text, &format!("  {}", hint.message));
+        }
     }
+    text
+}
+
+fn errors(summary: &Summary) -> String {
+    let mut text = error_list(&summary.errors);
     if summary.errors_more > 0 {
         let more = output::count(u64::from(summary.errors_more), "more error");
         output::push_line(&mut text, &format!("and {more}; list them with `drover status --unhealthy --all`"));

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::assessment::{Headline, RolloutAssessment};
 use super::failing::Failing;
 use super::non_empty;
+use super::summary::ErrorCount;
 use super::time::rfc3339;
 
 /// Output of `drover rollout list`.
@@ -43,6 +44,9 @@ pub struct Rollout {
     /// Present while updated clusters are failing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
+    /// The frequent errors whose clusters have something in common. Only in `rollout describe`; omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub errors_with_hints: Vec<ErrorCount>,
     /// Who paused or aborted the rollout, and why; otherwise null.
     pub stopped_by: Option<Attribution>,
     /// Deprecated: use `stopped_by`.
@@ -504,6 +508,7 @@ impl From<status::RolloutDetails> for Rollout {
             awaited_clusters: rollout.awaited_clusters,
             notes: rollout.notes,
             failing: rollout.failing.map(Into::into),
+            errors_with_hints: Vec::new(),
         }
     }
 }

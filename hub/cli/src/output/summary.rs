@@ -79,6 +79,34 @@ pub struct ErrorCount {
     /// A code for the error, such as CrashLoop or ImagePull. Omitted if none applies. Releases may add codes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Omitted if fewer than 3 clusters fail, or if nothing separates them from the healthy ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hint: Option<ErrorHint>,
+}
+
+/// The label, fact or other bundle's release that best separates failing from healthy clusters on the same revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ErrorHint {
+    /// The hint as one line for people.
+    pub message: String,
+    /// Full key of a label or fact; null if `bundle` is set.
+    pub label: Option<String>,
+    /// Value of that label or fact; null if `bundle` is set.
+    pub value: Option<String>,
+    /// Full name of another bundle; null if `label` is set.
+    pub bundle: Option<String>,
+    /// Full id of the commit that last changed that bundle in these clusters; null if `label` is set.
+    pub commit: Option<String>,
+    /// Failing clusters with that label or release.
+    pub failing: u32,
+    /// Failing and healthy clusters with it.
+    pub clusters: u32,
+    /// Failing clusters without it.
+    pub other_failing: u32,
+    /// Failing and healthy clusters without it.
+    pub other_clusters: u32,
+    /// Clusters with it that are on another revision and await an update.
+    pub waiting: u32,
 }
 
 impl Summary {
@@ -92,20 +120,38 @@ impl Summary {
             name: non_empty(&group.name),
             counts: group.counts.unwrap_or_default().into(),
         };
-        let error = |wire::ErrorCount { bundle, message, clusters, example_clusters, reason }| ErrorCount {
-            bundle,
-            message,
-            clusters,
-            example_clusters,
-            reason: non_empty(&reason),
-        };
         Self {
             total: first.total.unwrap_or_default().into(),
             groups: groups.map(group).collect(),
-            errors: first.errors.into_iter().map(error).collect(),
+            errors: first.errors.into_iter().map(ErrorCount::from).collect(),
             errors_more: first.errors_omitted,
             sources: sources.iter().map(StatusSource::from).collect(),
             recovering: first.recovering,
+        }
+    }
+}
+
+impl From<wire::ErrorCount> for ErrorCount {
+    fn from(error: wire::ErrorCount) -> Self {
+        let wire::ErrorCount { bundle, message, clusters, example_clusters, reason, hint } = error;
+        Self { bundle, message, clusters, example_clusters, reason: non_empty(&reason), hint: hint.map(Into::into) }
+    }
+}
+
+impl From<wire::ErrorHint> for ErrorHint {
+    fn from(hint: wire::ErrorHint) -> Self {
+        Self {
+            message: hint.message,
+            label: non_empty(&hint.label),
+            // A label's value may be empty.
+            value: (!hint.label.is_empty()).then_some(hint.value),
+            bundle: non_empty(&hint.bundle),
+            commit: non_empty(&hint.commit),
+            failing: hint.failing,
+            clusters: hint.clusters,
+            other_failing: hint.other_failing,
+            other_clusters: hint.other_clusters,
+            waiting: hint.waiting,
         }
     }
 }

@@ -10,7 +10,7 @@ use proto_wire::status::{GetRolloutRequest, ListRolloutDetailsRequest, RolloutDe
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::get::BundleArguments;
-use crate::fleet::{qualify_bundle, short};
+use crate::fleet::{qualify_bundle, short, summary};
 use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
 use crate::output::wrap::wrap;
@@ -52,8 +52,11 @@ pub async fn list(mut client: Client, arguments: BundleArguments) -> Result<Exit
 }
 
 pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let rollout = rollout(&mut client, &arguments.bundle).await?;
-    arguments.output.show(&rollout, |display| text(&rollout, display))?;
+    let mut rollout = rollout(&mut client, &arguments.bundle).await?;
+    rollout.errors_with_hints = summary::errors_with_hints(&mut client, &rollout.bundle).await?;
+    let errors = summary::error_list(&rollout.errors_with_hints);
+    let gap = if errors.is_empty() { "" } else { "\n" };
+    arguments.output.show(&rollout, |display| text(&rollout, display) + gap + &errors)?;
     Ok(ExitCode::SUCCESS)
 }
 

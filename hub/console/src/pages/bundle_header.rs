@@ -1,7 +1,7 @@
 //! The shared parts of the Bundle and Rollout pages: the bundle's rollout, the header and the tabs.
 
 use maud::{Markup, html};
-use proto_wire::status::{Counts, GetSummaryRequest, HoldKind, ResourceKind, RolloutDetails, RolloutPhase};
+use proto_wire::status::{Counts, ErrorCount, GetSummaryRequest, HoldKind, ResourceKind, RolloutDetails, RolloutPhase};
 
 use super::live_fields;
 use crate::actions::Action;
@@ -13,6 +13,7 @@ use crate::view::{self, Tone, state};
 pub(super) struct Overview {
     pub(super) rollout: RolloutDetails,
     pub(super) counts: Counts,
+    pub(super) errors: Vec<ErrorCount>,
     pub(super) commits: Commits,
     pub(super) may_operate: bool,
 }
@@ -23,10 +24,10 @@ impl Overview {
         page.title = bundle.into();
         page.follow(of_bundle(bundle), &[ResourceKind::BundleDeployment, ResourceKind::Rollout]);
         // First, because its error suggests similar names.
-        let counts =
+        let summary =
             client.get_summary(GetSummaryRequest { filter: Some(of_bundle(bundle)), ..<_>::default() }).await?;
         let (rollout, may_operate) = tokio::try_join!(client.rollout(bundle), client.may_operate(bundle))?;
-        let counts = counts.total.unwrap_or_default();
+        let counts = summary.total.unwrap_or_default();
         let ids = rollout.history.iter().map(|past| &past.commit).chain(counts.commits.iter().map(|one| &one.commit));
         let commits = client
             .commits(
@@ -37,7 +38,7 @@ impl Overview {
                     .collect(),
             )
             .await?;
-        let overview = Self { rollout, counts, commits, may_operate };
+        let overview = Self { rollout, counts, errors: summary.errors, commits, may_operate };
         page.add(Slot::Top, "header", overview.header(at));
         // An approval says nothing about the next commit's rollout.
         let is_current =

@@ -140,6 +140,7 @@ fn errors(summary: &GetSummaryResponse, list: &Location) -> Markup {
                     span.stack {
                         span { strong.name { (error.bundle) } span.pill { (count(error.clusters, "cluster")) } }
                         span.clamp { (view::message(&error.message)) }
+                        @if let Some(hint) = &error.hint { span.muted { (hint.message) } }
                     }
                 }
                 p.object {

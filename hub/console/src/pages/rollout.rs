@@ -37,6 +37,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     }
     page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
     page.add(Slot::Main, "not-rolled-back", not_rolled_back(&overview.rollout));
+    page.add(Slot::Main, "hints", hints(&overview));
     page.add(Slot::Main, "issues", issues(&overview.rollout, overview.may_operate));
     let found = actions::changes(client, &overview.rollout).await?;
     page.add(Slot::Main, "changes", changes::changes("What changes", &found));
@@ -44,6 +45,21 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     let all = Location::of("audit", "").with("bundle", bundle).with("kind", "all");
     page.add(Slot::Side, "events", events::activity("Activity", &events.events, &all));
     Ok(())
+}
+
+fn hints(overview: &Overview) -> Markup {
+    let hints: Vec<_> = overview.errors.iter().filter_map(|error| Some((error, error.hint.as_ref()?))).collect();
+    if hints.is_empty() {
+        return html! {};
+    }
+    let content = html! {
+        ul.entries {
+            @for (error, hint) in hints {
+                li { div { p { strong { (hint.message) } } p.muted { (view::message(&error.message)) } } }
+            }
+        }
+    };
+    view::card("Shared by failing clusters", "", content)
 }
 
 fn notices(overview: &Overview) -> Markup {

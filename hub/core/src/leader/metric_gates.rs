@@ -8,6 +8,7 @@ mod response;
 
 use std::collections::BTreeMap;
 
+use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
 use hub_desired::waves::WaveGroup;
 use proto_model::report::truncate_message;
@@ -16,7 +17,7 @@ pub use response::{Measurement, Series, parse_response};
 
 use crate::state::rollout::Rollout;
 use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
-use crate::state::{Bundle, Fleet, GateResult, GateVerdict};
+use crate::state::{Bundle, Fleet, GateBreach, GateResult, GateVerdict};
 
 /// One measurement of all gates of a wave.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,14 +34,13 @@ pub struct Check {
 
 #[derive(Debug, Default)]
 pub struct GateScheduler {
-    /// By bundle.
-    waves: BTreeMap<String, WaveChecks>,
+    /// By bundle and group.
+    waves: BTreeMap<(String, WaveGroup), WaveChecks>,
 }
 
 #[derive(Debug, Default)]
 struct WaveChecks {
     rollout: u64,
-    group: WaveGroup,
     last_at_millis: Option<u64>,
     is_in_flight: bool,
     /// By gate name, how many measurements in a row were out of bounds.
@@ -48,50 +48,64 @@ struct WaveChecks {
 }
 
 impl GateScheduler {
-    /// The checks to start at fleet time `now_millis`. A bundle gets no other until its check is finished.
+    /// The checks to start at fleet time `now_millis`. A group gets no other until its check is finished.
     pub fn due(&mut self, fleet: &Fleet, now_millis: u64) -> Vec<Check> {
-        self.waves.retain(|name, checks| {
+        self.waves.retain(|(name, group), checks| {
             let rollout = fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_deref());
-            checks.is_in_flight || rollout.is_some_and(|rollout| is_gating(rollout, checks.rollout, &checks.group))
+            let is_measured = |rollout: &Rollout| {
+                is_gating(rollout, group) || rollout.watched_gates().any(|passed| passed.group == *group)
+            };
+            checks.is_in_flight || rollout.filter(|rollout| rollout.number == checks.rollout).is_some_and(is_measured)
         });
         let mut due = Vec::new();
         for (name, bundle) in fleet.bundles() {
-            let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| is_soaking(rollout)) else { continue };
-            let Some((group, server)) = rollout.current.as_ref().zip(rollout.policy.prometheus.as_ref()) else {
-                continue;
-            };
-            let first = || WaveChecks { rollout: rollout.number, group: group.clone(), ..WaveChecks::default() };
-            let checks = self.waves.entry(name.clone()).or_insert_with(first);
-            let is_due = |last: u64| {
-                let has_soak_ended = last < rollout.soak_end() && rollout.soak_end() <= now_millis;
-                has_soak_ended || last + server.interval.secs * 1_000 <= now_millis
-            };
-            if checks.is_in_flight || !checks.last_at_millis.is_none_or(is_due) {
-                continue;
+            let Some(rollout) = bundle.rollout.as_deref() else { continue };
+            let Some(server) = &rollout.policy.prometheus else { continue };
+            let current =
+                rollout.current.as_ref().filter(|_| is_soaking(rollout)).map(|group| (group, &rollout.members));
+            for (group, members) in
+                rollout.watched_gates().map(|passed| (&passed.group, &passed.members)).chain(current)
+            {
+                let first = || WaveChecks { rollout: rollout.number, ..WaveChecks::default() };
+                let checks = self.waves.entry((name.clone(), group.clone())).or_insert_with(first);
+                let is_due = |last: u64| {
+                    let has_soak_ended = last < rollout.soak_end() && rollout.soak_end() <= now_millis;
+                    has_soak_ended && is_gating(rollout, group) || last + server.interval.secs * 1_000 <= now_millis
+                };
+                if checks.is_in_flight || !checks.last_at_millis.is_none_or(is_due) {
+                    continue;
+                }
+                (checks.is_in_flight, checks.last_at_millis) = (true, Some(now_millis));
+                due.push(Check {
+                    bundle: name.clone(),
+                    server: server.clone(),
+                    gates: filled_gates(fleet, name, bundle, rollout, group, members),
+                    rollout: rollout.number,
+                    group: group.clone(),
+                    at_millis: now_millis,
+                });
             }
-            (checks.is_in_flight, checks.last_at_millis) = (true, Some(now_millis));
-            due.push(Check {
-                bundle: name.clone(),
-                server: server.clone(),
-                gates: filled_gates(fleet, name, bundle, rollout),
-                rollout: rollout.number,
-                group: group.clone(),
-                at_millis: now_millis,
-            });
         }
         due
     }
 
     /// Takes one measurement for each of the check's gates. Returns the verdict if the log does not have it yet.
     pub fn finish(&mut self, fleet: &Fleet, check: Check, measurements: &[Measurement]) -> Option<GateResult> {
-        let checks = self.waves.get_mut(&check.bundle)?;
+        let checks = self.waves.get_mut(&(check.bundle.clone(), check.group.clone()))?;
         checks.is_in_flight = false;
-        let rollout = fleet.bundles().get(&check.bundle)?.rollout.as_deref()?;
-        if !is_gating(rollout, check.rollout, &check.group) {
-            return None;
-        }
-        let verdict = judge(&check, measurements, &mut checks.breaches)?;
+        let rollout =
+            fleet.bundles().get(&check.bundle)?.rollout.as_deref().filter(|rollout| rollout.number == check.rollout)?;
+        let passed = rollout.watched_gates().find(|passed| passed.group == check.group);
+        let known_breach = passed.and_then(|passed| passed.breach.as_ref());
+        let verdict = match passed {
+            Some(_) => GateVerdict::Later(judge_later(&check, measurements, &mut checks.breaches, known_breach)),
+            None if is_gating(rollout, &check.group) => {
+                judge(&check.gates, check.at_millis, measurements, &mut checks.breaches)?
+            }
+            None => return None,
+        };
         let is_new = match &verdict {
+            GateVerdict::Later(breach) => breach.as_ref() != known_breach,
             GateVerdict::Failed { .. } => true,
             GateVerdict::NoData { reason, .. } => rollout.gate_without_data() != Some(reason),
             GateVerdict::Passed { at_millis } => {
@@ -102,8 +116,8 @@ impl GateScheduler {
     }
 }
 
-fn is_gating(rollout: &Rollout, number: u64, group: &WaveGroup) -> bool {
-    rollout.number == number && rollout.current.as_ref() == Some(group) && !rollout.active_gates().is_empty()
+fn is_gating(rollout: &Rollout, group: &WaveGroup) -> bool {
+    rollout.current.as_ref() == Some(group) && !rollout.active_gates().is_empty()
 }
 
 /// Whether the wave has gates, and all clusters that it has updated so far are healthy.
@@ -115,34 +129,69 @@ fn is_soaking(rollout: &Rollout) -> bool {
 }
 
 /// Empty if there is no cluster to measure, as when the wave only removes the bundle.
-fn filled_gates(fleet: &Fleet, name: &str, bundle: &Bundle, rollout: &Rollout) -> Vec<MetricGate> {
-    let clusters = bundle.gated_clusters(rollout);
+fn filled_gates(
+    fleet: &Fleet,
+    name: &str,
+    bundle: &Bundle,
+    rollout: &Rollout,
+    group: &WaveGroup,
+    members: &Bits,
+) -> Vec<MetricGate> {
+    let mut clusters = bundle.gated_clusters(rollout, members);
+    // A cluster with a head start runs another commit.
+    rollout.turns.iter().for_each(|turns| clusters -= &turns.ahead.0);
     // Cluster names are DNS labels, so they need no escaping.
     let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
     if names.is_empty() {
         return Vec::new();
     }
     let (source, bundle) = name.split_once('/').unwrap_or_default();
-    let group = rollout.current.as_ref().map(|at| &*at.group).unwrap_or_default();
     let values = [
         ("${clusters}", &*format!("(?:{})", names.join("|"))),
         ("${bundle}", bundle),
         ("${source}", source),
         ("${commit}", &rollout.commit),
-        ("${group}", group),
+        ("${group}", &group.group),
     ];
     let fill = |gate: &MetricGate| {
         let query = values.iter().fold(gate.query.clone(), |query, (name, value)| query.replace(name, value));
         MetricGate { query, ..gate.clone() }
     };
-    rollout.active_gates().iter().map(fill).collect()
+    rollout.policy.waves.get(group.wave as usize).into_iter().flat_map(|wave| &wave.metrics).map(fill).collect()
+}
+
+/// For a group that has passed. A known breach lasts until its own gate is measured within bounds, or is removed.
+fn judge_later(
+    check: &Check,
+    measurements: &[Measurement],
+    breaches: &mut BTreeMap<String, u32>,
+    known: Option<&GateBreach>,
+) -> Option<GateBreach> {
+    let mut found = None;
+    for (index, gate) in check.gates.iter().enumerate() {
+        let own = measurements.get(index..).unwrap_or_default();
+        match judge(std::slice::from_ref(gate), check.at_millis, own, breaches) {
+            Some(GateVerdict::Passed { .. }) => {}
+            _ if known.is_some_and(|known| known.gate == gate.name) => found = known.cloned(),
+            Some(GateVerdict::Failed { reason }) if found.is_none() => {
+                found = Some(GateBreach { gate: gate.name.clone(), reason })
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// A failure outweighs missing data. `None` if a gate is out of bounds, but still within its `failureLimit`.
-fn judge(check: &Check, measurements: &[Measurement], breaches: &mut BTreeMap<String, u32>) -> Option<GateVerdict> {
+fn judge(
+    gates: &[MetricGate],
+    at_millis: u64,
+    measurements: &[Measurement],
+    breaches: &mut BTreeMap<String, u32>,
+) -> Option<GateVerdict> {
     let (mut without_data, mut is_tolerating) = (None, false);
     let missing = Err("it was not measured".to_owned());
-    for (at, gate) in check.gates.iter().enumerate() {
+    for (at, gate) in gates.iter().enumerate() {
         let series = match measurements.get(at).unwrap_or(&missing) {
             Ok(series) => series,
             Err(reason) => {
@@ -162,8 +211,8 @@ fn judge(check: &Check, measurements: &[Measurement], breaches: &mut BTreeMap<St
         is_tolerating = true;
     }
     match without_data {
-        Some(reason) => Some(GateVerdict::NoData { since_millis: check.at_millis, reason: truncate_message(&reason) }),
-        None => (!is_tolerating).then_some(GateVerdict::Passed { at_millis: check.at_millis }),
+        Some(reason) => Some(GateVerdict::NoData { since_millis: at_millis, reason: truncate_message(&reason) }),
+        None => (!is_tolerating).then_some(GateVerdict::Passed { at_millis }),
     }
 }
 

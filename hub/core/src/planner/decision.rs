@@ -192,6 +192,10 @@ decision_table! {
     GoneBack: Waits, Runs, [Rollback, FirstInstall, Relabel, ClusterRemoval, Observe];
     /// `may.rollouts` does not offer the rollout's policy to the bundle's source
     ForbiddenPolicy: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe];
+    /// The previous stage has proven the commit, and has failed on it since, beyond its failure budget
+    LapsedProof: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
+    /// A metric gate of a wave that has passed is out of bounds
+    LapsedGate: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
     /// The cluster's wave or an earlier one lacks the approvals of enough signed-in people
     Approvers: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, FirstObserve, Prepull];
     /// The cluster's wave or an earlier one lacks its approval

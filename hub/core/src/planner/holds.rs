@@ -93,6 +93,12 @@ impl Subject<'_> {
                     hold(Reason::Unproven, &self.observers_of_tried_release(rollout));
                 }
             }
+            if fleet.delivery().lapsed_proof(bundle).is_some() {
+                hold(Reason::LapsedProof, &rollout.without_exempt(off_goal));
+            }
+            if rollout.lapsed_gate().is_some() {
+                hold(Reason::LapsedGate, &rollout.without_exempt(off_goal));
+            }
             if bundle.may_be_rolled_back() {
                 hold(Reason::GoneBack, &(rollout.without_exempt(off_goal) | &bundle.gone_back.0));
             }

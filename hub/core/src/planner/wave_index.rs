@@ -1,7 +1,7 @@
 //! Groups a bundle's clusters by the waves of a policy.
 
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use hub_desired::waves::{GroupMembers, WaveIndex};
+use hub_desired::waves::{GroupMembers, Preferences, WaveIndex};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use roaring::RoaringBitmap;
@@ -37,7 +37,7 @@ impl FleetWaves {
 
     #[must_use]
     pub fn groups(&self, clusters: &RoaringBitmap, policy: &RolloutPolicySpec, choice: &TakeChoice) -> GroupMembers {
-        self.index.groups(policy, clusters, &choice.changing, &choice.unavailable)
+        self.index.groups(policy, clusters, &choice.0)
     }
 }
 
@@ -65,20 +65,17 @@ pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -
 
 /// The inputs that select the clusters of waves with `take`. Updating a cluster does not change them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TakeChoice {
-    /// The clusters that the rollout gives a new revision.
-    changing: RoaringBitmap,
-    unavailable: RoaringBitmap,
-}
+pub struct TakeChoice(Preferences);
 
 impl TakeChoice {
     pub fn new(rollout: &Rollout, off_goal: &RoaringBitmap, targeted: &RoaringBitmap) -> Self {
         if rollout.policy.waves.iter().all(|wave| wave.take.is_none()) {
             return Self::default();
         }
-        Self {
+        Self(Preferences {
             changing: rollout.without_exempt(&((off_goal | &rollout.moved.0) & targeted)),
-            unavailable: &rollout.deferred.0 | (&rollout.skipped.0 - &rollout.passed.0),
-        }
+            deferred: &rollout.deferred.0 | (&rollout.skipped.0 - &rollout.passed.0),
+            changed_overrides: rollout.changed_overrides.clone(),
+        })
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_desired::desired::OverrideDigest;
 use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap};
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::catalog::spec::{RoleBindingSpec, RolloutPolicySpec};
@@ -370,7 +371,10 @@ pub struct BundleHead {
     /// Whether it has an explicit `replaceStuckPods: false`. From level 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_stuck_pods: bool,
-    /// Marks a head of which only `depends_on` and `keeps_stuck_pods` count. It starts no rollout, so that an upgrade can
+    /// Empty unless the policy has `cover`. From level 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<OverrideDigest>,
+    /// Marks a head of which only `depends_on`, `overrides` and `keeps_stuck_pods` count. It starts no rollout, so that an upgrade can
     /// fill them in. From level 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_settings_only: bool,

@@ -14,6 +14,7 @@ use super::goal_cache::{CacheUpdate, CachedBundle, GoalCache, PreviousGoals, Pub
 use super::input::{Purpose, RenderInput};
 use super::inputs::Inputs;
 use super::meta::VariantMeta;
+use super::override_digests::{self, OverrideDigest};
 use super::recipe::Recipe;
 use super::renderings::{BundleRenderings, Lookup, Rendering, Unrendered};
 use super::resolver::{Need, Resolver};
@@ -104,6 +105,8 @@ pub struct BundleGoals {
     pub depends_on: Vec<String>,
     /// Whether it has an explicit `replaceStuckPods: false`. In a variant, that would change existing digests.
     pub keeps_stuck_pods: bool,
+    /// Empty unless the policy has `cover`.
+    pub overrides: Vec<OverrideDigest>,
     pub stage: Option<StageRole>,
     /// The full names of the bundles that it takes over from.
     pub replaces: Vec<String>,
@@ -487,7 +490,10 @@ impl BundleGoalsBuilder<'_> {
         let policy = self.inputs.common.policy(self.inputs.catalog, self.item);
         let policy = policy.map_err(|message| vec![self.item.defect("spec.rollout", message)])?;
         let in_cluster = self.item.spec.depends_on.iter().filter(|dependency| dependency.same_label.is_none());
+        let overrides =
+            if policy.has_cover() { override_digests::of(&self.item.spec, self.recipe) } else { Ok(Vec::new()) };
         Ok(BundleGoals {
+            overrides: overrides.map_err(|message| vec![self.item.defect("spec.overrides", message)])?,
             pairs: merged(pairs),
             scope: None,
             guard: hub_guard.tightened(&policy.guard),

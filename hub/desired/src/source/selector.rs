@@ -190,6 +190,12 @@ impl Index {
         &self.all
     }
 
+    /// The clusters with one value of a label.
+    #[must_use]
+    pub fn members(&self, key: &str, value: &str) -> Option<&RoaringBitmap> {
+        self.labels.get(key)?.get(value)
+    }
+
     /// Each value of a label, with its clusters.
     pub fn values_of(&self, key: &str) -> impl Iterator<Item = (&String, &RoaringBitmap)> {
         self.labels.get(key).into_iter().flatten()

@@ -42,6 +42,8 @@ pub fn lint_policy<'a>(
             found.push(("spec.failureBudget".to_owned(), message));
         }
     }
+    let gaps = super::cover::gaps(policy, &groups, &[], clusters);
+    found.extend(gaps.into_iter().map(|(wave, message)| (format!("spec.waves.{wave}.cover"), message)));
     found.extend(rollback_without_soak(policy).map(|message| ("spec.onFailure".to_owned(), message.to_owned())));
     for (at, wave) in (0..).zip(&policy.waves) {
         let path = |field: &str| format!("spec.waves.{at}{field}");
@@ -132,7 +134,7 @@ fn wave_with_cluster_windows(policy: &RolloutPolicySpec, labels: &BTreeMap<Strin
     (wave.windows == Some(Windows::Cluster)).then_some(index)
 }
 
-fn listed(names: &[&str]) -> String {
+pub(super) fn listed(names: &[&str]) -> String {
     let more = names.len().saturating_sub(NAMED_MAX);
     let shown = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
     if more > 0 { format!("{shown} and {more} more") } else { shown }

@@ -1,6 +1,7 @@
 //! Computes the effect of a change on the fleet, for `drover plan`, by comparing the goals of two trees. Does no I/O.
 
 mod alike;
+mod canaries;
 mod encrypted;
 mod fold;
 pub mod live;
@@ -43,7 +44,7 @@ pub struct Plan {
     pub withheld: Vec<Withheld>,
     /// Only the defects that the change introduces.
     pub defects: Vec<Defect>,
-    /// Clusters without a maintenance window, if that is new or their bundle changes.
+    /// Clusters without a maintenance window, if that is new or their bundle changes, and the canaries that `cover` chooses.
     pub notes: Vec<Defect>,
     pub clusters_added: Vec<String>,
     /// Clusters that are no longer declared. They keep their objects.
@@ -160,6 +161,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
             let known = if is_changed { Vec::new() } else { before.window_notes(bundle) };
             let is_new = |note: &Defect| known.iter().all(|old| old.message != note.message);
             plan.notes.extend(after.window_notes(bundle).into_iter().filter(is_new));
+            plan.notes.extend(canaries::notes(before, after, bundle, &plan.changes));
             plan.withheld.extend(withheld_clusters(after, bundle));
             plan.encrypted.extend(encrypted::changes(before, after, bundle));
         }

@@ -230,6 +230,7 @@ pub(crate) fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> Desire
         site_dependencies: goal.site_dependencies,
         depends_on: goal.depends_on,
         keeps_stuck_pods: goal.keeps_stuck_pods,
+        overrides: goal.overrides,
         stage: goal.stage,
         replaces: goal.replaces,
     }

@@ -75,6 +75,12 @@ impl MetricGates {
             GateVerdict::Passed { .. } => info!(bundle, "the wave's metric gates are within their bounds"),
             GateVerdict::NoData { reason, .. } => warn!(bundle, reason, "a metric gate holds the wave"),
             GateVerdict::Failed { reason } => warn!(bundle, reason, "a metric gate failed the wave"),
+            GateVerdict::Later(Some(breach)) => {
+                warn!(bundle, reason = breach.reason, "a metric gate of a passed wave holds the rollout")
+            }
+            GateVerdict::Later(None) => {
+                info!(bundle, "the metric gates of a passed wave are within their bounds again")
+            }
         }
         if let Err(error) = self.leader.command(Command::MetricGate(result)).await {
             warn!(bundle, %error, "cannot record the result of the metric gates; they will be measured again");

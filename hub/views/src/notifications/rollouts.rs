@@ -9,6 +9,7 @@ use hub_desired::source::catalog::spec::EventType;
 
 use super::{Scan, queue};
 use crate::status::application::{describe_suspicion, is_suspected, without_other_sources};
+use crate::status::coverage::Review;
 use crate::status::rollout_cause::{
     Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause, with_rollback_notes,
 };
@@ -68,6 +69,9 @@ pub(super) fn current(fleet: &Fleet, bundle: &Bundle) -> Option<ReportedRollout>
     let phase = match (&rollout.state, &rollout.current) {
         (State::Paused(_), _) => Phase::Paused,
         (State::Running | State::Done, _) if !bundle.held.is_empty() => Phase::DeletionsBlocked,
+        (State::Running, _) if rollout.lapsed_gate().is_some() || fleet.delivery().awaited_proof(bundle).is_some() => {
+            Phase::Lapsed
+        }
         _ if is_suspected(fleet, bundle) => Phase::Suspected,
         (State::Running, Some(group)) if rollout.is_awaiting_approval() => Phase::AwaitingApproval(group.wave),
         (state, _) => recorded_phase(state),
@@ -197,9 +201,14 @@ impl<S: StatusSource> BundleEvents<'_, S> {
                 let wave = record.waves.last().map(|wave| format!("; stopped at {}", wave.title)).unwrap_or_default();
                 stop_cause(fleet, self.name, records, at).map(|cause| (EventType::Failed, cause + &wave))
             }
-            Phase::AwaitingApproval(_) => wait().map(|cause| (EventType::AwaitingApproval, cause)),
+            Phase::AwaitingApproval(_) => wait().map(|cause| {
+                let offline = self.scan.replica.planner_inputs().connectivity.offline;
+                let untested =
+                    bundle.and_then(|bundle| Review { fleet, name: self.name, bundle, scope: None }.untested(&offline));
+                (EventType::AwaitingApproval, untested.iter().fold(cause, |cause, note| format!("{cause}; {note}")))
+            }),
             Phase::DeletionsBlocked => wait().map(|cause| (EventType::DeletionsBlocked, cause)),
-            Phase::Paused => wait().map(|cause| (EventType::Paused, cause)),
+            Phase::Paused | Phase::Lapsed => wait().map(|cause| (EventType::Paused, cause)),
             Phase::Suspected => {
                 bundle.and_then(|bundle| self.suspicion(bundle)).map(|cause| (EventType::Paused, cause))
             }

@@ -7,6 +7,10 @@ const POLICY: &str = r#"{"waves": [{"name": "canary", "selector": {"matchLabels"
     "approval": "required"}, {"name": "rest", "maxConcurrent": 2}], "deadline": "5m"}"#;
 
 fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
+    run_with(0..6, policy, change)
+}
+
+fn run_with(numbers: std::ops::Range<usize>, policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
     let mut facts = InMemoryFacts::default();
     let pair = Pair { variant: Digest::of(b"new"), variables: Variables::default().digest() };
     facts.add_variant(pair.variant, VariantMeta::new(&Settings::default(), Vec::new()));
@@ -17,7 +21,7 @@ fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
         change(number, &mut site);
         (format!("c{number}"), site)
     };
-    let clusters: BTreeMap<String, SimulatedCluster> = (0..6).map(site).collect();
+    let clusters: BTreeMap<String, SimulatedCluster> = numbers.map(site).collect();
     let goal = vec![(pair, clusters.keys().cloned().collect())];
     let change = Change {
         policy: Arc::new(serde_json::from_str(policy).unwrap()),
@@ -96,4 +100,49 @@ fn spokes_are_current_and_take_time_to_confirm() {
     let plain = run(r#"{"waves": [{"name": "all"}]}"#, |_, _| {});
     let confirmed = run(r#"{"waves": [{"name": "all"}], "revertIfCutOff": "4m"}"#, |_, _| {});
     assert_eq!((confirmed.reached, confirmed.ended_millis), (6, plain.ended_millis + 60_000));
+}
+
+/// Whether a fault of one kind gets past the first wave, in a fleet of 8 to 39 clusters of which a tenth is offline.
+fn fault_escapes(seed: usize, cover: &str) -> bool {
+    let draw = |number: usize| Digest::of(format!("{seed}/{number}").as_bytes()).0.map(usize::from);
+    let labels = |number: usize| {
+        let [hardware, cloud, ..] = draw(number);
+        // Each kind of hardware is half as common as the one before.
+        [("hardware", hardware.trailing_ones().to_string()), ("cloud", (cloud % 3).to_string())]
+    };
+    let first = seed * 100;
+    let [.., size, key] = draw(first);
+    let faulty = &labels(first)[key % 2];
+    let policy = format!(r#"{{"waves": [{{"take": 1, "soak": "1m"{cover}}}, {{"name": "rest"}}]}}"#);
+    let outcome = run_with(first..first + 8 + size % 32, &policy, |number, site| {
+        site.fails = labels(number).contains(faulty);
+        site.is_offline = number != first && draw(number)[2] < 26;
+        site.labels = labels(number).map(|(key, value)| (key.to_owned(), value)).into();
+    });
+    assert!(outcome.stopped.is_some(), "seed {seed}");
+    messages(&outcome).iter().any(|message| message.starts_with("rest starts"))
+}
+
+#[test]
+fn fault_of_a_covered_kind_never_leaves_the_first_wave() {
+    let fleets = if std::env::var_os("DROVER_TEST_FULL").is_some() { 1_000 } else { 30 };
+    let escaped =
+        Vec::from_iter((0..fleets).filter(|seed| fault_escapes(*seed, r#", "cover": ["hardware", "cloud"]"#)));
+    assert!(escaped.is_empty(), "{escaped:?}");
+    assert!((0..20).any(|seed| fault_escapes(seed, "")), "take alone misses some");
+}
+
+#[test]
+fn approver_is_told_of_untested_kinds_with_and_without_cover() {
+    let site = |number: usize, site: &mut SimulatedCluster| {
+        site.labels.insert("hardware".into(), if number > 3 { "arm" } else { "x86" }.into());
+        site.is_offline = number > 3;
+    };
+    for canary in [r#""take": 1, "cover": ["hardware"]"#, r#""selector": {"matchLabels": {"canary": "true"}}"#] {
+        let outcome = run(&format!(r#"{{"waves": [{{{canary}}}, {{"approval": "required"}}]}}"#), site);
+        assert!(
+            messages(&outcome).iter().any(|text| text.starts_with("not yet run on hardware=arm, 2 clusters (offline)")),
+            "{outcome:#?}"
+        );
+    }
 }

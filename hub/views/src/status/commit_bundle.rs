@@ -234,12 +234,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             .or_else(never_deployed)
             .filter(|_| !all.is_empty())
             .map(|cause| cause.labelled(name));
-        let soak = rollout
-            .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
-            .and_then(|rollout| {
-                let coming = || describe_coming_soak(bundle, rollout, &self.availability.disconnected, self.now_millis);
-                describe_soak(bundle, rollout, self.now_millis).or_else(coming)
-            });
+        let soak = self.remaining_soak(position, name, bundle, &all);
         BundleOutcome {
             name,
             bundle,
@@ -253,6 +248,26 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             is_forgotten: reverts.lacks_evidence,
             is_partial: false,
         }
+    }
+
+    /// The soak or metric gate that can still count against the commit in these clusters.
+    fn remaining_soak(
+        &self,
+        position: &Position<'_>,
+        name: &str,
+        bundle: &Bundle,
+        clusters: &RoaringBitmap,
+    ) -> Option<String> {
+        let rollout =
+            active_rollout(bundle).filter(|rollout| !position.is_before(&rollout.commit) && !clusters.is_empty())?;
+        if let Some(lapse) = super::lapse::describe(name, bundle, None) {
+            return Some(lapse.into());
+        }
+        if rollout.members.0.is_disjoint(clusters) {
+            return None;
+        }
+        let coming = || describe_coming_soak(bundle, rollout, &self.availability.disconnected, self.now_millis);
+        describe_soak(bundle, rollout, self.now_millis).or_else(coming)
     }
 
     /// The rollback that kept a commit's change from a later stage. That stage soon drops the commit's candidate.

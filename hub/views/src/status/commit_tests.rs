@@ -8,6 +8,7 @@ mod decision_tests;
 mod failing_tests;
 mod freeze_tests;
 mod guarantee_tests;
+mod lapse_tests;
 mod model_tests;
 mod notification_tests;
 mod observer_tests;

@@ -153,6 +153,10 @@ impl Deployment {
         }
     }
 
+    pub(super) fn is_failing(&self) -> bool {
+        self.severity() == Severity::Degraded || self.problem.as_ref().is_some_and(|problem| problem.fails_release)
+    }
+
     /// Whether the content from Git is assigned, Applied and Healthy.
     #[must_use]
     pub fn is_settled(&self) -> bool {
@@ -163,9 +167,8 @@ impl Deployment {
     #[must_use]
     pub fn headline(&self) -> Option<Cow<'_, Message>> {
         let wait = self.hold.as_ref().map(|hold| &hold.message).or(self.suspension.as_deref());
-        let is_failure = |problem: &Problem| problem.fails_release || self.severity() == Severity::Degraded;
         Some(Cow::Owned(match (&self.problem, wait) {
-            (Some(first), Some(wait)) if is_failure(first) => {
+            (Some(first), Some(wait)) if self.is_failing() => {
                 let failure = problem::cause_first(&first.message);
                 if wait.starts_with(failure.cause()) { wait.clone() } else { failure.and(wait) }
             }

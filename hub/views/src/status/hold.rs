@@ -106,6 +106,8 @@ pub enum HoldKind {
     ForbiddenPolicy,
     /// Another bundle that the rollout watches is not working, or may be the cause of a failure.
     Neighbour,
+    /// The release has failed in the previous stage, or at a metric gate of an earlier wave, since it passed there.
+    ProofLapsed,
 }
 
 impl HoldKind {
@@ -146,6 +148,7 @@ impl HoldKind {
             Self::NoEvidence => "noEvidence",
             Self::ForbiddenPolicy => "forbiddenPolicy",
             Self::Neighbour => "neighbour",
+            Self::ProofLapsed => "proofLapsed",
         }
     }
 }
@@ -341,6 +344,7 @@ fn describe(
         Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
+        Reason::LapsedProof | Reason::LapsedGate => of_state(target, view).or_else(|| of_lapse(fleet, target)),
         Reason::Relapse => holds.relapse_hold(target),
         Reason::Suspected => holds.suspicion_hold(target),
         Reason::Owned => of_claim(fleet, decision, target),
@@ -348,6 +352,11 @@ fn describe(
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
     }
+}
+
+fn of_lapse(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let message = super::lapse::describe(target.name, target.bundle, fleet.delivery().lapsed_proof(target.bundle))?;
+    Some(hold_with(HoldKind::ProofLapsed, None, message))
 }
 
 /// The leader's sample of connections lags behind a restart or a reconnect.

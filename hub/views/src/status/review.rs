@@ -66,6 +66,7 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
             ends_hold.then(|| "warning: this release may have been rolled back before the hub was restored".into())
         })
         .or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
+        .or_else(|| Some(format!("warning: {}", super::lapse::awaited(&after, name, bundle)?)))
         .or_else(|| super::application::unapproved_part_warning(&after, name, bundle))
 }
 

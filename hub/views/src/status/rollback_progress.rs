@@ -152,6 +152,8 @@ impl Obstacle {
             | Reason::Approvers
             | Reason::Impaired
             | Reason::Wave
+            | Reason::LapsedProof
+            | Reason::LapsedGate
             | Reason::Relapse
             | Reason::Suspected
             | Reason::DependencyDown

@@ -355,6 +355,9 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
         return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
     }
+    if let Some(message) = super::lapse::awaited(fleet, name, bundle) {
+        return Some((RolloutState::Blocked, message));
+    }
     let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
     if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;

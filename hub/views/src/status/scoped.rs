@@ -37,6 +37,7 @@ fn hold_message(kind: HoldKind, defect: Option<DefectReason>) -> Option<&'static
     match kind {
         HoldKind::Failed | HoldKind::Aborted => Some(STOPPED),
         HoldKind::Wave => Some("waiting for an earlier wave or rollout"),
+        HoldKind::ProofLapsed => Some("the release has failed in an earlier stage or wave since it passed there"),
         HoldKind::Slot => Some("waiting for a free slot in the wave (maxConcurrent)"),
         HoldKind::Defect => Some(defect_message(defect)),
         _ => None,

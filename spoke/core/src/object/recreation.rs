@@ -3,7 +3,7 @@
 use proto_model::{Digest, Identity};
 use serde_json::Value as Json;
 
-use crate::port::{Failure, Reason};
+use super::live::{Failure, Reason};
 
 /// Renames a manifest so that a dry-run treats it as a creation.
 pub(crate) fn as_new_object(bundle: &str, identity: &Identity, mut manifest: Json) -> Json {

@@ -21,7 +21,8 @@ use crate::show;
 const CLUSTERS: usize = 10_000;
 const BUNDLES: usize = 20;
 const WATCHED_BUNDLES: usize = 30;
-const WATCH_ROUNDS: usize = 5;
+const COVERED_BUNDLES: usize = 3;
+const COMPARISON_ROUNDS: usize = 5;
 /// The reports of each bundle between two updates of the status index.
 const REPORTS_PER_ROUND: usize = 100;
 const POLICY: &str =
@@ -76,9 +77,10 @@ impl Costs {
 }
 
 /// Releases the first `released` of the bundles.
-fn release(bundles: usize, released: usize, watch: Option<Watch>) -> Result<Costs> {
+fn release(bundles: usize, released: usize, edit: impl FnOnce(&mut RolloutPolicySpec)) -> Result<Costs> {
     let mut bench = PlannerBench::new(CLUSTERS, bundles)?;
-    let policy = RolloutPolicySpec { watch, ..serde_json::from_str(POLICY).context("the policy")? };
+    let mut policy = serde_json::from_str(POLICY).context("the policy")?;
+    edit(&mut policy);
     bench.released = released;
     let mut index = StatusIndex::default();
     index.update(&bench.fleet, &bench, &ReplicaChanges::default());
@@ -112,9 +114,9 @@ fn release(bundles: usize, released: usize, watch: Option<Watch>) -> Result<Cost
 /// Compares one bundle's rollout with and without `watch: all`, in alternating runs.
 pub(crate) fn run_watching() -> Result<()> {
     let mut fastest = [Duration::MAX; 2];
-    for _ in 0..WATCH_ROUNDS {
+    for _ in 0..COMPARISON_ROUNDS {
         for (fastest, watch) in fastest.iter_mut().zip([None, Some(Watch::All)]) {
-            let costs = release(WATCHED_BUNDLES, 1, watch)?;
+            let costs = release(WATCHED_BUNDLES, 1, |policy| policy.watch = watch)?;
             *fastest = (costs.planning + costs.applying + costs.index).min(*fastest);
         }
     }
@@ -127,8 +129,27 @@ pub(crate) fn run_watching() -> Result<()> {
     Ok(())
 }
 
+/// Compares the planning of a release with and without `cover`, in alternating runs.
+pub(crate) fn run_covering() -> Result<()> {
+    let mut fastest = [Duration::MAX; 2];
+    for _ in 0..COMPARISON_ROUNDS {
+        for (fastest, cover) in fastest.iter_mut().zip([None, Some(vec!["tier".to_owned(), "region".to_owned()])]) {
+            *fastest = release(COVERED_BUNDLES, COVERED_BUNDLES, |policy| policy.waves[0].cover = cover)?
+                .planning
+                .min(*fastest);
+        }
+    }
+    let [plain, covering] = fastest;
+    show(&[
+        ("clusters, bundles", format!("{CLUSTERS}, {COVERED_BUNDLES}")),
+        ("planning", format!("{} ms", plain.as_millis())),
+        ("the same with cover", format!("{:.2}x (target: 1.10x)", covering.div_duration_f64(plain))),
+    ]);
+    Ok(())
+}
+
 pub(crate) fn run() -> Result<()> {
-    let costs = release(BUNDLES, BUNDLES, None)?;
+    let costs = release(BUNDLES, BUNDLES, |_| {})?;
     let millis = |cost: Duration| format!("{} ms", cost.as_millis());
     show(&[
         ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),

@@ -46,6 +46,8 @@ pub enum SiteChange {
     ResumedWorkload,
     /// The Deployment of `web` failed, whatever its tags.
     CrashedWorkload,
+    /// Its metrics went out of bounds.
+    SlowedWorkload,
     /// The spoke was started with `--observe`.
     Observing,
     StoppedObserving,

@@ -39,6 +39,7 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         "promotion" => bundle.previous_stage().is_some() && !row.is_up_to_date,
         "dependency" => setup.dependency.is_some() && (rollout.is_rollback || waits_for_db(past, views, row)),
         "neighbour" => setup.is_linked() || setup.watches_all,
+        "proofLapsed" => is_behind && super::lapse::may_have_lapsed(past, bundle),
         "owner" | "guard" => {
             has_moved_objects(past) || ever(Condition::Relabelled(cluster)) || !past.restores.is_empty()
         }

@@ -12,6 +12,7 @@ mod gates;
 pub mod git;
 mod holds;
 mod isolation;
+mod lapse;
 mod linked;
 mod past;
 mod proof;

@@ -129,6 +129,8 @@ pub(super) enum Condition {
     WorkloadPaused(Cluster),
     /// Lasts only a moment.
     Crashed(Cluster),
+    /// Likewise.
+    Slowed(Cluster),
     Undeclared(Cluster),
     /// Lasts only a moment, like `Relabelled`.
     Joined(Cluster),
@@ -326,6 +328,7 @@ impl Past {
         let is_lost = |cluster| {
             self.was(Condition::Offline(cluster), from)
                 || self.was(Condition::Crashed(cluster), from)
+                || self.was(Condition::Slowed(cluster), from)
                 || self.was_cut_off(cluster, self.now)
         };
         self.runs_of(bundle).any(|run| run.until >= from && (run.fails() || is_lost(run.cluster)))

@@ -17,6 +17,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stage-proof", stage_proof),
     Rule::Delivery("wave-proof", wave_proof),
     Rule::Delivery("emptied-wave", emptied_wave_proves_nothing),
+    Rule::Delivery("lapsed-proof", super::lapse::stage_still_works),
+    Rule::Delivery("lapsed-gate", super::lapse::gates_still_pass),
     Rule::Views("untried", success_needs_pods),
 ];
 

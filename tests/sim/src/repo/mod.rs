@@ -152,6 +152,7 @@ impl Repo {
                 site_dependencies: Vec::new(),
                 depends_on: Vec::new(),
                 keeps_stuck_pods: false,
+                overrides: Vec::new(),
                 stage: self.role(name),
             };
             wanted.insert(full_name(name), intended);

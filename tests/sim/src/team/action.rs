@@ -34,6 +34,8 @@ pub enum Action {
     ResumeWorkload(Cluster),
     /// Lets the Deployment of `web` fail until its next revision.
     CrashWorkload(Cluster),
+    /// Puts the metrics of `web` out of bounds until its next revision.
+    SlowWorkload(Cluster),
     /// Keeps the hub from finishing any further check of this cluster's late values.
     DelayLateChecks(Cluster),
     FinishLateChecks,

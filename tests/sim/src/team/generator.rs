@@ -65,6 +65,9 @@ impl Month {
         while generator.episodes_left > 0 {
             generator.episode();
         }
+        if generator.rng.chance(250) {
+            generator.late_failure();
+        }
         Self { setup, actions: generator.actions }
     }
 }
@@ -171,6 +174,25 @@ impl Generator {
         let edits = self.choose(&orders);
         self.actions.extend(edits.iter().copied().map(Action::Commit));
         self.pass_time();
+    }
+
+    /// A good release begins to fail in a cluster where it may have passed, and the team ships a fix.
+    fn late_failure(&mut self) {
+        let failure = match (self.setup.has_metric_gates, self.setup.web) {
+            (true, _) => Action::SlowWorkload(self.choose(&["stg", "store1"])),
+            (false, Layout::Stages) => Action::CrashWorkload("stg"),
+            (false, Layout::Plain) => return,
+        };
+        let release = Action::Commit(Edit::ReleaseAll);
+        self.actions.extend([
+            Action::Ship,
+            release,
+            Action::Settle,
+            failure,
+            Action::WaitSecs(15),
+            Action::Ship,
+            release,
+        ]);
     }
 
     fn quality(&mut self) -> Quality {

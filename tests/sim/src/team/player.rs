@@ -95,6 +95,7 @@ impl Player {
             Action::PauseWorkload(cluster) => self.world.set_paused(cluster, true)?,
             Action::ResumeWorkload(cluster) => self.world.set_paused(cluster, false)?,
             Action::CrashWorkload(cluster) => self.world.crash_workload(cluster)?,
+            Action::SlowWorkload(cluster) => self.world.slow_workload(cluster)?,
             Action::DelayLateChecks(cluster) => self.world.delay_late_checks(Some(cluster))?,
             Action::FinishLateChecks => self.world.delay_late_checks(None)?,
             Action::Steer(app, env, verb) => {

@@ -108,7 +108,9 @@ impl World {
         let is_changed = std::mem::replace(&mut self.script.ticked_revision, fleet.revision()) != fleet.revision();
         let mut rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let has_timer = rollouts.any(|rollout| {
-            rollout.in_flight() > 0 || rollout.state == State::Running && !rollout.is_awaiting_approval()
+            !rollout.passed_gates.is_empty()
+                || rollout.in_flight() > 0
+                || rollout.state == State::Running && !rollout.is_awaiting_approval()
         });
         let is_due = has_timer
             || self.script.setup.has_windows && self.now % 60_000 == 40_000

@@ -1,6 +1,7 @@
 //! Tests the rollout guarantees where features meet. Each test is judged by the objects that the clusters hold.
 
 mod causes;
+mod cover;
 mod gates;
 mod isolation;
 mod late_values;

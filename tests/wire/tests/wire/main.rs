@@ -27,6 +27,7 @@ mod disaster_recovery;
 mod encrypted_backups;
 mod encrypted_secrets;
 mod encrypted_values;
+mod error_hints;
 mod failure_budget;
 mod fences;
 mod first_start;

@@ -98,7 +98,7 @@ fn diff_compares_a_bundle_with_live_objects() -> Result<()> {
 }
 
 /// The canaries of examples/edge-waves.
-const CANARIES: [&str; 2] = ["edge-berlin-01", "edge-seoul-01"];
+const CANARIES: [&str; 2] = ["edge-seoul-20", "edge-seoul-11"];
 
 /// The command suggested in the hold message releases the hold.
 #[test]

@@ -120,8 +120,9 @@ impl Evaluator<'_> {
         Some(open.iter().filter_map(|cluster| rollout.unhealthy.get(&cluster)).max()? + limits::STUCK_ROLLBACK_MILLIS)
     }
 
-    /// After its last wave, a stuck rollback makes way for a fix.
+    /// After its last wave, a stuck rollback makes way for a fix. A release with a lapsed gate must not count as proven.
     pub(super) fn may_end(&self) -> bool {
-        self.stuck_at().is_none_or(|at| self.inputs.has_waiting_fix && at <= self.inputs.now_millis)
+        self.rollout.lapsed_gate().is_none()
+            && self.stuck_at().is_none_or(|at| self.inputs.has_waiting_fix && at <= self.inputs.now_millis)
     }
 }

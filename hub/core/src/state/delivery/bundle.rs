@@ -16,8 +16,8 @@ use crate::limits;
 use crate::state::command::Observed;
 use crate::state::rollout::{Attribution, Rollout};
 use crate::state::{
-    AppliedContent, Column, Effect, Frozen, GoalChanges, Grouped, PastTransfer, QueuedGoal, Release, RevertedChange,
-    Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
+    AppliedContent, Column, Effect, Frozen, GoalChanges, Grouped, Overrides, PastTransfer, QueuedGoal, Release,
+    RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](crate::state::Interner).
@@ -183,6 +183,8 @@ pub struct Bundle {
     /// Whether it has an explicit `replaceStuckPods: false`.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub keeps_stuck_pods: bool,
+    #[serde(default, skip_serializing_if = "Overrides::is_empty")]
+    pub overrides: Arc<Overrides>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -318,7 +320,7 @@ impl Bundle {
             withdrawal: _, past_transfers: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
-            site_dependencies: _, charts: _, has_late_checks: _, changes: _,
+            site_dependencies: _, charts: _, has_late_checks: _, changes: _, overrides: _,
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);

@@ -83,6 +83,8 @@ pub enum Phase {
     Paused,
     /// It may have broken another bundle. From level 11.
     Suspected,
+    /// An earlier stage or metric gate has failed since it passed. From level 11.
+    Lapsed,
     Failed,
     Aborted,
     #[default]

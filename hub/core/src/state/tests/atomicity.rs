@@ -86,6 +86,7 @@ fn many_fallbacks_stay_within_entry_limits() {
         site_dependencies: Vec::new(),
         depends_on: Vec::new(),
         keeps_stuck_pods: false,
+        overrides: Vec::new(),
         stage: None,
         replaces: Vec::new(),
     };

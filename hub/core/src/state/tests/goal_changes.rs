@@ -23,6 +23,7 @@ impl RolloutFixture {
             site_dependencies: Vec::new(),
             depends_on: Vec::new(),
             keeps_stuck_pods: false,
+            overrides: Vec::new(),
             stage: None,
             replaces: Vec::new(),
         };

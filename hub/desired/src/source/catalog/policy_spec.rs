@@ -110,8 +110,8 @@ impl RolloutPolicySpec {
     /// Whether both policies put the same clusters behind the same approvals.
     #[must_use]
     pub fn has_same_approvals(&self, other: &Self) -> bool {
-        fn gate(wave: &Wave) -> (&Selector, Option<Amount>, &Approval) {
-            (&wave.selector, wave.take, &wave.approval)
+        fn gate(wave: &Wave) -> impl PartialEq + '_ {
+            (&wave.selector, wave.take, &wave.cover, &wave.approval)
         }
         self.waves.iter().map(gate).eq(other.waves.iter().map(gate))
     }
@@ -119,6 +119,11 @@ impl RolloutPolicySpec {
     /// The requirements of the waves that signed-in people must approve.
     pub fn approvers(&self) -> impl Iterator<Item = &super::approval_spec::Approvers> {
         self.waves.iter().filter_map(|wave| wave.approval.approvers())
+    }
+
+    #[must_use]
+    pub fn has_cover(&self) -> bool {
+        self.waves.iter().any(|wave| wave.cover.is_some())
     }
 
     #[must_use]
@@ -148,6 +153,10 @@ pub struct Wave {
     /// names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take: Option<Amount>,
+    /// Label keys. With `take`, adds a cluster for each of their values, and for each changed override, that the wave
+    /// lacks, up to 20 clusters. `[]` covers only the overrides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cover: Option<Vec<String>>,
     /// Maximum number or percentage of clusters that update at the same time; always at least 1.
     #[serde(default = "hundred_percent")]
     pub max_concurrent: Amount,
@@ -178,6 +187,7 @@ impl Default for Wave {
             name: None,
             selector: Selector::default(),
             take: None,
+            cover: None,
             max_concurrent: hundred_percent(),
             soak: DurationSpec::default(),
             approval: Approval::default(),

@@ -189,6 +189,9 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
             findings.defect(&format!("{path}.take"), "take: 0 selects no cluster; raise it or remove the wave");
         }
         findings.selector(&format!("{path}.selector"), &wave.selector);
+        if let Err(message) = cover(wave) {
+            findings.defect(&format!("{path}.cover"), message);
+        }
         if let Some(Err(message)) = wave.approval.approvers().map(super::spec::Approvers::check) {
             findings.defect(&format!("{path}.approval"), message);
         }
@@ -200,6 +203,28 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
     if let Err(message) = revert::check(spec) {
         findings.defect("spec.revertIfCutOff", message);
     }
+}
+
+fn cover(wave: &super::spec::Wave) -> Result<(), String> {
+    let Some(keys) = &wave.cover else { return Ok(()) };
+    if wave.take.is_none() {
+        return Err(
+            "cover has no effect without take, because the wave has all matching clusters; add `take: 1`".into()
+        );
+    }
+    if keys.len() > limits::COVER_LABELS_MAX {
+        return Err(format!("cover has {} labels; list at most {}", keys.len(), limits::COVER_LABELS_MAX));
+    }
+    for key in keys {
+        crate::source::selector::check_label(key, "")
+            .map_err(|cause| format!("{cause}; list only keys, as in `cover: [hardware]`"))?;
+        if proto_model::profile::is_fact(key) {
+            return Err(format!(
+                "a spoke chooses {key}, so it cannot choose canaries; give the clusters a label and cover that"
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {

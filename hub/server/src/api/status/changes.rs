@@ -7,6 +7,7 @@ use hub_core::access::Coverage;
 use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
+use hub_views::status::coverage::Review;
 use hub_views::status::preview::{Preview, Subject, preview, released_waves};
 use hub_views::status::{RollbackCheck, UnrestoredCluster, linked_rollback_note, newer_commit_note, review_notes};
 use proto_model::hook::Event;
@@ -181,7 +182,7 @@ fn rollout_changes(
         title: log.title(&name, commit),
         is_rollback,
         has_queued: bundle.queued.is_some(),
-        notes: notes(caller, &name, bundle, subject),
+        notes: notes(caller, status, &name, bundle, subject),
         unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
@@ -216,16 +217,36 @@ fn subject<'a>(
     }
 }
 
-fn notes(caller: &Caller, name: &str, bundle: &Bundle, subject: Subject<'_>) -> Vec<String> {
+/// The canaries of `cover` and the kinds that are still untested, within the caller's scope.
+pub(super) fn coverage_notes(
+    caller: &Caller,
+    status: &impl hub_views::status::StatusSource,
+    name: &str,
+) -> Vec<String> {
+    let fleet = caller.state.fleet();
+    let Some(bundle) = fleet.bundles().get(name) else { return Vec::new() };
+    let scope = caller.visible().map(|visible| visible.clusters_of(name));
+    Review { fleet, name, bundle, scope: scope.as_ref() }.notes(&status.planner_inputs().connectivity.offline)
+}
+
+fn notes(
+    caller: &Caller,
+    status: &impl hub_views::status::StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    subject: Subject<'_>,
+) -> Vec<String> {
     let fleet = caller.state.fleet();
     let mask = |note: String| match caller.visible() {
         Some(visible) => visible.mask(fleet, &note),
         None => note,
     };
     match subject {
-        Subject::CurrentRollout => {
-            review_notes(fleet, name, bundle).into_iter().chain(newer_commit_note(fleet, name, bundle)).collect()
-        }
+        Subject::CurrentRollout => review_notes(fleet, name, bundle)
+            .into_iter()
+            .chain(coverage_notes(caller, status, name))
+            .chain(newer_commit_note(fleet, name, bundle))
+            .collect(),
         Subject::Rollback(target) => Vec::from_iter(linked_rollback_note(fleet, name, &target.id).map(mask)),
         Subject::Queued | Subject::Candidate { .. } => Vec::new(),
     }

@@ -83,11 +83,15 @@ impl FleetQueries {
                 }
             };
             let (errors, omitted) = selection.errors();
+            let hints = index.hint_search(&filter);
             Ok(wire::GetSummaryResponse {
                 total: Some(fleet_wire::counts(&selection.total())),
                 groups,
                 next_page_token,
-                errors: errors.into_iter().map(|error| masked(fleet_wire::error(error), scoped)).collect(),
+                errors: errors
+                    .iter()
+                    .map(|error| masked(fleet_wire::error(error, hints.find(error)), scoped))
+                    .collect(),
                 errors_omitted: count(omitted as u64),
                 sources: indexer.sources(index.fleet()).into_iter().filter_map(|one| source(one, scoped)).collect(),
                 recovering: index.fleet().recovery().is_some(),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
 use hub_views::status::index::{
-    ClusterRow, ConnectionState, Counts, Deployment, ErrorCount, FieldGroup, Filter, Kind, Order, ScopedIndex,
-    StatusIndex,
+    Attribute, ClusterRow, ConnectionState, Counts, Deployment, ErrorCount, FieldGroup, Filter, Hint, Kind, Order,
+    ScopedIndex, StatusIndex,
 };
 use hub_views::status::{ClusterAssessment, Hold, HoldKind, Message, Severity};
 use proto_model::ansible::Backend;
@@ -43,7 +43,7 @@ convert_enum!(severity, Severity, Severity: Degraded Unknown Progressing Behind 
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
     Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
-    Promotion Images Rendering NoEvidence ForbiddenPolicy Neighbour
+    Promotion Images Rendering NoEvidence ForbiddenPolicy Neighbour ProofLapsed
     Frozen Observing);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
@@ -163,13 +163,32 @@ pub(super) fn field_group(group: &FieldGroup<'_>) -> wire::Group {
     }
 }
 
-pub(super) fn error(error: ErrorCount<'_>) -> wire::ErrorCount {
+pub(super) fn error(error: &ErrorCount<'_>, hint: Option<Hint<'_>>) -> wire::ErrorCount {
     wire::ErrorCount {
         bundle: error.bundle.to_owned(),
-        message: error.message.into(),
+        message: error.message.clone().into(),
         clusters: count(error.clusters),
-        example_clusters: error.example_clusters.into_iter().map(str::to_owned).collect(),
+        example_clusters: error.example_clusters.iter().copied().map(str::to_owned).collect(),
         reason: error.reason.map(|reason| reason.to_string()).unwrap_or_default(),
+        hint: hint.map(error_hint),
+    }
+}
+
+fn error_hint(hint: Hint<'_>) -> wire::ErrorHint {
+    let counts = wire::ErrorHint {
+        message: hint.to_string(),
+        failing: count(hint.matching.failing),
+        clusters: count(hint.matching.clusters),
+        other_failing: count(hint.others.failing),
+        other_clusters: count(hint.others.clusters),
+        waiting: count(hint.waiting),
+        ..Default::default()
+    };
+    match hint.attribute {
+        Attribute::Label { key, value } => wire::ErrorHint { label: key.into(), value: value.into(), ..counts },
+        Attribute::Release { bundle, commit } => {
+            wire::ErrorHint { bundle: bundle.into(), commit: commit.into(), ..counts }
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use hub_desired::goal::{SiteDependency, StageRole};
 use proto_model::variant::{Dependency, Until};
 use proto_model::verdict::Verdict;
 
+use super::lapse_tests::{approve_while_staging_fails, approve_while_the_canary_is_slow};
 use super::*;
 
 const DB: &str = "main/db";
@@ -75,6 +76,8 @@ fn case(reason: Reason) -> Case {
         }
         Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
         Reason::Relapse => case(approve_while_the_canary_fails, ["two", "one", "one"], HoldKind::Wave),
+        Reason::LapsedProof => case(approve_while_staging_fails, ["", "two", "one"], HoldKind::ProofLapsed),
+        Reason::LapsedGate => case(approve_while_the_canary_is_slow, AT_CANARY, HoldKind::ProofLapsed),
         Reason::Window => case(|hub| release(hub.waves(WINDOW, "", "")), WAITS, HoldKind::Window),
         Reason::Images => case(|hub| release(hub.waves(r#", "prepull": true"#, "", "")), WAITS, HoldKind::Images),
         Reason::Dependency => case(|hub| approve_only_web(depend(hub, Until::Current)), WAITS, HoldKind::Dependency),

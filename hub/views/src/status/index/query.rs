@@ -147,6 +147,7 @@ pub struct ErrorCount<'a> {
     pub reason: Option<ProblemReason>,
     pub clusters: u64,
     pub example_clusters: Vec<&'a str>,
+    pub(super) folded: &'a Arc<str>,
 }
 
 /// The rows that match a filter.
@@ -170,13 +171,19 @@ impl SelectedBundle<'_> {
 }
 
 impl StatusIndex {
-    #[must_use]
-    pub fn select(&self, filter: &Filter) -> Selection<'_> {
+    /// Applies only the filter's selector and cluster names.
+    pub(super) fn select_clusters(&self, filter: &Filter) -> RoaringBitmap {
         let mut clusters = self.clusters.labels.select(&filter.selector);
         if !filter.clusters.is_empty() {
             let named = filter.clusters.iter().filter_map(|name| self.clusters.numbers.get(name.as_str()));
             clusters &= named.collect::<RoaringBitmap>();
         }
+        clusters
+    }
+
+    #[must_use]
+    pub fn select(&self, filter: &Filter) -> Selection<'_> {
+        let mut clusters = self.select_clusters(filter);
         if !filter.connection.is_empty() {
             clusters &= self.clusters.by_connection.any_of(filter.connection.iter().copied());
         }
@@ -258,7 +265,7 @@ impl<'a> Selection<'a> {
             unhealthy |= &*selected & table.facets.get(&Facet::Unhealthy);
             for (facet, members) in &table.facets.0 {
                 let count = match facet {
-                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Severity(_) => 0,
+                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Failing | Facet::Severity(_) => 0,
                     _ => count_of(members),
                 };
                 match facet {
@@ -268,7 +275,7 @@ impl<'a> Selection<'a> {
                     Facet::Hold(kind) => *counts.holds.entry(*kind).or_default() += count,
                     Facet::Commit(commit) => *commits.entry(commit).or_default() += count,
                     Facet::Drifted => counts.drifted += count,
-                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Severity(_) => {}
+                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Failing | Facet::Severity(_) => {}
                 }
             }
         }
@@ -352,6 +359,7 @@ impl<'a> Selection<'a> {
                 reason: first.and_then(|problem| problem.reason),
                 clusters,
                 example_clusters: examples.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect(),
+                folded,
             }
         });
         (shown.collect(), omitted)

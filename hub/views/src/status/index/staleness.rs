@@ -167,6 +167,10 @@ impl BundleTracker {
         let (old, new) = (before.bundles().get(name), fleet.bundles().get(name));
         let site_waits = new.map(|new| dependencies::site_waits(fleet, name, new)).unwrap_or_default();
         self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
+        if old.and_then(|old| lapse(before, old)) != new.and_then(|new| lapse(fleet, new)) {
+            self.stale |= &table.all;
+            self.is_rollout_stale = true;
+        }
         // Such a row quotes the dependent's report.
         for finding in new.iter().flat_map(|new| new.findings()) {
             self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
@@ -307,6 +311,11 @@ impl BundleTracker {
     }
 }
 
+/// The message for a lapsed proof, which depends on the previous stage.
+fn lapse(fleet: &Fleet, bundle: &Bundle) -> Option<crate::status::Message> {
+    crate::status::lapse::describe("", bundle, Some(fleet.delivery().lapsed_proof(bundle)?))
+}
+
 /// Whether a rollout has passed a group, and whether it is in it.
 fn position(rollout: &Rollout, group: &WaveGroup) -> (bool, bool) {
     (rollout.has_passed(group), rollout.current.as_ref() == Some(group))
@@ -359,7 +368,7 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
                 rollout.skips_gates(),
                 unapproved,
                 &rollout.approval_scope,
-                is_held_by_revert(rollout),
+                (is_held_by_revert(rollout), rollout.lapsed_gate()),
                 matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failed_messages)),
                 // For `Reason::Unproven`.
                 bundle.proven.is_empty().then(|| bundle.installed.is_empty() && rollout.moved.is_empty()),

@@ -65,6 +65,7 @@ pub(super) enum Facet {
     Outdated,
     Suspended,
     Unhealthy,
+    Failing,
     Severity(Severity),
 }
 
@@ -76,6 +77,7 @@ fn facets(row: &Deployment) -> impl Iterator<Item = Facet> {
         (!row.is_up_to_date).then_some(Facet::Outdated),
         row.is_suspended().then_some(Facet::Suspended),
         row.is_unhealthy().then_some(Facet::Unhealthy),
+        row.is_failing().then_some(Facet::Failing),
     ];
     let always = [Facet::Health(row.health), Facet::Sync(row.sync), Facet::Severity(row.severity())];
     always.into_iter().chain(optional.into_iter().flatten())
@@ -121,6 +123,14 @@ pub(super) struct BundleTable {
 }
 
 impl BundleTable {
+    /// The clusters by the commit that last changed their content.
+    pub(super) fn commits(&self) -> impl Iterator<Item = (&str, &RoaringBitmap)> {
+        self.facets.0.iter().filter_map(|(facet, members)| match facet {
+            Facet::Commit(commit) => Some((&**commit, members)),
+            _ => None,
+        })
+    }
+
     pub(super) fn meeting(&self, condition: &FieldCondition) -> RoaringBitmap {
         let values = self.fields.get(&condition.name).into_iter().flat_map(|column| &column.values.0);
         let matching = values.filter(|(value, _)| condition.matches(value.as_ref()));

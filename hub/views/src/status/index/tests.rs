@@ -1,6 +1,8 @@
 //! Compares the index, its queries and its watchers with a full recount after random changes, and bounds its work.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod hint_rates;
+mod hints;
 mod world;
 
 use std::cmp::Reverse;

@@ -155,6 +155,7 @@ impl Past {
             SiteChange::PausedWorkload => self.begin(Condition::WorkloadPaused(cluster), OPEN),
             SiteChange::ResumedWorkload => self.end(Condition::WorkloadPaused(cluster)),
             SiteChange::CrashedWorkload => self.begin(Condition::Crashed(cluster), self.now),
+            SiteChange::SlowedWorkload => self.begin(Condition::Slowed(cluster), self.now),
             SiteChange::Observing => self.begin(Condition::Observing(cluster), OPEN),
             SiteChange::StoppedObserving => self.end(Condition::Observing(cluster)),
             SiteChange::LostConnection => self.begin(Condition::Offline(cluster), self.now + LATENCY_MILLIS),

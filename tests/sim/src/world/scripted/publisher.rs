@@ -242,6 +242,7 @@ impl World {
             site_dependencies: goal.site_dependencies,
             depends_on: goal.depends_on,
             keeps_stuck_pods: goal.keeps_stuck_pods,
+            overrides: goal.overrides.clone(),
             stage: goal.stage,
             replaces: goal.replaces,
         }

@@ -8,6 +8,7 @@ pub mod backfill;
 pub(in crate::state) mod changed_content;
 pub(in crate::state) mod changes;
 mod goals;
+pub(in crate::state) mod overrides;
 pub(super) mod peers;
 mod pending;
 pub(in crate::state) mod promotion;

@@ -15,6 +15,7 @@
 mod actions;
 mod advance;
 mod eligibility;
+mod lapse;
 mod proof;
 mod record;
 mod relabel;
@@ -22,6 +23,7 @@ mod retention;
 
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use proto_model::Digest;
@@ -33,6 +35,7 @@ use crate::state::rollout::{Attribution, State};
 use crate::state::{Bundle, Column, Delivery, stored_text};
 
 pub use eligibility::Eligibility;
+pub use lapse::LapsedProof;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -77,6 +80,9 @@ pub struct Candidate {
     /// Whether a force-push replaced its content after it was promoted. From level 10.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub is_force_pushed: bool,
+    /// The clusters that have failed on it since its proof, and have not worked on it again. From level 11.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub failed_later: Bits,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

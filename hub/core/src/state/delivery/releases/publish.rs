@@ -65,6 +65,7 @@ impl DeliveryHandler<'_> {
         let Some(bundle) = self.delivery.bundles.get_mut(&head.bundle).map(Arc::make_mut) else { return };
         bundle.depends_on.clone_from(&head.depends_on);
         bundle.keeps_stuck_pods = head.keeps_stuck_pods;
+        self.record_overrides(&head.bundle, &head.overrides, None);
     }
 
     fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
@@ -143,7 +144,13 @@ impl DeliveryHandler<'_> {
         candidate: Option<&Column<u32>>,
         commit: &str,
     ) {
-        let Some(before) = before.filter(|_| !head.is_held) else { return };
+        if head.is_held {
+            return;
+        }
+        let goal = candidate.or_else(|| Some(&self.delivery.bundles.get(&head.bundle)?.goal));
+        let changed_by = (goal != before).then_some(commit);
+        self.record_overrides(&head.bundle, &head.overrides, changed_by);
+        let Some(before) = before else { return };
         let mut bundle = self.delivery.bundle_or_new(&head.bundle);
         let now = candidate.unwrap_or(&bundle.goal).clone();
         self.record_change(&head.bundle, &mut bundle, [before, &now], commit, &head.image_policies);

@@ -13,15 +13,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, stored_text};
+use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, stored_text};
 
 /// The latest verdict on all gates of the current group. Times are fleet time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum GateVerdict {
-    Passed { at_millis: u64 },
-    NoData { since_millis: u64, reason: String },
-    Failed { reason: String },
+    Passed {
+        at_millis: u64,
+    },
+    NoData {
+        since_millis: u64,
+        reason: String,
+    },
+    Failed {
+        reason: String,
+    },
+    /// For a group that has passed: a gate is out of bounds, or none is any more. From level 11.
+    Later(Option<GateBreach>),
 }
 
 /// A verdict, and the wave that it is about.
@@ -37,6 +46,9 @@ pub struct GateResult {
 impl DeliveryHandler<'_> {
     /// Ignores a result that arrives after its wave has ended or stopped.
     pub(in crate::state) fn record_gate_result(&mut self, result: &GateResult) {
+        if let GateVerdict::Later(breach) = &result.verdict {
+            return self.record_later_result(result, breach.as_ref());
+        }
         let Some(known) = self.delivery.bundles.get(&result.bundle) else { return };
         let is_current = |rollout: &&Rollout| {
             rollout.number == result.rollout
@@ -55,7 +67,7 @@ impl DeliveryHandler<'_> {
         });
         if let GateVerdict::Failed { reason } = &result.verdict {
             // Failing the measured clusters makes retry, resume and rollback work as after any other failure.
-            let clusters = bundle.gated_clusters(&rollout);
+            let clusters = bundle.gated_clusters(&rollout, &rollout.members);
             let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
             rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.observed_status(cluster))));
             let message = stored_text::failed_by_metric_gate(reason);
@@ -70,14 +82,24 @@ impl DeliveryHandler<'_> {
         self.start_next_rollout(&mut bundle);
         self.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
     }
+
+    fn record_later_result(&mut self, result: &GateResult, breach: Option<&GateBreach>) {
+        let mut bundle = self.delivery.bundle_or_new(&result.bundle);
+        let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.number == result.rollout) else { return };
+        for passed in Arc::make_mut(rollout).passed_gates.iter_mut().filter(|passed| passed.group == result.group) {
+            passed.breach = breach.cloned();
+        }
+        self.start_next_rollout(&mut bundle);
+        self.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
+    }
 }
 
 impl Bundle {
-    /// The clusters that the current group's gates measure: updated, and neither skipped nor failed. A cluster from
+    /// The members that a group's gates measure: updated, and neither skipped nor failed. A cluster from
     /// which the bundle was removed has nothing to measure.
     #[must_use]
-    pub(crate) fn gated_clusters(&self, rollout: &Rollout) -> RoaringBitmap {
-        let updated = ((&rollout.members.0 & &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
+    pub(crate) fn gated_clusters(&self, rollout: &Rollout, members: &Bits) -> RoaringBitmap {
+        let updated = ((&members.0 & &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
         updated.iter().filter(|cluster| self.assigned.contains_key(cluster)).collect()
     }
 

@@ -12,6 +12,7 @@ pub(in crate::state) mod history;
 pub(in crate::state) mod linked_rollback;
 pub(in crate::state) mod metric_gate;
 mod observers;
+pub(in crate::state) mod passed_gates;
 mod policies;
 pub(in crate::state) mod prepull;
 pub(in crate::state) mod relapses;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::source::selector::Selector;
 use hub_desired::waves::WaveGroup;
 use imbl::OrdMap;
 use proto_model::Digest;
@@ -22,7 +23,9 @@ use serde::{Deserialize, Serialize};
 use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
-use crate::state::{Application, ApprovalScope, Column, Finding, GateVerdict, Prepulls, Relapses, Soaks, Turns};
+use crate::state::{
+    Application, ApprovalScope, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Soaks, Turns,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -132,6 +135,12 @@ pub struct Rollout {
     /// From level 11.
     #[serde(default, skip_serializing_if = "Application::is_empty")]
     pub application: Application,
+    /// For `cover`. From level 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed_overrides: Vec<Selector>,
+    /// From level 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passed_gates: Vec<PassedGates>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,12 +302,14 @@ impl Rollout {
         self.passed = Bits::default();
         self.entered.clear();
         self.left.clear();
+        self.passed_gates.clear();
         self.gate = None;
         self.edit_turns(|turns| turns.first_idle_wave = None);
     }
 
     fn enter(&mut self, group: &WaveGroup, members: &Bits, now_millis: u64) {
         self.record_use_of_approvals();
+        self.keep_measuring_current_group();
         if let Some(last) = self.entered.len().checked_sub(1) {
             self.left.resize(last, 0);
             self.left.push(self.at_unix_millis);
@@ -368,6 +379,7 @@ impl Rollout {
             Step::End => {
                 self.record_use_of_approvals();
                 self.state = State::Done;
+                self.passed_gates.clear();
                 self.ended_unix_millis = self.at_unix_millis;
                 self.current = None;
                 self.members = Bits::default();

@@ -234,6 +234,7 @@ impl DeliveryHandler<'_> {
             let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
             rollout.revision = revision;
             rollout.commit = commit.into();
+            rollout.changed_overrides = self.overrides_to_cover(bundle, commit);
             // Clusters that were skipped for this release stay skipped.
             let last = bundle.rollout.as_ref().filter(|last| last.release == rollout.release && !last.is_rollback);
             rollout.skipped = last.map(|last| self.still_skipped(bundle, last)).unwrap_or_default();
@@ -560,6 +561,7 @@ impl Bundle {
             || self.awaits_only_absent_clusters()
             || self.awaits_evidence()
             || self.awaits_other_bundle()
+            || self.awaits_passed_gate()
         {
             return true;
         }

@@ -175,6 +175,9 @@ fn rollouts_with_state(
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         rollout.notes = summary.notes;
+        if summary.state == RolloutState::AwaitingApproval && !bundles.is_empty() {
+            rollout.notes.extend(super::changes::coverage_notes(caller, &*views.status, &summary.bundle));
+        }
         rollout.failing = summary.failing.map(|failing| failing_to_wire(failing, now_millis));
         rollout.message = summary.message.into();
         rollout.start_time = timestamp(summary.start_unix_millis);

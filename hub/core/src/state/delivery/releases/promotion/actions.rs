@@ -109,6 +109,11 @@ impl DeliveryHandler<'_> {
             }
             self.choose(name, &bundle, candidate, Some(by));
             self.accept_reverted(name);
+            if let Some(rollout) =
+                self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut())
+            {
+                Arc::make_mut(rollout).passed_gates.retain(|passed| passed.breach.is_none());
+            }
         }
         if self.delivery.is_blocked(name) {
             return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));

@@ -55,7 +55,9 @@ impl Bundle {
             || self.may_be_rolled_back()
             || self.awaits_only_absent_clusters()
             || self.awaits_evidence()
-            || self.awaits_other_bundle();
+            || self.awaits_other_bundle()
+            || self.awaits_passed_gate()
+            || delivery.lapse_of(self, candidate).is_none() && delivery.awaited_proof(self).is_some();
         let is_busy = self.must_finish_rollout()
             && !is_stalled
             && (has_no_holds || !self.is_held_up())
@@ -125,7 +127,7 @@ impl DeliveryHandler<'_> {
 
     /// Takes one step, and returns whether there was one. No step can be taken twice.
     fn advance_stage(&mut self, name: &str, bundle: &Bundle) -> bool {
-        if let Some(stage) = self.stage_with_progress(bundle) {
+        if let Some(stage) = self.stage_with_progress(bundle).or_else(|| self.stage_with_later_failures(name, bundle)) {
             self.delivery.bundles.insert(name.into(), Arc::new(Bundle { stage: Some(stage), ..bundle.clone() }));
             return true;
         }

@@ -34,7 +34,7 @@ impl Eligibility {
 /// The candidate of the same commit in an earlier stage.
 #[derive(Clone, Copy)]
 pub(super) struct Ancestor<'a> {
-    name: &'a str,
+    pub(super) name: &'a str,
     pub(super) bundle: &'a Bundle,
     pub(super) candidate: &'a Candidate,
 }
@@ -111,6 +111,9 @@ impl Delivery {
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
         let is_untried = self.bundles.get(name).is_some_and(|earlier| !earlier.untried_clusters().is_empty());
         match eligibility {
+            Eligibility::Eligible if self.lapse_of(bundle, candidate).is_some() => {
+                format!("proven by {name}, but has failed there since, so it reaches no cluster")
+            }
             Eligibility::Eligible
                 if !bundle.is_held_back()
                     && bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) =>

@@ -1,0 +1,102 @@
+//! A proof lapses while more clusters of its stage fail on the commit than the failure budget allows. From level 11.
+//!
+//! | staging | production, with commit A |
+//! |---|---|
+//! | proves A | starts |
+//! | crashes on A | waits |
+//! | gets the fix B | still waits, because A has not recovered |
+//! | proves B | replaces A with B |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use roaring::RoaringBitmap;
+
+use super::{Candidate, Outcome, Stage};
+use crate::state::delivery::DeliveryHandler;
+use crate::state::{Bundle, Delivery};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LapsedProof<'a> {
+    /// The full name of the previous stage.
+    pub stage: &'a str,
+    /// False once that stage has gone on to another commit.
+    pub can_recover: bool,
+}
+
+impl Delivery {
+    pub(super) fn lapse_of<'a>(&'a self, bundle: &'a Bundle, candidate: &'a Candidate) -> Option<LapsedProof<'a>> {
+        let parent = self.ancestors(bundle, candidate).next()?;
+        let previous = parent.bundle;
+        let budget = previous.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(previous.goal.len() as u64));
+        let has_lapsed = parent.candidate.outcome == Outcome::Proven && parent.candidate.failed_later.0.len() > budget;
+        has_lapsed.then(|| {
+            let current = previous.current_candidate();
+            let can_recover = current.is_some_and(|current| !current.failed_later.is_empty());
+            LapsedProof { stage: parent.name, can_recover }
+        })
+    }
+
+    /// The lapse of the proof behind a stage's goal. A hotfix needs no proof, nor does a goal that the stage has proven itself.
+    #[must_use]
+    pub fn lapsed_proof<'a>(&'a self, bundle: &'a Bundle) -> Option<LapsedProof<'a>> {
+        bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback)?;
+        let current = bundle
+            .current_candidate()
+            .filter(|current| current.outcome != Outcome::Proven && current.hotfix.is_none())?;
+        self.lapse_of(bundle, current)
+    }
+
+    /// Like [`Self::lapsed_proof`], if that holds any cluster.
+    #[must_use]
+    pub fn awaited_proof<'a>(&'a self, bundle: &'a Bundle) -> Option<LapsedProof<'a>> {
+        let lapse = self.lapsed_proof(bundle)?;
+        let rollout = bundle.rollout.as_ref()?;
+        let off_goal = bundle.goal.changed_keys(&bundle.assigned).collect();
+        (!rollout.without_exempt(&off_goal).is_subset(&rollout.skipped.0)).then_some(lapse)
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// The bundle's stage with the failures and recoveries of its proven candidates; `None` if there is nothing new.
+    pub(super) fn stage_with_later_failures(&self, name: &str, bundle: &Bundle) -> Option<Arc<Stage>> {
+        let stage = bundle.stage.as_deref().filter(|_| self.header.supports(Feature::LapsedProofs))?;
+        let failing = bundle.failing() | bundle.apply_failed();
+        let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
+        if troubled.is_empty() || self.delivery.bundles.values().all(|other| other.promoted_from() != Some(name)) {
+            return None;
+        }
+        let mut left_out = bundle.rollout.as_ref().map(|rollout| rollout.skipped.0.clone()).unwrap_or_default();
+        // A cluster that has missed no rollout runs every proven commit since the one that last changed it.
+        let mut by_commit: BTreeMap<&str, RoaringBitmap> = BTreeMap::new();
+        for cluster in troubled {
+            let is_observing = self.membership.by_number(cluster).is_none_or(|(_, known)| known.observing);
+            if is_observing || !bundle.goal.contains_key(&cluster) {
+                left_out.insert(cluster);
+            } else if (bundle.has_goal(cluster) || bundle.proven.get(&cluster) == bundle.assigned.get(&cluster))
+                && let Some(commit) = self.delivery.assigned_commit(bundle, cluster)
+            {
+                by_commit.entry(commit).or_default().insert(cluster);
+            }
+        }
+        let passing = bundle.passing();
+        let mut changed: Option<Stage> = None;
+        for (index, candidate) in
+            stage.candidates.iter().enumerate().filter(|(_, candidate)| candidate.outcome == Outcome::Proven)
+        {
+            let mut failed = candidate.failed_later.0.clone();
+            for (commit, clusters) in &by_commit {
+                if self.sources.commit_order(name, commit, candidate.commit()).is_le() {
+                    failed = (failed - (clusters & &passing)) | (clusters & &failing);
+                }
+            }
+            failed -= &left_out;
+            if failed != candidate.failed_later.0 {
+                changed.get_or_insert_with(|| stage.clone()).candidates.get_mut(index)?.failed_later = Bits(failed);
+            }
+        }
+        changed.map(Arc::new)
+    }
+}

@@ -1,0 +1,37 @@
+//! The message for a release that has failed where it had passed: in the previous stage, or at an earlier wave's metric gate.
+
+use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, Fleet, LapsedProof};
+use hub_desired::waves::wave_label;
+
+use super::Message;
+
+/// Set while a rollout waits for that.
+pub(crate) fn awaited(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
+    bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running)?;
+    describe(name, bundle, fleet.delivery().awaited_proof(bundle))
+}
+
+pub(super) fn describe(name: &str, bundle: &Bundle, proof: Option<LapsedProof<'_>>) -> Option<Message> {
+    let rollout = bundle.rollout.as_deref()?;
+    let Some(LapsedProof { stage, can_recover }) = proof else {
+        let (group, breach) = rollout.lapsed_gate()?;
+        let cause = format!("{} has passed, but since then its {}", wave_label(&rollout.policy, group), breach.reason);
+        return Some(Message::new(cause).advise(&format!(
+            "the rollout waits for a recovery, a rollback or a fix; `drover rollout expedite {name}` goes on anyway"
+        )));
+    };
+    let commit = bundle.current_candidate()?.commit();
+    let message = if can_recover {
+        Message::new(format!("commit {commit:.8} has begun to fail in {stage} since it passed there"))
+            .advise(&format!("the rollout waits for a recovery, a rollback or a fix; see `drover status {stage}`"))
+    } else {
+        Message::new(format!("commit {commit:.8} was failing in {stage} when another replaced it there"))
+            .advise(&format!("the rollout waits until {stage} has proven a fix"))
+    };
+    Some(if bundle.can_approve_by_commit(commit) {
+        message.advise(&format!("`drover rollout hotfix {name} --commit {commit:.10} --reason TEXT` goes on anyway"))
+    } else {
+        message
+    })
+}
