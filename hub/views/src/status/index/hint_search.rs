@@ -15,7 +15,7 @@ use super::hint_evidence::{FAILURES_MIN, covers_enough, ln_chance};
 use super::tables::{BundleTable, Facet};
 use super::{Attribute, ClusterRow, ConnectionState, ErrorCount, Filter, Hint, StatusIndex, Tally};
 
-/// The limit for an upper estimate of the chance of a coincidence. About 0.4% of random failures pass it.
+/// The limit for an upper estimate of the chance of a coincidence. About 1 in 200 random cases passes it.
 const COINCIDENCE_MAX: f64 = 0.02;
 /// The failing clusters that propose labels. Trying every value would cost a pass over the fleet for each unique label.
 const SAMPLED_CLUSTERS_MAX: u64 = 9;
