@@ -77,6 +77,9 @@ pub struct Preferences {
     /// Other clusters stand in for these.
     pub deferred: RoaringBitmap,
     pub changed_overrides: Vec<Selector>,
+    /// The clusters that each wave with `cover` has updated. They stay in it, so that a new or returning cluster cannot
+    /// take the place of one that is failing.
+    pub canaries: WaveMembers,
 }
 
 /// Clusters by label and in the order in which `take` chooses them, so that grouping visits few of them.
@@ -108,7 +111,7 @@ impl WaveIndex {
         clusters: &RoaringBitmap,
         preferences: &Preferences,
     ) -> GroupMembers {
-        let Preferences { changing, deferred, changed_overrides } = preferences;
+        let Preferences { changing, deferred, changed_overrides, canaries } = preferences;
         let (mut groups, mut remaining) = (GroupMembers::new(), clusters & self.labels.all());
         for (index, wave) in (0..).zip(&policy.waves) {
             let mut matching = self.labels.select(&wave.selector) & &remaining;
@@ -117,11 +120,12 @@ impl WaveIndex {
                     matching &= changing;
                 }
                 let count = at_least_one(take, matching.len());
+                let updated = canaries.get(&index).map(|canaries| canaries & &matching).unwrap_or_default();
                 let available = &matching - deferred;
                 let preferred = self.first(&available, count);
                 matching = self.first(&(matching & deferred), count - preferred.len()) | preferred;
                 if let Some(keys) = &wave.cover {
-                    matching |= self.covering(keys, changed_overrides, &available, &matching);
+                    matching |= self.covering(keys, changed_overrides, &available, &(&matching - deferred)) | updated;
                 }
             }
             remaining -= &matching;

@@ -58,6 +58,7 @@ pub use deployment::{Deployment, Problem, Severity};
 pub use failing::{Failing, FailureAction, Outlook, failing_within, fleet_time};
 pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use lapse::lapse_warning;
 pub use live_fields::{LiveField, ReceivedFields};
 pub use message::Message;
 pub use names::{NameError, resolve_bundle, unknown_cluster};

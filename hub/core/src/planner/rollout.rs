@@ -74,12 +74,19 @@ pub struct Evaluation {
     pub again_at_millis: Option<u64>,
 }
 
-/// Evaluates a rollout to a fixed point: after the steps and moves are applied, another evaluation finds nothing to do.
+/// Evaluates a rollout to a fixed point: after the steps and moves are applied, another evaluation finds nothing to do,
+/// unless they change the choice of a wave with `take`.
 #[must_use]
 pub fn evaluate(rollout: &Rollout, inputs: &RolloutInputs<'_>) -> Evaluation {
     let mut now = rollout.clone();
     let mut steps = Vec::new();
     while let Some(step) = next_step(&now, inputs) {
+        // The groups still lack the stand-ins for the clusters that were just deferred. The next plan has them.
+        let has_take = now.current.as_ref().is_some_and(|group| wave(&now.policy, group).take.is_some());
+        let awaits_stand_ins = has_take && !now.is_rollback && now.deferred != rollout.deferred;
+        if awaits_stand_ins && matches!(step, Step::Enter(..) | Step::End) {
+            break;
+        }
         now.apply_step(&step, inputs.now_millis);
         steps.push(step);
     }

@@ -63,7 +63,7 @@ pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -
     waves.groups(&clusters, policy, &choice.unwrap_or_default())
 }
 
-/// The inputs that select the clusters of waves with `take`. Updating a cluster does not change them.
+/// The inputs that select the clusters of waves with `take`. Updating a cluster does not change the choice.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TakeChoice(Preferences);
 
@@ -76,6 +76,7 @@ impl TakeChoice {
             changing: rollout.without_exempt(&((off_goal | &rollout.moved.0) & targeted)),
             deferred: &rollout.deferred.0 | (&rollout.skipped.0 - &rollout.passed.0),
             changed_overrides: rollout.changed_overrides.clone(),
+            canaries: rollout.canaries.iter().map(|(wave, clusters)| (*wave, clusters.0.clone())).collect(),
         })
     }
 }

@@ -208,7 +208,8 @@ impl<S: StatusSource> BundleEvents<'_, S> {
                 (EventType::AwaitingApproval, untested.iter().fold(cause, |cause, note| format!("{cause}; {note}")))
             }),
             Phase::DeletionsBlocked => wait().map(|cause| (EventType::DeletionsBlocked, cause)),
-            Phase::Paused | Phase::Lapsed => wait().map(|cause| (EventType::Paused, cause)),
+            Phase::Lapsed => wait().map(|cause| (EventType::Paused, format!("held: {cause}"))),
+            Phase::Paused => wait().map(|cause| (EventType::Paused, cause)),
             Phase::Suspected => {
                 bundle.and_then(|bundle| self.suspicion(bundle)).map(|cause| (EventType::Paused, cause))
             }

@@ -3,6 +3,7 @@
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, LapsedProof};
 use hub_desired::waves::wave_label;
+use proto_model::Digest;
 
 use super::Message;
 
@@ -10,6 +11,33 @@ use super::Message;
 pub(crate) fn awaited(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running)?;
     describe(name, bundle, fleet.delivery().awaited_proof(bundle))
+}
+
+/// For the review of a rollout. A cluster that has stopped working holds nothing until it counts as failing.
+#[must_use]
+pub fn lapse_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    if let Some(lapse) = awaited(fleet, name, bundle) {
+        return Some(format!("warning: {lapse}"));
+    }
+    bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
+    let stage = bundle.promoted_from()?;
+    let previous = fleet.bundles().get(stage)?;
+    let proof = previous.rollout.as_ref().filter(|rollout| rollout.state == State::Done)?;
+    let is_same_commit = Some(previous.current_candidate()?.number) == bundle.current_candidate()?.upstream;
+    let unready = &proof.moved.0 - &proof.skipped.0 - previous.passing() - previous.without_evidence();
+    let has_unready = unready.iter().any(|cluster| previous.goal.contains_key(&cluster));
+    (is_same_commit && has_unready)
+        .then(|| format!("warning: {stage} has proven this commit, but is not ready now; see `drover status {stage}`"))
+}
+
+/// Set if a rollback's target was failing when the stage left it.
+pub(super) fn rollback_warning(bundle: &Bundle, to: &Digest) -> Option<String> {
+    let mut candidates = bundle.stage.as_ref()?.candidates.iter();
+    let failed = candidates.find(|candidate| candidate.revisions.contains(to) && !candidate.failed_later.is_empty())?;
+    Some(format!(
+        "warning: commit {:.8} failed in this stage after its rollout, and did not recover; --to names an older commit",
+        failed.commit()
+    ))
 }
 
 pub(super) fn describe(name: &str, bundle: &Bundle, proof: Option<LapsedProof<'_>>) -> Option<Message> {

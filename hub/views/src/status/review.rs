@@ -66,7 +66,7 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
             ends_hold.then(|| "warning: this release may have been rolled back before the hub was restored".into())
         })
         .or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
-        .or_else(|| Some(format!("warning: {}", super::lapse::awaited(&after, name, bundle)?)))
+        .or_else(|| super::lapse_warning(&after, name, bundle))
         .or_else(|| super::application::unapproved_part_warning(&after, name, bundle))
 }
 
@@ -91,7 +91,8 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     linked.into_iter().chain(spared).chain(unreached).chain(renamed).reduce(|all, next| format!("{all}; {next}"))
 }
 
-/// Names the other bundles that a rollback to `to` would take back too, or leave with half a commit.
+/// Names the other bundles that a rollback to `to` would take back too, or leave with half a commit, and a target
+/// whose proof has lapsed.
 #[must_use]
 pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     let after = fleet.after_action(name, &RolloutAction::RollBack { to: *to })?;
@@ -110,7 +111,8 @@ pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<St
         )
     });
     let split = super::application::rollback_warnings(&after, name, after.bundles().get(name)?);
-    partners.into_iter().chain(dependents).chain(split).reduce(|all, next| format!("{all}; {next}"))
+    let lapsed = super::lapse::rollback_warning(fleet.bundles().get(name)?, to);
+    lapsed.into_iter().chain(partners).chain(dependents).chain(split).reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {

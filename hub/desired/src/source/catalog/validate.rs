@@ -216,6 +216,9 @@ fn cover(wave: &super::spec::Wave) -> Result<(), String> {
         return Err(format!("cover has {} labels; list at most {}", keys.len(), limits::COVER_LABELS_MAX));
     }
     for key in keys {
+        if keys.iter().filter(|other| *other == key).count() > 1 {
+            return Err(format!("cover lists {key:?} twice; remove one"));
+        }
         crate::source::selector::check_label(key, "")
             .map_err(|cause| format!("{cause}; list only keys, as in `cover: [hardware]`"))?;
         if proto_model::profile::is_fact(key) {

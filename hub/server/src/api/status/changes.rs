@@ -237,6 +237,7 @@ fn notes(
     subject: Subject<'_>,
 ) -> Vec<String> {
     let fleet = caller.state.fleet();
+    let is_whole = caller.visible().is_none_or(|visible| visible.coverage(fleet, name) == Coverage::Full);
     let mask = |note: String| match caller.visible() {
         Some(visible) => visible.mask(fleet, &note),
         None => note,
@@ -244,6 +245,7 @@ fn notes(
     match subject {
         Subject::CurrentRollout => review_notes(fleet, name, bundle)
             .into_iter()
+            .chain(hub_views::status::lapse_warning(fleet, name, bundle).filter(|_| is_whole).map(mask))
             .chain(coverage_notes(caller, status, name))
             .chain(newer_commit_note(fleet, name, bundle))
             .collect(),

@@ -115,3 +115,15 @@ fn rollout_does_not_succeed_beside_a_lapsed_gate() {
     assert_ne!(hub.status(2).state, Succeeded);
     assert_eq!(hub.measure(Some(0.0)).rollout_state(), State::Done);
 }
+
+#[test]
+fn operators_are_warned_of_an_unready_stage_and_of_a_lapsed_rollback_target() {
+    let hub = &mut Hub::new();
+    approve_while_staging_fails(hub).commit_to_stages(3, "three").settle();
+    assert_eq!(action_warning(&hub.fleet, WEB, &APPROVE_REST), None);
+    hub.staging_is(Health::Progressing);
+    assert!(action_warning(&hub.fleet, WEB, &APPROVE_REST).unwrap().contains("is not ready now"));
+
+    let to = hub.fleet.find_rollback_target(&hub.fleet.bundles()[STAGING], &id(2)).unwrap();
+    assert!(action_warning(&hub.fleet, STAGING, &RolloutAction::RollBack { to }).unwrap().contains("did not recover"));
+}

@@ -138,6 +138,9 @@ pub struct Rollout {
     /// For `cover`. From level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_overrides: Vec<Selector>,
+    /// The clusters that each wave with `cover` has updated, by wave index. From level 11.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub canaries: BTreeMap<u32, Bits>,
     /// From level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed_gates: Vec<PassedGates>,
@@ -221,6 +224,10 @@ impl Rollout {
         if let Some((_, began)) = self.entered.last_mut().filter(|_| is_first) {
             // A group starts with its first assignment, not while it waits for an approval or a window.
             *began = self.at_unix_millis;
+        }
+        let has_cover = |wave: &u32| self.policy.waves.get(*wave as usize).is_some_and(|wave| wave.cover.is_some());
+        if let Some(wave) = self.current.as_ref().map(|group| group.wave).filter(has_cover) {
+            self.canaries.entry(wave).or_default().0 |= clusters & &self.members.0;
         }
         self.moved.0 |= clusters;
         self.deferred.0 -= clusters;

@@ -175,7 +175,7 @@ fn rollouts_with_state(
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         rollout.notes = summary.notes;
-        if summary.state == RolloutState::AwaitingApproval && !bundles.is_empty() {
+        if matches!(summary.state, RolloutState::AwaitingApproval | RolloutState::Blocked) && !bundles.is_empty() {
             rollout.notes.extend(super::changes::coverage_notes(caller, &*views.status, &summary.bundle));
         }
         rollout.failing = summary.failing.map(|failing| failing_to_wire(failing, now_millis));
