@@ -174,9 +174,11 @@ features! {
         fields: [
             "Bundle.render.helm.valuesFiles.path", "Bundle.render.helm.valuesFiles.optional",
             "Bundle.overrides.valuesFiles.path", "Bundle.overrides.valuesFiles.optional",
-            "Bundle.overrides.components.path", "Bundle.overrides.components.optional"
+            "Bundle.overrides.components.path", "Bundle.overrides.components.optional",
+            "Bundle.render.manifests.path"
         ]
     }
+    DependencySelectors { level: 11, text: "`selector` in `dependsOn`", fields: ["Bundle.dependsOn.selector"] }
     Applications {
         level: 11, rules: proto_model::verdict::APPLICATION_RULES,
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",

@@ -237,6 +237,11 @@ impl RecipeBuilder<'_> {
         if let Some(helm) = &render.helm {
             return self.helm("spec.render.helm", helm, listed, build);
         }
+        if let Some(path) = self.item.spec.manifests_path() {
+            return self.content("spec.render.manifests", path, build, |folder, build| {
+                self.resolve(folder, build).map(|stored| self.manifests(&stored, build)).unwrap_or_default()
+            });
+        }
         self.content("spec.path", ".", build, |folder, build| match render.manifests {
             Some(_) => self.manifests(folder, build),
             None => self.detect_engine(folder, listed, build),

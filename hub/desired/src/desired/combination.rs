@@ -17,7 +17,7 @@ use super::recipe::{EngineInput, OverrideInput, ProviderRecipe, Recipe};
 use super::resolver::{ClusterValues, Need, Resolver};
 use super::variable_checks::early_problems;
 use super::variables::{ClusterFacts, Layers, SharedDeclarations, layers, needed_variables};
-use super::{facts, late_values};
+use super::{facts, late_values, providers};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Catalog, Declared, Defect};
@@ -63,6 +63,8 @@ struct Parts {
     engine_input: usize,
     overrides: Vec<usize>,
     paths: ChosenPaths,
+    /// The positions in the recipe's settings of the dependencies that select other clusters, in ascending order.
+    unselected_dependencies: Vec<usize>,
 }
 
 /// Distinguishes renderings.
@@ -160,7 +162,8 @@ impl Recipe {
             self.take_waiting(&item.spec, clusters, &mut groups, &mut members.failures);
         }
         groups.values().for_each(|group| members.ready |= group);
-        for (parts, group) in self.split_by_paths(item, &layers, clusters, groups, &mut members.failures) {
+        let groups = self.split_by_paths(item, &layers, clusters, groups, &mut members.failures);
+        for (parts, group) in split_by_dependencies(&item.spec, clusters.index, groups) {
             let needs = self.needs(&parts);
             if needs.is_empty() {
                 by_key.insert(CombinationKey { parts, ..CombinationKey::default() }, group);
@@ -217,8 +220,12 @@ impl Recipe {
             }
             all.push(Combination { input, clusters });
         }
+        let dependents = providers::dependents(item, self, clusters.index);
         for provider in &self.providers {
-            provider.add_to(&mut all, common, clusters, tools);
+            let dependents = dependents.get(&provider.bundle).unwrap_or(clusters.index.all());
+            let users =
+                all.iter_mut().filter(|entry| entry.clusters.is_empty() || !entry.clusters.is_disjoint(dependents));
+            provider.add_to(users, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
         late_values::choose_check(&item.spec, all.iter_mut().map(|entry| &mut entry.input));
@@ -231,7 +238,7 @@ impl Recipe {
         let engine_input = self.targets.first().copied().unwrap_or_default();
         let default = |name: &str| Some(item.spec.variables.get(name)?.default.as_ref()?.0.text().to_owned());
         let paths = self.choose_paths(item, engine_input, &[], default).ok()?;
-        let parts = Parts { engine_input, overrides: Vec::new(), paths };
+        let parts = Parts { engine_input, paths, ..Parts::default() };
         Some(CombinationKey { early: defaults(item, &self.needs(&parts))?, parts, supplied: BTreeSet::new() })
     }
 
@@ -246,7 +253,7 @@ impl Recipe {
     ) -> BTreeMap<Parts, RoaringBitmap> {
         let mut split: BTreeMap<Parts, RoaringBitmap> = BTreeMap::new();
         for ((engine_input, overrides), group) in groups {
-            let parts = |paths| Parts { engine_input, overrides: overrides.clone(), paths };
+            let parts = |paths| Parts { engine_input, overrides: overrides.clone(), paths, ..Parts::default() };
             if self.choices.is_empty() {
                 split.insert(parts(ChosenPaths::new()), group);
                 continue;
@@ -400,12 +407,16 @@ impl Recipe {
         let EngineInput { engine, files, additions, .. } = self.merged(&parts, &overrides);
         let mut patches = self.patches.clone();
         patches.extend(overrides.iter().flat_map(|extra| extra.patches.clone()));
+        let mut settings = self.settings.clone();
+        for position in parts.unselected_dependencies.iter().rev() {
+            settings.depends_on.remove(*position);
+        }
         RenderInput {
             digest: Digest::default(),
             bundle: self.bundle.clone(),
             path: self.path.clone(),
             files,
-            settings: self.settings.clone(),
+            settings,
             engine,
             patches,
             early,
@@ -426,7 +437,13 @@ impl Recipe {
 impl ProviderRecipe {
     /// Gives each combination one rendering of this bundle from its own clusters. Splitting the combination by the
     /// renderings of its dependencies would multiply the renderings of every chart.
-    fn add_to(&self, all: &mut [Combination], common: &SharedDeclarations<'_>, clusters: Clusters<'_>, tools: &Tools) {
+    fn add_to<'a>(
+        &self,
+        all: impl Iterator<Item = &'a mut Combination>,
+        common: &SharedDeclarations<'_>,
+        clusters: Clusters<'_>,
+        tools: &Tools,
+    ) {
         let own = self.valid.as_ref().and_then(|(item, recipe)| recipe.expand(item, common, clusters, tools).ok());
         // A provider that is withheld everywhere still has its CRDs. Rendering without them would delete objects.
         let own = own.filter(|(own, members)| !own.is_empty() || members.failures.clusters().is_empty());
@@ -455,6 +472,26 @@ impl ProviderRecipe {
             combination.input.providers.push(provider);
         }
     }
+}
+
+/// Splits the groups by the dependencies that select their clusters.
+fn split_by_dependencies(
+    spec: &BundleSpec,
+    index: &Index,
+    mut groups: BTreeMap<Parts, RoaringBitmap>,
+) -> BTreeMap<Parts, RoaringBitmap> {
+    let in_same_cluster = spec.depends_on.iter().filter(|dependency| dependency.same_label.is_none());
+    for (position, dependency) in in_same_cluster.enumerate() {
+        let Some(selector) = &dependency.selector else { continue };
+        let selected = index.select(selector);
+        for (mut parts, members) in std::mem::take(&mut groups) {
+            groups.insert(parts.clone(), &members & &selected);
+            parts.unselected_dependencies.push(position);
+            groups.insert(parts, members - &selected);
+        }
+        groups.retain(|_, members| !members.is_empty());
+    }
+    groups
 }
 
 /// A cluster's values for the renderer; `None` after a failure.

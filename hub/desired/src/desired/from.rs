@@ -77,7 +77,8 @@ impl RecipeBuilder<'_> {
 fn named_paths(spec: &BundleSpec) -> BTreeSet<&str> {
     let helm = spec.render.as_ref().and_then(|render| render.helm.as_ref());
     let kustomize = spec.render.as_ref().and_then(|render| render.kustomize.as_ref());
-    let own = kustomize.map(|own| &*own.path).or(helm.map(|helm| &*helm.chart)).unwrap_or(".");
+    let own =
+        kustomize.map(|own| &*own.path).or(helm.map(|helm| &*helm.chart)).or(spec.manifests_path()).unwrap_or(".");
     let roots = spec.targets.iter().map(|target| target.kustomize.as_ref().map_or(own, |other| &*other.path));
     roots
         .chain(spec.targets.is_empty().then_some(own))

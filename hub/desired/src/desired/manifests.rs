@@ -37,13 +37,14 @@ impl RecipeBuilder<'_> {
                 format!("{path} {IN_SUBMODULE}")
             }
             None if has_variables(path) => {
-                "path takes no variables; use them in kustomize.path, valuesFiles or from.path".into()
+                "path takes no variables; use them in manifests.path, kustomize.path, valuesFiles or from.path".into()
             }
             None => format!(
                 "folder {path} does not exist; correct the path, or remove the declaration to delete the bundle"
             ),
         };
-        Err(self.item.defect("spec.path", message))
+        let field = if self.item.spec.manifests_path().is_some() { "spec.render.manifests" } else { "spec.path" };
+        Err(self.item.defect(field, message))
     }
 
     fn globs(&self, globs: &[String], field: &str) -> Result<GlobSet, Defect> {

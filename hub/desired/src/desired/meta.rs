@@ -116,7 +116,9 @@ impl VariantMeta {
     pub fn variant(&self, settings: &Settings, health: Vec<HealthCheck>) -> Variant {
         let apply_rules = self.apply_rules;
         let objects = self.objects.iter().map(|object| object.digest).collect();
-        Variant { settings: Settings { health, apply_rules, ..settings.clone() }, objects }
+        // The clusters of this rendering can have only some of the bundle's dependencies.
+        let depends_on = self.depends_on.clone();
+        Variant { settings: Settings { health, apply_rules, depends_on, ..settings.clone() }, objects }
     }
 
     /// Whether it has placeholders for generated values, and must be filled in for each cluster.

@@ -54,7 +54,9 @@ pub fn unknown_labels(catalog: &Catalog, root: &Catalog, clusters: &[ClusterFact
             labels.selector(item, &format!("spec.overrides.{index}"), &extra.selector);
         }
         for (index, dependency) in item.spec.depends_on.iter().enumerate() {
-            labels.key(item, &format!("spec.dependsOn.{index}"), "sameLabel", dependency.same_label.as_deref());
+            let path = format!("spec.dependsOn.{index}");
+            labels.key(item, &path, "sameLabel", dependency.same_label.as_deref());
+            dependency.selector.iter().for_each(|selector| labels.selector(item, &path, selector));
         }
     }
     for item in catalog.policies.values() {

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use roaring::RoaringBitmap;
+
 use super::input::Engine;
 use super::recipe::{ProviderRecipe, Recipe};
 use crate::limits;
-use crate::source::catalog::{Catalog, full_name};
+use crate::source::catalog::spec::BundleSpec;
+use crate::source::catalog::{Catalog, Declared, full_name};
+use crate::source::selector::Index;
 
 /// Gives each recipe with a chart its direct and indirect dependencies in the same source.
 pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Arc<Recipe>>) {
@@ -27,6 +31,27 @@ pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Arc<Recipe>
             Arc::make_mut(recipe).providers = providers;
         }
     }
+}
+
+/// The clusters in which a bundle depends on each of its providers. One behind a defective provider can be missing.
+pub(super) fn dependents(
+    item: &Declared<BundleSpec>,
+    recipe: &Recipe,
+    index: &Index,
+) -> BTreeMap<String, RoaringBitmap> {
+    let mut found: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
+    // In reverse, each bundle comes before its dependencies.
+    let providers = recipe.providers.iter().rev().filter_map(|provider| Some(&provider.valid.as_ref()?.0));
+    for item in [item].into_iter().chain(providers) {
+        for dependency in item.spec.depends_on.iter().filter(|dependency| dependency.same_label.is_none()) {
+            let mut clusters = found.get(&item.full_name()).unwrap_or(index.all()).clone();
+            if let Some(selector) = &dependency.selector {
+                clusters &= index.select(selector);
+            }
+            *found.entry(full_name(&item.source, &dependency.bundle)).or_default() |= clusters;
+        }
+    }
+    found
 }
 
 pub(super) fn has_chart(recipe: &Recipe) -> bool {

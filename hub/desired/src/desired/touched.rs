@@ -147,7 +147,8 @@ fn tells_apart(bundle: &BundleSpec, sets: &[(&Selector, Scalars)], old: &Cluster
         return was != now;
     }
     let overrides = bundle.overrides.iter().map(|extra| &extra.selector);
-    let mut selectors = overrides.chain(sets.iter().map(|(selector, _)| *selector));
+    let dependencies = bundle.depends_on.iter().filter_map(|dependency| dependency.selector.as_ref());
+    let mut selectors = overrides.chain(dependencies).chain(sets.iter().map(|(selector, _)| *selector));
     selectors.any(|selector| selector.decide(&old.0, &BTreeMap::new()) != selector.decide(&new.0, &BTreeMap::new()))
         || bundle.used_facts().any(|key| old.0.get(key) != new.0.get(key))
         || listed(bundle, &old.1) != listed(bundle, &new.1)

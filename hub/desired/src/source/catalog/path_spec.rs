@@ -82,10 +82,15 @@ impl BundleSpec {
         entries.collect()
     }
 
+    pub(crate) fn manifests_path(&self) -> Option<&str> {
+        self.render.as_ref()?.manifests.as_ref()?.path.as_deref()
+    }
+
     /// Each field with a path, and a variable that it uses.
     pub(super) fn path_variables(&self) -> Vec<(String, String)> {
         let mut paths: Vec<_> = self.path_entries().into_iter().map(|(field, entry)| (field, entry.path())).collect();
         paths.extend(self.from.as_ref().map(|from| ("spec.from.path".to_owned(), &*from.path)));
+        paths.extend(self.manifests_path().map(|path| ("spec.render.manifests".to_owned(), path)));
         let own = self.render.as_ref().and_then(|render| render.kustomize.as_ref());
         paths.extend(own.map(|own| ("spec.render.kustomize".to_owned(), &*own.path)));
         for (index, target) in self.targets.iter().enumerate() {

@@ -188,7 +188,7 @@ enum VariableForms {
 pub struct RenderSpec {
     /// Treat the files as plain manifests, even if the directory has a Chart.yaml or a kustomization.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub manifests: Option<Nothing>,
+    pub manifests: Option<ManifestsSpec>,
     /// Render with Helm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helm: Option<HelmSpec>,
@@ -213,10 +213,14 @@ pub struct RenderSpec {
     pub check_all_values: bool,
 }
 
-/// An empty object: `{}`.
+/// Settings for plain manifests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Nothing {}
+pub struct ManifestsSpec {
+    /// The directory of the manifests, relative to the bundle's path. It may use variables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+}
 
 /// Helm settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -359,6 +363,9 @@ pub struct DependsOn {
     /// current and healthy on every spoke that has the same value for this label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_label: Option<String>,
+    /// Selects the clusters that have this dependency, by label. Without it, all have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<Selector>,
 }
 
 /// Fields that Drover stops managing once the object exists.

@@ -326,6 +326,13 @@ fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bundle
         } else if dependency.bundle == item.name {
             findings.defect(&path, "a bundle cannot depend on itself");
         }
+        if let Some(selector) = &dependency.selector {
+            findings.selector(&path, selector);
+            if dependency.same_label.is_some() {
+                findings
+                    .defect(&path, "a dependency with sameLabel applies to every site that has it; remove selector");
+            }
+        }
     }
 }
 
