@@ -47,7 +47,9 @@ pub(super) fn from_secret(context: &Context<'_>, secret: &Object) -> Option<Clus
         let decoded = || String::from_utf8(STANDARD.decode(secret.get("data").key(key).text()?).ok()?).ok();
         secret.get("stringData").key(key).text().or_else(decoded).filter(|text| !text.starts_with("ENC["))
     };
-    let Some(name) = value("name") else {
+    // A plugin or a person fills these in.
+    let is_placeholder = |name: &str| name.contains(['<', '$', '{']);
+    let Some(name) = value("name").filter(|name| !is_placeholder(name)) else {
         let finding = secret.root().skip("the cluster has no readable name; declare it as a Cluster");
         context.report([finding.because(Cause::Cluster)]);
         return None;

@@ -1,6 +1,7 @@
 //! Finds the roots if `--cluster` gives none. Git does not record which Applications were created by hand, so a root is a
 //! file, kustomization or chart that no other one applies or leaves out.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::clusters::Secrets;
@@ -23,6 +24,11 @@ struct Candidate {
 impl Candidate {
     fn applies(&self, other: &Self) -> bool {
         self.trace.files.contains(&other.file)
+    }
+
+    /// Of candidates that apply each other, the root is the one that needs disabled Applications least.
+    fn rank(&self) -> (Reverse<usize>, &str) {
+        (Reverse(self.trace.certain_files), &self.file)
     }
 
     fn surrounds(&self, other: &Self) -> bool {
@@ -58,7 +64,7 @@ pub(super) fn find(context: &Context<'_>, scratch: &Context<'_>, index: &Index) 
     let is_exported = |own: &Candidate| is_exported(context, &own.file);
     let is_top = |own: &&Candidate| {
         !all.iter().filter(|other| other.file != own.file).any(|other| match (other.applies(own), own.applies(other)) {
-            (true, true) => other.file < own.file,
+            (true, true) => other.rank() < own.rank(),
             (false, false) => other.surrounds(own) && !own.surrounds(other) && !is_exported(own),
             (is_applied, _) => is_applied,
         })

@@ -1,7 +1,7 @@
 //! Follows roots to their Applications, and those to the Applications that they deploy.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use hub_desired::limits;
@@ -93,6 +93,8 @@ impl Index {
 pub(super) struct Trace {
     /// The files of the roots, and of the Applications that deploy Applications or cluster Secrets.
     pub(super) files: BTreeSet<String>,
+    /// The number of those files that it reached without passing a disabled Application.
+    pub(super) certain_files: usize,
     /// The folders from which a kustomization, a chart or an Application took Applications.
     pub(super) folders: BTreeSet<String>,
     /// Whether an Application deploys Applications.
@@ -120,13 +122,26 @@ pub(super) struct Walk<'a> {
     index: &'a Index,
     secrets: &'a Secrets,
     installations: BTreeMap<Option<String>, Rc<Clusters>>,
+    /// The disabled units. They are followed last, because an Application is read once, with the blockers of that visit.
+    postponed: VecDeque<(Unit, Ancestry)>,
     trace: Trace,
 }
 
 impl<'a> Walk<'a> {
     pub(super) fn run(context: &'a Context<'a>, index: &'a Index, secrets: &'a Secrets, roots: &[Root]) -> Trace {
-        let mut walk = Self { context, index, secrets, installations: BTreeMap::new(), trace: Trace::default() };
+        let mut walk = Self {
+            context,
+            index,
+            secrets,
+            installations: BTreeMap::new(),
+            postponed: VecDeque::new(),
+            trace: Trace::default(),
+        };
         roots.iter().for_each(|root| walk.root(root));
+        walk.trace.certain_files = walk.trace.files.len();
+        while let Some((unit, ancestry)) = walk.postponed.pop_front() {
+            walk.unit(unit, &ancestry);
+        }
         walk.trace
     }
 
@@ -166,7 +181,9 @@ impl<'a> Walk<'a> {
         let others = objects.iter().filter(|object| !is_own(object) && !clusters::is_secret(object));
         let kinds: BTreeSet<&str> = others.map(Object::kind).filter(|kind| !kind.is_empty()).collect();
         objects.iter().for_each(|object| self.object(object, &ancestry));
-        let is_deployed = context.units.borrow().iter().any(|unit| unit.engine.folder() == Some(&*path));
+        let deploys_root = |unit: &Unit| unit.engine.folder() == Some(&*path);
+        let is_deployed = context.units.borrow().iter().any(deploys_root)
+            || self.postponed.iter().any(|(unit, _)| deploys_root(unit));
         if !kinds.is_empty() && !is_deployed {
             let text = format!(
                 "only Argo CD's own objects are read from a root, not its {}; if an Application deploys it, save \
@@ -215,7 +232,14 @@ impl<'a> Walk<'a> {
             _ => set::read(context, clusters, object),
         };
         match units {
-            Ok(units) => units.into_iter().for_each(|unit| self.unit(unit, ancestry)),
+            Ok(units) => {
+                for unit in units {
+                    match unit.blockers.is_empty() {
+                        true => self.unit(unit, ancestry),
+                        false => self.postponed.push_back((unit, ancestry.clone())),
+                    }
+                }
+            }
             Err(finding) => context.skip_application(object.name(), &clusters.selectors_of(context, object), finding),
         }
     }
