@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use hub_desired::source::catalog::API_VERSION;
 use serde_json::{Value as Json, json};
 
-use crate::context::Layout;
+use crate::context::Options;
+use crate::dependencies::Link;
 use crate::finding::Finding;
 use crate::merging;
+use crate::path_variables::fixed_start;
 use crate::paths::{common_folder, label};
+use crate::profiles::Profiles;
 use crate::selectors::overlap;
 use crate::unit::Unit;
 use crate::values::Values;
@@ -17,8 +20,8 @@ pub(crate) struct Bundle<'a> {
     pub(crate) name: String,
     /// Never empty.
     pub(crate) units: Vec<&'a Unit>,
-    /// Indexes of other bundles, each with the finding to report if it cannot be used.
-    pub(crate) needs: BTreeMap<usize, &'a Finding>,
+    /// By the index of the other bundle.
+    pub(crate) needs: BTreeMap<usize, Vec<Link<'a>>>,
 }
 
 pub(crate) fn declaration(kind: &str, name: &str, spec: Json) -> Json {
@@ -26,7 +29,7 @@ pub(crate) fn declaration(kind: &str, name: &str, spec: Json) -> Json {
 }
 
 /// The names are not unique yet. Also returns the dependencies that no unit provides.
-pub(crate) fn group(units: &[Unit], layout: Layout) -> (Vec<Bundle<'_>>, Vec<Finding>) {
+pub(crate) fn group<'a>(units: &'a [Unit], options: &Options, profiles: &Profiles) -> (Vec<Bundle<'a>>, Vec<Finding>) {
     let mut providers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, unit) in units.iter().enumerate() {
         unit.provides.iter().for_each(|name| providers.entry(name).or_default().push(index));
@@ -42,7 +45,8 @@ pub(crate) fn group(units: &[Unit], layout: Layout) -> (Vec<Bundle<'_>>, Vec<Fin
             needs[index].extend(found.into_iter().map(|other| (other, &need.if_missing)));
         }
     }
-    let group_of = split_by_dependencies(merging::merge(units, layout), &needs);
+    let firsts = merging::merge(units, options, profiles);
+    let group_of = if options.keeps_groups { split_by_dependencies(firsts, &needs) } else { numbered(firsts) };
     let mut bundles: Vec<Bundle<'_>> = Vec::new();
     for (index, unit) in units.iter().enumerate() {
         if group_of[index] == bundles.len() {
@@ -50,34 +54,42 @@ pub(crate) fn group(units: &[Unit], layout: Layout) -> (Vec<Bundle<'_>>, Vec<Fin
         }
         let bundle = &mut bundles[group_of[index]];
         if bundle.units.first().is_some_and(|first| first.name != unit.name) {
-            bundle.name = label(&merging::application(unit));
+            bundle.name = label(&unit.application);
         }
         bundle.units.push(unit);
         for (other, if_missing) in needs[index].iter().filter(|(other, _)| group_of[*other] != group_of[index]) {
-            // Where the dependency became several bundles, no cluster has all of them, and it would wait forever.
-            let is_alternative = |(third, _): &(usize, &Finding)| {
+            let is_alternative = |third: &usize| {
                 group_of[*third] != group_of[*other] && !overlap(&units[*third].selectors, &units[*other].selectors)
             };
-            if needs[index].iter().filter(|(_, finding)| finding == if_missing).any(is_alternative) {
+            let same_need = needs[index].iter().filter(|(_, finding)| finding == if_missing).map(|(third, _)| *third);
+            let alternatives: Vec<&Unit> = same_need.filter(is_alternative).map(|third| &units[third]).collect();
+            // Without selectors, a cluster would wait forever for all parts of a dependency that is split.
+            if options.keeps_groups && !alternatives.is_empty() {
                 missing.push((*if_missing).clone());
             } else {
-                bundle.needs.insert(group_of[*other], if_missing);
+                let link = Link { dependent: unit, provider: &units[*other], alternatives, if_missing };
+                bundle.needs.entry(group_of[*other]).or_default().push(link);
             }
         }
     }
     (bundles, missing)
 }
 
-/// Splits groups until their units depend on the same groups. Numbers the groups in order of their first unit.
+/// Gives equal keys one number, in the order of their first use.
+fn numbered<K: Ord>(keys: impl IntoIterator<Item = K>) -> Vec<usize> {
+    let mut numbers = BTreeMap::new();
+    let number = |key| {
+        let count = numbers.len();
+        *numbers.entry(key).or_insert(count)
+    };
+    keys.into_iter().map(number).collect()
+}
+
+/// Splits groups until their units depend on the same groups.
 fn split_by_dependencies(mut group_of: Vec<usize>, needs: &[Vec<(usize, &Finding)>]) -> Vec<usize> {
     loop {
-        let mut numbers = BTreeMap::new();
-        let mut next = Vec::new();
-        for (group, needs) in group_of.iter().zip(needs) {
-            let needed: BTreeSet<usize> = needs.iter().map(|(unit, _)| group_of[*unit]).collect();
-            let count = numbers.len();
-            next.push(*numbers.entry((*group, needed)).or_insert(count));
-        }
+        let needed = needs.iter().map(|needs| needs.iter().map(|(unit, _)| group_of[*unit]).collect::<BTreeSet<_>>());
+        let next = numbered(group_of.iter().zip(needed));
         if next == group_of {
             return next;
         }
@@ -87,7 +99,8 @@ fn split_by_dependencies(mut group_of: Vec<usize>, needs: &[Vec<(usize, &Finding
 
 /// The bundle's `path`, from the root.
 pub(crate) fn folder<'a>(units: &[&'a Unit]) -> Option<&'a str> {
-    units.iter().filter_map(|unit| unit.engine.folder()).reduce(common_folder)
+    let all = units.iter().flat_map(|unit| unit.with_newcomer());
+    all.filter_map(|unit| unit.engine.folder()).map(fixed_start).reduce(common_folder)
 }
 
 /// Removes the fields that are null or empty.

@@ -34,6 +34,12 @@ fn is_writable(context: &Context<'_>, cluster: &str) -> bool {
     declared_labels(context, cluster).is_none() || in_file.any(|declared| declared.labels.contains_key(PROFILE_LABEL))
 }
 
+/// The value that new clusters get too. One that only a single cluster has may be particular to it.
+fn common_value<'a>(context: &Context<'_>, values: &'a Values) -> Option<&'a String> {
+    let first = values.values().next().filter(|_| values.len() > 1 || context.options.keeps_groups)?;
+    values.values().all(|value| value == first).then_some(first)
+}
+
 /// The value of each cluster that has one. `None` if the variable has to stay in the bundles.
 fn by_cluster(context: &Context<'_>, units: &[Unit], name: &String) -> Option<Values> {
     let (users, others): (Vec<&Unit>, Vec<&Unit>) = units.iter().partition(|unit| unit.variables.contains_key(name));
@@ -45,13 +51,16 @@ fn by_cluster(context: &Context<'_>, units: &[Unit], name: &String) -> Option<Va
             return None;
         }
     }
-    let is_in_bundle_of_user = |unit: &Unit| users.iter().any(|user| user.name == unit.name);
+    let is_in_bundle_of_user = |unit: &Unit| {
+        users
+            .iter()
+            .any(|user| user.name == unit.name || !context.options.keeps_groups && user.application == unit.application)
+    };
     let needs_no_value = |unit: &&Unit| {
         unit.unknown_variables.contains(name) || unit.unset_variables.contains(name) && is_in_bundle_of_user(unit)
     };
     let is_listed_by_hand = context.catalog.bundles.values().any(|bundle| bundle.spec.variables.contains_key(name));
-    let is_local =
-        users.iter().all(|unit| unit.name == users[0].name) && values.values().collect::<BTreeSet<_>>().len() == 1;
+    let is_local = users.iter().all(|unit| unit.name == users[0].name) && common_value(context, &values).is_some();
     let was_moved = context.catalog.clusters.values().any(|cluster| cluster.spec.variables.contains_key(name));
     (!others.iter().any(needs_no_value) && (was_moved || !is_listed_by_hand && !is_local)).then_some(values)
 }
@@ -62,9 +71,9 @@ impl ClusterValues {
         let names = units.iter().flat_map(|unit| unit.variables.keys()).filter(|_| context.options.is_shared());
         for name in names.cloned().collect::<BTreeSet<_>>() {
             let Some(values) = by_cluster(context, units, &name) else { continue };
-            match Vec::from_iter(values.values().collect::<BTreeSet<_>>())[..] {
-                [only] => drop(this.shared.insert(name.clone(), only.clone())),
-                _ => {
+            match common_value(context, &values) {
+                Some(only) => drop(this.shared.insert(name.clone(), only.clone())),
+                None => {
                     for (cluster, value) in &values {
                         this.own.entry(cluster.clone()).or_default().insert(name.clone(), value.clone());
                     }

@@ -1,11 +1,13 @@
 //! Writes the fields of a Bundle that decide its objects: those that its units share, and targets and overrides for the rest.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 
 use crate::bundles::{compact, folder};
 use crate::comments::remarks;
+use crate::path_variables;
 use crate::paths::relative;
 use crate::profiles::{Profiles, Selection};
 use crate::unit::{Chart, Engine, Unit};
@@ -30,10 +32,40 @@ fn shared_start<'a, T: PartialEq>(units: &[&'a Unit], list: impl Fn(&'a Unit) ->
     &first[..units.iter().map(length).min().unwrap_or_default()]
 }
 
+/// The units with variables in their paths, and with only those newcomers that the bundle selects.
+fn as_written(units: &[&Unit], profiles: &Profiles) -> Vec<Unit> {
+    let has_newcomers = profiles.can_select(units);
+    let mut written: Vec<Unit> = units.iter().copied().map(path_variables::by_cluster_name).collect();
+    for unit in written.iter_mut().filter(|unit| !(has_newcomers && profiles.is_first(unit))) {
+        unit.newcomer = None;
+    }
+    // These lose their default, which is empty in the clusters that do not set them.
+    let asked = written.iter().filter_map(|unit| unit.newcomer.as_ref()).flat_map(|unit| &unit.unknown_variables);
+    let asked = asked.filter(|name| units.iter().any(|unit| unit.variables.contains_key(*name)));
+    let asked: BTreeSet<String> = asked.cloned().collect();
+    let fill = |unit: &mut Unit| {
+        for name in asked.iter().filter(|name| units.iter().all(|unit| !unit.unknown_variables.contains(name))) {
+            if !unit.unknown_variables.contains(name) {
+                unit.variables.entry(name.clone()).or_default();
+            }
+        }
+    };
+    for unit in &mut written {
+        fill(unit);
+        unit.newcomer.as_deref_mut().into_iter().for_each(fill);
+    }
+    path_variables::unify(&mut written);
+    written
+}
+
 /// For a declaration in the folder `home`.
 pub(crate) fn of(units: &[&Unit], home: &str, profiles: &Profiles) -> Values {
-    let (settings, shared) = (&units[0].settings, Shared::of(units, home));
-    let has_one_engine = units.iter().all(|unit| unit.engine == *shared.engine);
+    let folder = folder(units).unwrap_or(home);
+    let written = as_written(units, profiles);
+    let units = &Vec::from_iter(&written);
+    let all: Vec<&Unit> = written.iter().flat_map(Unit::with_newcomer).collect();
+    let (settings, shared) = (&units[0].settings, Shared::of(units, &all, folder));
+    let has_one_engine = all.iter().all(|unit| unit.engine.folder() == Some(folder));
     let target = |unit: &Unit| match &unit.engine {
         Engine::Kustomize { folder } if !has_one_engine => {
             compact(json!({"kustomize": {"path": relative(shared.folder, folder)}}))
@@ -51,9 +83,10 @@ pub(crate) fn of(units: &[&Unit], home: &str, profiles: &Profiles) -> Values {
         "variables": shared.variables, "overrides": overrides.collect::<Json>()});
     let mut render = compact(json!({"kubeVersion": settings.kube_version, "apiVersions": settings.api_versions}));
     match shared.engine {
-        Engine::Manifests { include, exclude, .. } => {
+        Engine::Manifests { folder, include, exclude } => {
             (spec["include"], spec["exclude"]) = (json!(include), json!(exclude));
-            render.insert("manifests".into(), json!({}));
+            let path = Some(relative(shared.folder, folder)).filter(|path| path != ".");
+            render.insert("manifests".into(), compact(json!({"path": path})).into());
         }
         Engine::Kustomize { .. } if has_one_engine => drop(render.insert("kustomize".into(), json!({}))),
         Engine::Kustomize { .. } => {}
@@ -87,7 +120,8 @@ fn entries(Selection { key, selectors, .. }: Selection<Values>) -> impl Iterator
 }
 
 impl<'a> Shared<'a> {
-    fn of(units: &[&'a Unit], home: &'a str) -> Self {
+    /// `units` has the `imported` ones and their newcomers.
+    fn of(imported: &[&'a Unit], units: &[&'a Unit], folder: &'a str) -> Self {
         let values_files = shared_start(units, |unit| &unit.values_files);
         // An override's files would win over the bundle's values.
         let values = if units.iter().all(|unit| unit.values_files.len() == values_files.len()) {
@@ -95,10 +129,10 @@ impl<'a> Shared<'a> {
         } else {
             Values::new()
         };
-        let users = |unit: &&&Unit| Reverse(units.iter().filter(|other| other.engine == unit.engine).count());
+        let users = |unit: &&&Unit| Reverse(imported.iter().filter(|other| other.engine == unit.engine).count());
         Self {
-            folder: folder(units).unwrap_or(home),
-            engine: &units.iter().min_by_key(users).unwrap_or(&units[0]).engine,
+            folder,
+            engine: &imported.iter().min_by_key(users).unwrap_or(&units[0]).engine,
             values_files,
             values,
             patches: shared_start(units, |unit| &unit.patches),
@@ -154,15 +188,16 @@ impl<'a> Shared<'a> {
     }
 }
 
-/// A variable's default is its value in all units, or else empty.
+/// A variable's default is its value in all units, or else empty. It has none if a unit lacks it, or in a path.
 fn variables(units: &[&Unit]) -> Json {
     let mut listed = json!({});
     let options = |name: &String, default: Option<&str>| {
         let is_identity = units.iter().any(|unit| unit.identity_variables.contains(name));
         let is_late = units.iter().any(|unit| unit.late_variables.contains(name));
+        let is_for_values = units.iter().all(|unit| unit.is_for_values_only(name));
         let fallback = units.iter().find_map(|unit| unit.fallbacks.get(name));
         Json::from(compact(json!({"default": default, "identity": is_identity.then_some(true),
-            "late": is_late.then_some(true), "fallback": fallback})))
+            "late": is_late.then_some(true), "valuesOnly": is_for_values.then_some(true), "fallback": fallback})))
     };
     for (name, value) in units.iter().flat_map(|unit| &unit.variables) {
         let is_shared = units.iter().all(|unit| unit.variables.get(name) == Some(value));
@@ -172,7 +207,16 @@ fn variables(units: &[&Unit]) -> Json {
         listed[name] = options(name, None);
     }
     if units.iter().any(|unit| json!([unit.values, unit.patches]).to_string().contains("${cluster.")) {
-        listed["cluster"] = json!({});
+        listed["cluster"] = options(&"cluster".to_owned(), None);
+    }
+    for name in units.iter().flat_map(|unit| path_variables::references(unit)) {
+        if !name.starts_with("cluster.") {
+            listed[name] = json!({});
+        } else if listed.get("cluster").is_none() {
+            // With only such variables, Flux's defaults and escapes would no longer apply to the objects.
+            listed["cluster"] =
+                compact(json!({"valuesOnly": (!units[0].settings.has_flux_syntax).then_some(true)})).into();
+        }
     }
     listed
 }

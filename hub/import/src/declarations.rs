@@ -16,9 +16,9 @@ use crate::folders::{self, Collapsed};
 use crate::image_policies::{self, ImagePolicy};
 use crate::ownership::Owners;
 use crate::paths::{OUTPUT_FOLDER, declaration_path as path, within};
-use crate::profiles::Profiles;
+use crate::profiles::{self, Profiles};
 use crate::unit::{Engine, Unit};
-use crate::{content, inspect, merging, names, policies, variable_sets, yaml_text};
+use crate::{content, dependencies, inspect, merging, names, newcomers, policies, variable_sets, yaml_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Import {
@@ -55,6 +55,10 @@ struct Writer<'a> {
     bundles: Vec<Bundle<'a>>,
     /// For each bundle, the reasons to disable it.
     blockers: Vec<BTreeSet<Finding>>,
+    /// The defects of each bundle's content, by its index. They are among the blockers too.
+    defects: BTreeMap<usize, Vec<String>>,
+    /// Reported only if these bundles are the final ones.
+    findings: Vec<Finding>,
     images: BTreeMap<String, ImagePolicy>,
     sites: &'a Sites,
 }
@@ -94,15 +98,22 @@ pub(crate) fn write(context: &Context<'_>) -> Import {
         unit.blockers.push(finding.because(Cause::Excluded));
     }
     let held = hold(context, &mut units);
+    merging::prepare(context, &mut units);
     let values = ClusterValues::take(context, &mut units);
+    newcomers::plan(context, &mut units);
     let sites = Sites { profiles: Profiles::assign(context, &units), values };
+    let (mut writer, mut linted) = checked(context, &units, &sites);
+    while let Some(suspects) = writer.suspects(&units) {
+        isolate(context, &mut units, &sites, &suspects);
+        (writer, linted) = checked(context, &units, &sites);
+    }
     if !context.options.preferred.is_empty() {
-        let (writer, linted) = checked(context, &units, &sites);
         let owners = writer.owners(&linted);
         let patches: Vec<Vec<Json>> = units.iter().map(|unit| owners.patches(context, unit)).collect();
         units.iter_mut().zip(patches).for_each(|(unit, patches)| unit.patches.extend(patches));
+        newcomers::plan(context, &mut units);
+        (writer, linted) = checked(context, &units, &sites);
     }
-    let (mut writer, linted) = checked(context, &units, &sites);
     let conflicts = writer.owners(&linted).conflicts();
     for (bundle, blockers) in writer.bundles.iter().zip(&mut writer.blockers) {
         let own = conflicts.iter().filter(|(names, _)| names.contains(&bundle.name));
@@ -123,14 +134,35 @@ pub(crate) fn write(context: &Context<'_>) -> Import {
     Import { files, findings, applications, needs_lock, has_clusters, held, copied: context.copied.take() }
 }
 
+/// Checks each suspect in a bundle of its own, and disables those that are defective there. If none is, the defect comes from
+/// sharing a bundle, as with opposite dependencies in two clusters, and they stay apart.
+fn isolate(context: &Context<'_>, units: &mut [Unit], sites: &Sites, suspects: &[usize]) {
+    suspects.iter().for_each(|index| units[*index].stands_alone = true);
+    let (writer, _) = checked(context, units, sites);
+    let defects: Vec<Vec<String>> = suspects
+        .iter()
+        .map(|index| writer.defects_of(&units[*index]).map(|(_, texts)| texts.to_vec()).unwrap_or_default())
+        .collect();
+    let is_explained = defects.iter().any(|texts| !texts.is_empty());
+    for (index, texts) in suspects.iter().zip(defects) {
+        let unit = &mut units[*index];
+        unit.stands_alone = !is_explained;
+        for text in texts {
+            let finding =
+                Finding::at(Level::Disabled, &unit.origin.file, unit.origin.line, format!("{}: {text}", unit.name));
+            unit.blockers.push(finding.because(Cause::Defect));
+        }
+    }
+}
+
 /// Makes bundles of the units, and disables those with a defect.
 fn checked<'a>(context: &'a Context<'a>, units: &'a [Unit], sites: &'a Sites) -> (Writer<'a>, Linted) {
-    let (mut bundles, missing) = bundles::group(units, context.options.layout);
+    let (mut bundles, findings) = bundles::group(units, context.options, &sites.profiles);
     names::assign(&mut bundles, &context.options.earlier, &sites.profiles);
-    context.report(missing);
     let blockers = |bundle: &Bundle<'_>| bundle.units.iter().flat_map(|unit| unit.blockers.clone()).collect();
     let images = image_policies::merge(&context.repository, context.image_policies.borrow().clone());
-    let mut writer = Writer { context, blockers: bundles.iter().map(blockers).collect(), bundles, images, sites };
+    let blockers = bundles.iter().map(blockers).collect();
+    let mut writer = Writer { context, bundles, blockers, defects: BTreeMap::new(), findings, images, sites };
     writer.check_options();
     writer.check_names();
     writer.check_folders();
@@ -175,11 +207,35 @@ impl Writer<'_> {
         Owners::of(self.context, &self.enabled().map(|(_, bundle)| bundle).collect::<Vec<_>>(), linted)
     }
 
+    /// A unit's bundle and its defects, if it has any.
+    fn defects_of(&self, unit: &Unit) -> Option<(&Bundle<'_>, &[String])> {
+        let mut defective = self.defects.iter().map(|(index, texts)| (&self.bundles[*index], &texts[..]));
+        defective.find(|(bundle, _)| bundle.units.iter().any(|own| std::ptr::eq(*own, unit)))
+    }
+
+    /// The indexes of the units that share a defective bundle with others, if there are any.
+    fn suspects(&self, units: &[Unit]) -> Option<Vec<usize>> {
+        let is_suspect =
+            |index: &usize| self.defects_of(&units[*index]).is_some_and(|(bundle, _)| bundle.units.len() > 1);
+        Some((0..units.len()).filter(is_suspect).collect::<Vec<_>>()).filter(|suspects| !suspects.is_empty())
+    }
+
+    /// The enabled bundles that one depends on, directly or through others.
+    fn providers(&self, index: usize) -> BTreeSet<usize> {
+        let (mut found, mut open) = (BTreeSet::new(), vec![index]);
+        while let Some(next) = open.pop() {
+            let needed = self.bundles[next].needs.keys().copied();
+            open.extend(needed.filter(|other| self.blockers[*other].is_empty() && found.insert(*other)));
+        }
+        found
+    }
+
     /// Returns no notes.
     fn lint(&self) -> Linted {
         let mut snapshot = self.context.snapshot();
         // The result must be the same before and after `drover lock`, and must not depend on a network.
         snapshot.files.remove(LOCK_FILE);
+        profiles::remove_followers(self.context, &mut snapshot);
         for file in self.files() {
             // People add labels and variables to a Cluster, which bundles can need.
             if file.kind != "Cluster" || !snapshot.files.contains_key(&file.path) {
@@ -202,7 +258,7 @@ impl Writer<'_> {
                     || name.contains('/') && !context.repository.below(name).is_empty();
                 if !is_path && self.bundles.iter().all(|bundle| bundle.name != *name) {
                     let text = format!("{option} {name} matches nothing; correct it, and end a folder with /");
-                    context.report([Finding::at(Level::Untranslated, ".", 0, text).because(Cause::Excluded)]);
+                    self.findings.push(Finding::at(Level::Untranslated, ".", 0, text).because(Cause::Excluded));
                 }
             }
         }
@@ -214,6 +270,7 @@ impl Writer<'_> {
     }
 
     fn block(&mut self, index: usize, text: &str) {
+        self.defects.entry(index).or_default().push(text.to_owned());
         self.block_for(Cause::Defect, index, text);
     }
 
@@ -226,18 +283,26 @@ impl Writer<'_> {
     fn check_names(&mut self) {
         for index in 0..self.bundles.len() {
             if let Some(known) = elsewhere(&self.context.catalog.bundles, "bundles", &self.bundles[index].name) {
-                self.block(index, &format!("{} already declares this name; rename one of them", known.file));
+                self.block_for(
+                    Cause::Defect,
+                    index,
+                    &format!("{} already declares this name; rename one of them", known.file),
+                );
             }
         }
     }
 
     /// A bundle of manifests ends where another bundle's folder begins, so it would lose the files in there.
     fn check_folders(&mut self) {
-        let folders: Vec<&str> = self.enabled().filter_map(|(_, bundle)| bundles::folder(&bundle.units)).collect();
+        let mut folders: Vec<&str> = self.enabled().filter_map(|(_, bundle)| bundles::folder(&bundle.units)).collect();
+        let units = || self.enabled().flat_map(|(index, bundle)| bundle.units.iter().map(move |unit| (index, *unit)));
+        if !self.context.options.keeps_groups {
+            folders.extend(units().filter_map(|(_, unit)| unit.engine.folder()));
+        }
         let mut nested = Vec::new();
-        for (index, bundle) in self.enabled() {
-            let Engine::Manifests { folder, .. } = &bundle.units[0].engine else { continue };
-            let files = inspect::files(self.context, bundle.units[0]);
+        for (index, unit) in units() {
+            let Engine::Manifests { folder, .. } = &unit.engine else { continue };
+            let files = inspect::files(self.context, unit);
             let mut inner = folders.iter().filter(|other| within(folder, other).is_some_and(|rest| !rest.is_empty()));
             let has_files = |other: &&&str| files.iter().any(|file| within(other, file).is_some());
             nested.extend(inner.find(has_files).map(|other| (index, (*other).to_owned())));
@@ -265,6 +330,12 @@ impl Writer<'_> {
                 found.push((index, format!("{place}{message}")));
             }
         }
+        // A chart cannot be rendered while a dependency is defective, so it is checked again without that one.
+        let defective: BTreeSet<usize> = found.iter().map(|(index, _)| *index).collect();
+        found.retain(|(index, _)| {
+            let providers = self.providers(*index);
+            providers.contains(index) || providers.is_disjoint(&defective)
+        });
         found.iter().for_each(|(index, text)| self.block(*index, text));
         let mut has_changed = !found.is_empty();
         for (name, policy) in self.images.iter_mut().filter(|(_, policy)| policy.blockers.is_empty()) {
@@ -277,12 +348,14 @@ impl Writer<'_> {
     }
 
     fn report(&self) {
-        self.context.report(self.blockers.iter().flatten().cloned());
+        self.context.report(self.blockers.iter().flatten().chain(&self.findings).cloned());
+        let enabled: Vec<&Bundle<'_>> = self.enabled().map(|(_, bundle)| bundle).collect();
+        self.context.report(newcomers::findings(self.context, &enabled, &self.sites.profiles));
         self.context.report(self.images.values().flat_map(|policy| policy.blockers.clone()));
         for (_, bundle) in self.enabled() {
             self.context.report(merging::findings(&bundle.name, &bundle.units));
             let dropped = bundle.needs.iter().filter(|(other, _)| !self.blockers[**other].is_empty());
-            self.context.report(dropped.map(|(_, finding)| (*finding).clone()));
+            self.context.report(dropped.flat_map(|(_, links)| links).map(|link| link.if_missing.clone()));
         }
         for (name, labels) in self.context.clusters.borrow().iter() {
             let Some(known) = self.context.catalog.clusters.get(name) else { continue };
@@ -345,9 +418,15 @@ impl Writer<'_> {
 
     fn bundle_text(&self, bundle: &Bundle<'_>, blockers: &BTreeSet<Finding>) -> String {
         let (settings, is_shared) = (merging::settings(&bundle.units), self.context.options.is_shared());
-        let needed = bundle.needs.keys().filter(|other| self.blockers[**other].is_empty() || !blockers.is_empty());
-        let needed: Vec<Json> =
-            needed.map(|other| json!({"bundle": self.bundles[*other].name, "until": "current"})).collect();
+        let mut needed = Vec::new();
+        for (other, links) in &bundle.needs {
+            let name = &self.bundles[*other].name;
+            match self.context.options.keeps_groups {
+                _ if blockers.is_empty() && !self.blockers[*other].is_empty() => {}
+                true => needed.push(dependencies::entry(name)),
+                false => needed.extend(dependencies::entries(name, &bundle.units, links, &self.sites.profiles)),
+            }
+        }
         let mut spec = content::of(&bundle.units, &format!("{OUTPUT_FOLDER}/bundles"), &self.sites.profiles);
         spec.extend(compact(json!({
             "dependsOn": needed,

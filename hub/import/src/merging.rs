@@ -2,27 +2,32 @@
 //!
 //! **Invariant:** where its clusters differ, a bundle does no more than the old tool did in any of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::limits;
 
-use crate::context::Layout;
+use crate::context::{Context, Layout, Options};
 use crate::finding::{Finding, Level};
+use crate::inspect;
+use crate::path_variables::aligned;
 use crate::paths::STAGES;
+use crate::profiles::Profiles;
 use crate::selectors::overlap;
 use crate::unit::{Chart, Engine, Settings, Unit};
 
 /// For each unit, the index of the first unit that it can share a bundle with.
-pub(crate) fn merge(units: &[Unit], layout: Layout) -> Vec<usize> {
+pub(crate) fn merge(units: &[Unit], options: &Options, profiles: &Profiles) -> Vec<usize> {
+    // The new clusters of a profile can need a target or override of their own.
+    let entries = |unit: &Unit| unit.selectors.len() + usize::from(!options.keeps_groups && profiles.is_first(unit));
     let mut by_name: BTreeMap<String, Vec<Vec<usize>>> = BTreeMap::new();
     let mut firsts = Vec::new();
     for (index, unit) in units.iter().enumerate() {
         let fits = |members: &&mut Vec<usize>| {
-            let targets: usize = members.iter().map(|member| units[*member].selectors.len()).sum();
-            targets + unit.selectors.len() <= limits::TARGETS_PER_BUNDLE_MAX
-                && members.iter().all(|member| can_share(&units[*member], unit, layout))
+            let targets: usize = members.iter().map(|member| entries(&units[*member])).sum();
+            targets + entries(unit) <= limits::TARGETS_PER_BUNDLE_MAX
+                && members.iter().all(|member| can_share(&units[*member], unit, options))
         };
-        let name = if layout == Layout::Shared { application(unit) } else { unit.name.clone() };
+        let name = if options.is_shared() { unit.application.clone() } else { unit.name.clone() };
         let groups = by_name.entry(name).or_default();
         if let Some(members) = groups.iter_mut().find(fits) {
             members.push(index);
@@ -35,9 +40,33 @@ pub(crate) fn merge(units: &[Unit], layout: Layout) -> Vec<usize> {
     firsts
 }
 
-/// A unit's name without the words at its ends that name its cluster or stage: `web` for `web-prod`.
-pub(crate) fn application(unit: &Unit) -> String {
-    let is_site = |word: &&str| STAGES.contains(word) || unit.variant.split('-').any(|own| own == *word);
+/// Sets [`Unit::application`], and removes the differences that would split an application for no reason.
+pub(crate) fn prepare(context: &Context<'_>, units: &mut [Unit]) {
+    let mut variants: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for unit in &*units {
+        variants.entry(unit.name.clone()).or_default().push(unit.variant.clone());
+    }
+    let keeps_groups = context.options.keeps_groups;
+    let mut plain: BTreeMap<String, Vec<&mut Unit>> = BTreeMap::new();
+    for unit in units {
+        let variants = if keeps_groups { std::slice::from_ref(&unit.variant) } else { &variants[&unit.name] };
+        unit.application = application(unit, variants);
+        // The subfolders of a Flux root have their cluster in the middle, as in `cluster-east-monitoring`.
+        if !keeps_groups && unit.glob.is_none() && variants.iter().all(|variant| *variant == unit.variant) {
+            unit.application = unit.application.replacen(&format!("-{}-", unit.variant), "-", 1);
+        }
+        if !keeps_groups && unit.glob.is_none() && matches!(unit.engine, Engine::Manifests { .. }) {
+            plain.entry(unit.application.clone()).or_default().push(unit);
+        }
+    }
+    plain.into_values().for_each(|units| share_excludes(context, units));
+}
+
+/// A word names a cluster only if all `variants` with this name have it: `shop-web` can run in `shop-1` and `depot-1`.
+fn application(unit: &Unit, variants: &[String]) -> String {
+    let is_site = |word: &&str| {
+        STAGES.contains(word) || variants.iter().all(|variant| variant.split('-').any(|own| own == *word))
+    };
     let mut words: Vec<&str> = unit.name.split('-').skip_while(is_site).collect();
     while words.last().is_some_and(is_site) {
         words.pop();
@@ -45,16 +74,42 @@ pub(crate) fn application(unit: &Unit) -> String {
     if words.is_empty() || unit.glob.is_some() { unit.name.clone() } else { words.join("-") }
 }
 
-fn can_share(first: &Unit, second: &Unit, layout: Layout) -> bool {
-    let is_shared = layout == Layout::Shared;
-    let is_same_engine = match (&first.engine, &second.engine) {
+/// Gives the folders of an application one `exclude`, if each of them keeps its files with it.
+fn share_excludes(context: &Context<'_>, units: Vec<&mut Unit>) {
+    let lists = units.iter().filter_map(|unit| match &unit.engine {
+        Engine::Manifests { exclude, .. } => Some(exclude.clone()),
+        _ => None,
+    });
+    let lists: BTreeSet<Vec<String>> = lists.collect();
+    let all: BTreeSet<&String> = lists.iter().flatten().collect();
+    let widened = |unit: &Unit| {
+        let mut unit = unit.clone();
+        if let Engine::Manifests { exclude, .. } = &mut unit.engine {
+            *exclude = all.iter().copied().cloned().collect();
+        }
+        unit
+    };
+    if lists.len() > 1
+        && units.iter().all(|unit| inspect::files(context, unit) == inspect::files(context, &widened(unit)))
+    {
+        for unit in units {
+            *unit = widened(unit);
+        }
+    }
+}
+
+fn can_share(first: &Unit, second: &Unit, options: &Options) -> bool {
+    let is_shared = options.is_shared();
+    let has_fixed_paths = options.keeps_groups || first.glob.is_some() || second.glob.is_some();
+    let engine = if has_fixed_paths { second.engine.clone() } else { aligned(&second.engine, &first.engine) };
+    let is_same_engine = match (&first.engine, &engine) {
         (Engine::Kustomize { .. }, Engine::Kustomize { .. }) => true,
         (Engine::Helm { chart, .. }, Engine::Helm { chart: other, .. }) if is_shared => is_same_chart(chart, other),
         (engine, other) => engine == other,
     };
     // A wave can tell only named clusters apart.
     let has_waves = first.only_cluster().is_some() && second.only_cluster().is_some();
-    let essential = |settings: &Settings| match layout {
+    let essential = |settings: &Settings| match options.layout {
         Layout::PerCluster => settings.clone(),
         Layout::Shared => Settings {
             ignore: Vec::new(),
@@ -68,6 +123,8 @@ fn can_share(first: &Unit, second: &Unit, layout: Layout) -> bool {
         },
     };
     is_same_engine
+        && !(first.stands_alone || second.stands_alone)
+        && (options.keeps_groups || first.is_site_data == second.is_site_data)
         && essential(&first.settings) == essential(&second.settings)
         && first.blockers.is_empty() == second.blockers.is_empty()
         && first.fallbacks.iter().all(|(name, value)| second.fallbacks.get(name).is_none_or(|other| other == value))

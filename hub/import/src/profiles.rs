@@ -1,17 +1,20 @@
 //! Labels the clusters that run the same with one profile, and selects by it, so that a new cluster is one declaration.
 //!
-//! **Invariant:** a cluster keeps its profile, and a new one gets exactly what the profile's first cluster gets. When another
-//! comes to differ from that, bundles name it as an exception.
+//! **Invariant:** a cluster keeps its profile, and a new one gets the newcomers of the profile's first cluster. Where an
+//! imported cluster differs from those, bundles name it as an exception.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::source::selector::{Operator, Selector};
+use hub_desired::source::tree::Snapshot;
+use hub_desired::source::yaml;
+use serde_json::Value as Json;
 
-use crate::context::{Context, Labels};
-use crate::paths::{declaration_path, free_name};
+use crate::context::{Context, Labels, put};
+use crate::paths::{STAGES, declaration_path, free_name};
 use crate::selectors::{NAME_LABEL, with};
 use crate::unit::Unit;
-use crate::{merging, names, values};
+use crate::{names, values, yaml_text};
 
 pub(crate) const PROFILE_LABEL: &str = "cluster-profile";
 
@@ -35,13 +38,49 @@ fn earlier_profile(context: &Context<'_>, cluster: &str) -> Option<String> {
     earlier.get("metadata")?["labels"][PROFILE_LABEL].as_str().map(str::to_owned)
 }
 
-/// Equal for clusters that get the same, apart from the values in their own declarations.
+/// The clusters that have a profile and that the old tool does not know, each with its file and its profile.
+fn followers<'a>(context: &'a Context<'_>) -> impl Iterator<Item = (&'a String, &'a String, &'a String)> {
+    context.catalog.clusters.iter().filter_map(|(name, declared)| {
+        let is_imported = context.clusters.borrow().contains_key(declared.labels.get(NAME_LABEL).unwrap_or(name));
+        Some((name, &declared.file, declared.labels.get(PROFILE_LABEL).filter(|_| !is_imported)?))
+    })
+}
+
+/// Whether a person has added a cluster with the profile of this one.
+pub(crate) fn has_followers(context: &Context<'_>, cluster: &str) -> bool {
+    followers(context).any(|(_, _, profile)| earlier_profile(context, cluster).as_ref() == Some(profile))
+}
+
+/// Takes the added clusters out of their profiles. A value that one of them lacks must disable no bundle.
+pub(crate) fn remove_followers(context: &Context<'_>, snapshot: &mut Snapshot) {
+    let (names, files): (BTreeSet<&str>, BTreeSet<&String>) =
+        followers(context).map(|(name, file, _)| (&**name, file)).unzip();
+    for file in files {
+        let Ok(documents) = yaml::read(context.repository.text(file).as_bytes()) else { continue };
+        let mut texts = Vec::new();
+        for mut json in documents.iter().map(|document| document.root.to_json()).filter(Json::is_object) {
+            if json["metadata"]["name"].as_str().is_some_and(|name| names.contains(name))
+                && let Some(Json::Object(labels)) = json.pointer_mut("/metadata/labels")
+            {
+                labels.remove(PROFILE_LABEL);
+            }
+            texts.push(yaml_text::write(&json));
+        }
+        put(snapshot, file, &texts.join("---\n"));
+    }
+}
+
+/// Equal for units that deploy the same in the same way.
+pub(crate) fn describe(unit: &Unit) -> String {
+    let Unit { application, engine, settings, values_files, values, patches, variables, supplied, .. } = unit;
+    let needs: Vec<&String> = unit.needs.iter().map(|need| &need.name).collect();
+    format!("{:?}", (application, engine, settings, values_files, values, patches, variables, supplied.keys(), needs))
+}
+
+/// Equal for clusters that get the same, apart from their particulars.
 fn signature(units: &[Unit], cluster: &str) -> BTreeSet<String> {
-    let describe = |unit: &Unit| {
-        let Unit { engine, settings, values_files, values, patches, variables, .. } = unit;
-        format!("{:?}", (merging::application(unit), engine, settings, values_files, values, patches, variables))
-    };
-    units.iter().filter(|unit| unit.only_cluster() == Some(cluster) && !unit.is_site_data).map(describe).collect()
+    let own = units.iter().filter(|unit| unit.only_cluster() == Some(cluster));
+    own.filter_map(|unit| unit.newcomer.as_deref()).map(describe).collect()
 }
 
 impl Profiles {
@@ -56,7 +95,9 @@ impl Profiles {
                 None => earlier_profile(context, cluster),
             };
             profiles.extend(known.map(|profile| (cluster.to_owned(), profile)));
-            alike.entry(signature(units, cluster)).or_default().push(cluster);
+            // Stages that are equal today get their releases at different times.
+            let stage = cluster.split('-').find(|word| !context.options.keeps_groups && STAGES.contains(word));
+            alike.entry((signature(units, cluster), stage)).or_default().push(cluster);
         }
         for members in alike.into_values() {
             let is_free = |name: &str| profiles.values().all(|taken| taken != name);
@@ -80,32 +121,48 @@ impl Profiles {
         Self { by_cluster: profiles, firsts }
     }
 
-    /// Groups the units by a key, and gives each group disjoint selectors and, if it has one, a name.
+    /// Whether new clusters follow the unit's cluster.
+    pub(crate) fn is_first(&self, unit: &Unit) -> bool {
+        let profile = unit.only_cluster().and_then(|cluster| self.by_cluster.get(cluster));
+        profile.is_some_and(|profile| Some(&*self.firsts[profile]) == unit.only_cluster())
+    }
+
+    /// Whether a bundle of these units selects by profile.
+    pub(crate) fn can_select(&self, units: &[&Unit]) -> bool {
+        !self.by_cluster.is_empty() && units.iter().all(|unit| unit.only_cluster().is_some() && !unit.is_site_data)
+    }
+
+    /// Groups the units and their newcomers by a key, and gives each group disjoint selectors and, if it has one, a name.
     pub(crate) fn select<K: PartialEq>(&self, units: &[&Unit], key: impl Fn(&Unit) -> K) -> Vec<Selection<K>> {
-        let named: Option<Vec<&str>> =
-            units.iter().map(|unit| unit.only_cluster().filter(|_| !unit.is_site_data)).collect();
-        let Some(named) = named.filter(|_| !self.by_cluster.is_empty()) else {
+        if !self.can_select(units) {
             let own = |unit: &&Unit| Selection {
                 key: key(unit),
                 selectors: unit.selectors.clone(),
                 name: Some(unit.variant.clone()).filter(|name| !name.is_empty() && unit.selectors.len() == 1),
             };
             return units.iter().map(own).collect();
-        };
-        let mut groups: Vec<(K, BTreeSet<&str>)> = Vec::new();
-        for (key, cluster) in units.iter().map(|unit| key(unit)).zip(named) {
-            match groups.iter_mut().find(|(known, _)| *known == key) {
-                Some((_, clusters)) => drop(clusters.insert(cluster)),
-                None => groups.push((key, BTreeSet::from([cluster]))),
-            }
         }
-        let selection = |(key, clusters)| Selection { key, selectors: self.selectors(&clusters), name: None };
+        let mut groups: Vec<(K, Audience<'_>)> = Vec::new();
+        let position = |groups: &mut Vec<(K, Audience<'_>)>, key: K| {
+            groups.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
+                groups.push((key, Audience::default()));
+                groups.len() - 1
+            })
+        };
+        for unit in units {
+            let index = position(&mut groups, key(unit));
+            groups[index].1.clusters.extend(unit.only_cluster());
+        }
+        for newcomer in units.iter().filter(|unit| self.is_first(unit)).filter_map(|unit| unit.newcomer.as_deref()) {
+            let index = position(&mut groups, key(newcomer));
+            groups[index].1.followed.extend(newcomer.only_cluster());
+        }
+        let selection = |(key, audience)| Selection { key, selectors: self.selectors(&audience), name: None };
         groups.into_iter().map(selection).collect()
     }
 
-    /// Selects `clusters` among the imported ones, and the new clusters that follow one of them.
-    fn selectors(&self, clusters: &BTreeSet<&str>) -> Vec<Selector> {
-        let followed = self.firsts.iter().filter(|(_, first)| clusters.contains(first.as_str()));
+    fn selectors(&self, Audience { clusters, followed }: &Audience<'_>) -> Vec<Selector> {
+        let followed = self.firsts.iter().filter(|(_, first)| followed.contains(first.as_str()));
         let profiles: &[String] = &followed.map(|(profile, _)| profile.clone()).collect::<Vec<_>>();
         let has_profile = |cluster: &str| self.by_cluster.get(cluster).is_some_and(|own| profiles.contains(own));
         let (any, mut selectors) = (Selector::default(), Vec::new());
@@ -134,6 +191,13 @@ impl Profiles {
     pub(crate) fn of(&self, cluster: &str) -> Option<Selector> {
         Some(crate::selectors::labelled(PROFILE_LABEL, self.by_cluster.get(cluster)?))
     }
+}
+
+/// Some imported clusters, and the new clusters that follow one of `followed`.
+#[derive(Default)]
+struct Audience<'a> {
+    clusters: BTreeSet<&'a str>,
+    followed: BTreeSet<&'a str>,
 }
 
 /// The clusters whose units have one key.

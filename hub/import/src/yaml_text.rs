@@ -34,6 +34,11 @@ impl Comment {
     }
 }
 
+/// Whether a string stands for a scalar with comments.
+pub(crate) fn has_comment(text: &str) -> bool {
+    text.starts_with(COMMENTED)
+}
+
 /// A key, and its comments.
 fn split_key(key: &str) -> (&str, Option<String>, Option<String>) {
     let (key, comments) = key.split_once(COMMENTED).unwrap_or((key, ""));

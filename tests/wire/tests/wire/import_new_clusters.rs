@@ -1,0 +1,146 @@
+//! Tests that a cluster which is added after an import inherits nothing that is particular to another.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::import::Checkout;
+use crate::import_sharing::{application, chart, config_map, imported, kustomization, overlay};
+
+fn add_north(checkout: &Checkout, variables: &str) -> Result<()> {
+    let declaration = format!(
+        "apiVersion: drover.dev/v1alpha1\nkind: Cluster\n\
+         metadata: {{name: north, labels: {{cluster-name: north, cluster-profile: east}}}}\nspec: {{variables: {{{variables}}}}}\n"
+    );
+    checkout.repo.write("drover/clusters/north.drover.yaml", &declaration)
+}
+
+fn lint_asks_for(checkout: &Checkout, parts: &[&str]) -> Result<()> {
+    let defects = checkout.exits(1, "lint")?;
+    ensure!(parts.iter().all(|part| defects.contains(part)), "{parts:?}: {defects}");
+    Ok(())
+}
+
+#[test]
+fn lint_asks_for_a_variable_that_differs_between_bundles_or_is_empty_elsewhere() -> Result<()> {
+    let mut case = String::new();
+    for name in ["backup", "logs"] {
+        case += &config_map(name, name, "bucket: 's3://${BUCKET}', role: 'role/${ROLE}'");
+        for (cluster, role) in [("east", "admin"), ("west", "")] {
+            let fields =
+                format!("path: ./{name}, postBuild: {{substitute: {{BUCKET: {name}-{cluster}, ROLE: '{role}'}}}}");
+            case += &kustomization(cluster, name, &fields);
+        }
+    }
+    let (checkout, _) = imported("flux", &case)?;
+    assert_eq!(checkout.data("backup", "east")?["backup"], json!({"bucket": "s3://backup-east", "role": "role/admin"}));
+    assert_eq!(checkout.data("logs", "west")?["logs"], json!({"bucket": "s3://logs-west", "role": "role/"}));
+    add_north(&checkout, "")?;
+    lint_asks_for(&checkout, &["BUCKET", "ROLE"])?;
+    // The missing values are no reason to disable the bundles.
+    checkout.exits(0, "import --from flux --offline --check")?;
+
+    add_north(&checkout, "ROLE: reader")?;
+    for name in ["backup", "logs"] {
+        let own = format!(
+            "  overrides:\n  - {{selector: {{matchLabels: {{cluster-name: north}}}}, variables: {{BUCKET: {name}-n}}}}\n"
+        );
+        checkout.edit(&format!("drover/bundles/{name}.drover.yaml"), "  overrides:\n", &own)?;
+    }
+    assert_eq!(checkout.data("logs", "north")?["logs"], json!({"bucket": "s3://logs-n", "role": "role/reader"}));
+    checkout.exits(0, "import --from flux --offline --check").map(drop)
+}
+
+#[test]
+fn the_variables_of_the_only_cluster_are_its_own() -> Result<()> {
+    let case = kustomization("east", "web", "path: ./web, postBuild: {substitute: {ADDRESS: 10.0.0.1}}")
+        + &config_map("web", "web", "address: '${ADDRESS}'");
+    let (checkout, output) = imported("flux", &case)?;
+    ensure!(output.contains("gets web, which only east runs"), "{output}");
+    add_north(&checkout, "")?;
+    lint_asks_for(&checkout, &["ADDRESS"])
+}
+
+#[test]
+fn lint_asks_for_own_helm_values_and_files_and_the_version_follows_the_profile() -> Result<()> {
+    let mut case = chart("all: '{{ .Values.hosts }} {{ .Values.id }} {{ .Values.tag }} {{ .Values.zone }}'");
+    for (cluster, id) in [("east", 1), ("west", 2)] {
+        let values = format!("hosts: [shop, site{id}], id: {id}, tag: build{id}");
+        let source = format!("path: chart, helm: {{valueFiles: [values-{cluster}.yaml], valuesObject: {{{values}}}}}");
+        case += &application(&format!("apps/web-{cluster}"), cluster, &source);
+        case += &format!("-- chart/values-{cluster}.yaml --\nzone: zone{id}\n");
+    }
+    let (checkout, output) = imported("argocd", &case)?;
+    ensure!(output.contains("gets a release or namespace that is named after east in web"), "{output}");
+    add_north(&checkout, "")?;
+    lint_asks_for(&checkout, &["chart/values-north.yaml does not exist"])?;
+    checkout.repo.write("chart/values-north.yaml", "zone: zone3\n")?;
+    lint_asks_for(&checkout, &["web.hosts.1", "web.id"])?;
+    add_north(&checkout, "web.hosts.1: site3, web.id: 3")?;
+    assert_eq!(checkout.data("web", "north")?["web"]["all"], "[shop site3] 3 build1 zone3");
+    assert_eq!(checkout.data("web", "west")?["web"]["all"], "[shop site2] 2 build2 zone2");
+    checkout.exits(0, "import --from argocd --offline --check").map(drop)
+}
+
+#[test]
+fn twins_share_a_profile_and_a_new_one_needs_its_own_overlay_and_patched_values() -> Result<()> {
+    let mut case = String::new();
+    for cluster in ["east", "west"] {
+        let operation = format!("- {{op: add, path: /data/owner, value: dns-{cluster}}}");
+        let merge = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: web}}, data: {{zone: {cluster}}}}}");
+        let patches =
+            [operation, merge].map(|patch| format!("{{target: {{kind: ConfigMap}}, patch: '{patch}'}}")).join(", ");
+        case += &kustomization(cluster, "web", &format!("path: ./web/{cluster}, patches: [{patches}]"));
+        case += &overlay(&format!("web/{cluster}"), &format!("site: {cluster}"));
+    }
+    let (checkout, _) = imported("flux", &case)?;
+    ensure!(checkout.read("drover/clusters/west.drover.yaml")?.contains("cluster-profile: east"));
+    add_north(&checkout, "")?;
+    lint_asks_for(&checkout, &["web/north does not exist"])?;
+    checkout.repo.write("web/north/kustomization.yaml", "resources: [../west]\n")?;
+    lint_asks_for(&checkout, &["web.data.owner", "web.data.zone"])?;
+    add_north(&checkout, "web.data.owner: mine, web.data.zone: arctic")?;
+    assert_eq!(checkout.data("web", "north")?["web"], json!({"site": "west", "owner": "mine", "zone": "arctic"}));
+    assert_eq!(checkout.data("web", "east")?["web"], json!({"site": "east", "owner": "dns-east", "zone": "east"}));
+    Ok(())
+}
+
+#[test]
+fn lint_asks_for_a_folder_that_is_not_named_after_its_cluster() -> Result<()> {
+    let site = |(cluster, town)| {
+        kustomization(cluster, "web", &format!("path: ./web/{town}"))
+            + &overlay(&format!("web/{town}"), &format!("town: {town}"))
+    };
+    let (checkout, _) = imported("flux", &[("east", "oslo"), ("west", "bergen")].map(site).concat())?;
+    add_north(&checkout, "")?;
+    lint_asks_for(&checkout, &["web.folder"])?;
+    add_north(&checkout, "web.folder: bergen")?;
+    assert_eq!(checkout.data("web", "north")?["web"]["town"], "bergen");
+    checkout.exits(0, "import --from flux --offline --check").map(drop)
+}
+
+#[test]
+fn a_clusters_own_chart_is_left_out_with_a_finding() -> Result<()> {
+    let case =
+        application("apps/web", "east", "path: east/chart") + &chart("site: east").replace("-- chart", "-- east/chart");
+    let (checkout, output) = imported("argocd", &case)?;
+    ensure!(output.contains("a new cluster with this profile does not get web"), "{output}");
+    add_north(&checkout, "")?;
+    assert_eq!(checkout.data("web", "east")?["web"]["site"], "east");
+    ensure!(checkout.exits(1, "render web --cluster north")?.contains("target"));
+    Ok(())
+}
+
+#[test]
+fn a_placeholder_is_not_the_name_of_a_cluster() -> Result<()> {
+    let secret = "-- example.yaml --
+apiVersion: v1
+kind: Secret
+metadata: {name: example, labels: {argocd.argoproj.io/secret-type: cluster}}
+stringData: {name: <name>, server: <server>}
+";
+    let (checkout, output) =
+        imported("argocd", &(application("apps/web", "east", "path: web") + &overlay("web", "") + secret))?;
+    ensure!(output.contains("the cluster has no readable name"), "{output}");
+    assert_eq!(checkout.json("lint")?["clusters"], 1);
+    Ok(())
+}
