@@ -1,6 +1,6 @@
 //! The inputs of one import, and the units and findings that it has produced so far.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::desired::lock::Origin;
@@ -16,7 +16,7 @@ use crate::object::{Field, Object, Rule};
 use crate::paths::{join, label, public_url, repository_id, within};
 use crate::repository::Repository;
 use crate::selectors::{NAME_LABEL, labelled};
-use crate::unit::{Chart, FolderGlob, Missed, Unit};
+use crate::unit::{Chart, Missed, Unit};
 
 /// Describes the Git repository that the imported folder is in.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +40,10 @@ pub struct Options {
     pub artifact_folder: Option<String>,
     pub layout: Layout,
     pub held: Held,
+    /// Set if 0.3.0 or an earlier version grouped the applications. Other groups would move running objects.
+    pub keeps_groups: bool,
+    /// The files of the last import that keep the meaning which 0.3.0 gave their settings.
+    pub outdated: BTreeSet<String>,
 }
 
 /// The form of the bundles. An update keeps it, because another form would move objects and start rollouts.
@@ -71,15 +75,21 @@ impl Options {
         self.layout == Layout::Shared
     }
 
-    /// Whether the last import enabled a unit. One of a Git generator is recorded only if it has its own file.
-    pub(crate) fn was_enabled(&self, unit: &Unit) -> bool {
+    /// The path of a unit's enabled file in the last import. One of a Git generator is recorded only if it has its own.
+    pub(crate) fn enabled_file(&self, unit: &Unit) -> Option<&String> {
         let id = unit.id();
-        let file = self.earlier.values().find(|file| file.applications.contains(&id));
-        let is_in_glob = |(glob, _): &(std::rc::Rc<FolderGlob>, String)| {
-            let ids = self.earlier.values().flat_map(|file| &file.applications);
-            ids.filter(|id| id.ends_with("/folders")).any(|id| id.starts_with(&label(&glob.declaration)))
+        let own = self.earlier.iter().find(|(_, file)| file.applications.contains(&id));
+        let of_glob = || {
+            let name = label(&unit.glob.as_ref()?.0.declaration);
+            let is_glob = |id: &String| id.ends_with("/folders") && id.starts_with(&name);
+            let files = self.earlier.iter().filter(|(_, file)| file.applications.iter().any(is_glob));
+            files.min_by_key(|(path, _)| path.len())
         };
-        file.map_or_else(|| unit.glob.as_ref().is_some_and(is_in_glob), |file| !file.is_disabled)
+        own.or_else(of_glob).filter(|(_, file)| !file.is_disabled).map(|(path, _)| path)
+    }
+
+    pub(crate) fn was_enabled(&self, unit: &Unit) -> bool {
+        self.enabled_file(unit).is_some()
     }
 }
 
@@ -124,6 +134,13 @@ pub trait Programs {
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
+/// A config management plugin of Argo CD.
+pub(crate) struct Plugin {
+    pub(crate) name: String,
+    pub(crate) file: String,
+    pub(crate) spec: Json,
+}
+
 pub(crate) struct Context<'a> {
     pub(crate) repository: Repository<'a>,
     pub(crate) options: &'a Options,
@@ -147,6 +164,7 @@ pub(crate) struct Context<'a> {
     pub(crate) copied: RefCell<BTreeSet<Place>>,
     /// The root of Flux's OCI artifact of this repository.
     pub(crate) artifact_folder: RefCell<Option<String>>,
+    pub(crate) plugins: OnceCell<Vec<Plugin>>,
     versions: RefCell<BTreeMap<Origin, Result<String, String>>>,
 }
 
@@ -168,6 +186,7 @@ impl<'a> Context<'a> {
             definitions: RefCell::default(),
             copied: RefCell::default(),
             artifact_folder: RefCell::new(options.artifact_folder.clone()),
+            plugins: OnceCell::new(),
             versions: RefCell::default(),
         }
     }
@@ -185,6 +204,7 @@ impl<'a> Context<'a> {
         let (blockers, others): (Vec<_>, Vec<_>) =
             object.unread(rules).into_iter().partition(|finding| finding.level == Level::Disabled);
         self.report(others);
+        self.report(object.unlisted());
         blockers
     }
 

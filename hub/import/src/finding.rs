@@ -54,6 +54,10 @@ pub enum Cause {
     OldTool,
     /// An earlier version of the import did not enable it.
     Held,
+    /// An earlier version of the import gave the setting another meaning.
+    Mistranslated,
+    /// No enabled bundle replaces the object, so `--finish` leaves it.
+    Kept,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,17 +4,21 @@
 //! [`Programs`]. `argocd`, `flux` and `fleet` each read their tool's objects into units, `merging` and `bundles` group
 //! the units of an application, and `declarations` writes them. `finish` removes the old tool's objects at the end.
 //!
-//! **Invariant:** a field is either read through `object::Field` or reported. A bundle that would differ from what the
-//! old tool deploys is written as a comment.
+//! **Invariant:** a field is either read through `object::Field` and listed in `settings`, or reported. A bundle that
+//! would differ from what the old tool deploys is written as a comment.
 
 mod applications;
 mod argocd;
 mod bundles;
+mod chart_variables;
 mod cluster_values;
 mod comments;
 mod content;
 mod context;
+mod corrections;
 mod declarations;
+mod dependencies;
+mod diff_rules;
 mod finding;
 mod finish;
 mod fleet;
@@ -25,19 +29,24 @@ mod image_policies;
 mod inspect;
 mod merging;
 mod names;
+mod newcomers;
 mod object;
 mod old_tool;
 mod overlay;
 mod ownership;
+mod path_variables;
 mod paths;
 mod policies;
 mod profiles;
 mod repository;
 mod selectors;
+mod settings;
 mod unit;
 mod values;
 mod variable_sets;
 mod yaml_text;
+
+use std::collections::BTreeSet;
 
 use hub_desired::source::tree::Snapshot;
 
@@ -45,7 +54,7 @@ pub use applications::Application;
 pub use context::{Generated, Held, Layout, Linted, Options, Programs, Root};
 pub use declarations::{Import, NewFile};
 pub use finding::{Cause, Finding, Level, Place};
-pub use finish::{Finished, finish};
+pub use finish::{Finished, Migration, finish};
 pub use paths::{OUTPUT_FOLDER, public_url};
 pub use repository::is_input;
 
@@ -57,9 +66,16 @@ pub enum Tool {
     Fleet,
 }
 
+/// The result of [`translate`].
+pub struct Translation {
+    pub import: Import,
+    /// The paths for [`Options::outdated`] in the next import.
+    pub outdated: BTreeSet<String>,
+}
+
 /// Translates a tree. `snapshot` must have the content of the links, and of the files that [`is_input`] accepts.
 #[must_use]
-pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &dyn Programs) -> Import {
+pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &dyn Programs) -> Translation {
     let context = context::Context::new(snapshot, options, programs);
     match tool {
         Tool::ArgoCd => argocd::read(&context),
@@ -71,6 +87,9 @@ pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &
     }
     old_tool::disable(&context, tool);
     variable_sets::prepare(&context);
+    chart_variables::check(&context);
+    let withheld = corrections::withhold(&context);
     comments::move_all(&context);
-    declarations::write(&context)
+    let import = declarations::write(&context);
+    Translation { outdated: withheld.paths(&import.files), import }
 }

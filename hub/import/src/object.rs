@@ -8,6 +8,7 @@ use hub_desired::source::yaml::Node;
 use serde_json::{Map, Value as Json};
 
 use crate::finding::{Cause, Finding, Level, Place};
+use crate::settings;
 
 /// A YAML document, or an item of a List.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ fn group_of(api_version: &str) -> &str {
 /// Advice for fields that have no translation. Each is given by the end of its path, without list indexes.
 pub(crate) struct Rule(pub(crate) &'static [&'static str], pub(crate) Level, pub(crate) &'static str);
 
+const STANDARD: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
+
 const UNKNOWN: Rule = Rule(
     &[],
     Level::Disabled,
@@ -44,19 +47,24 @@ pub(crate) struct Object {
     pub(crate) json: Json,
     /// Starts each message, such as `Application web`.
     pub(crate) subject: String,
+    /// Its kind, or that of the object that it was generated from.
+    written_kind: String,
     /// The documents that it was made from: a base and its patches.
     origins: Vec<Rc<Document>>,
     /// Its path within those documents.
     prefix: Vec<String>,
     read: RefCell<BTreeSet<Vec<String>>>,
+    /// The part of `read` that has a finding.
+    reported: RefCell<BTreeSet<Vec<String>>>,
 }
 
 impl Object {
     pub(crate) fn new(json: Json, origins: Vec<Rc<Document>>) -> Self {
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let subject = format!("{} {}", text(&json["kind"]), text(&json["metadata"]["name"])).trim().to_owned();
-        let standard = ["apiVersion", "kind", "metadata", "status"].map(|key| vec![key.to_owned()]);
-        Self { json, subject, origins, prefix: Vec::new(), read: RefCell::new(standard.into()) }
+        let read = RefCell::new(STANDARD.map(|key| vec![key.to_owned()]).into());
+        let written_kind = text(&json["kind"]);
+        Self { json, subject, written_kind, origins, prefix: Vec::new(), read, reported: RefCell::default() }
     }
 
     pub(crate) fn of(document: &Rc<Document>) -> Self {
@@ -119,6 +127,18 @@ impl Object {
         }
         findings
     }
+
+    /// Reports the fields that were read without a finding, and whose meaning the table of settings lacks.
+    pub(crate) fn unlisted(&self) -> Vec<Finding> {
+        let paths = &*self.read.borrow() - &*self.reported.borrow();
+        let settings = paths.iter().filter(|path| path.first().is_some_and(|key| !STANDARD.contains(&key.as_str())));
+        let fields = settings.map(|path| path.iter().fold(self.root(), |field, step| field.child(step)));
+        let advice = "its effect on later commits and on drift is not known; compare the bundle with the old tool";
+        fields
+            .filter(|field| !field.is_off() && !settings::is_listed(&self.written_kind, &field.full_path()))
+            .map(|field| field.remark(Level::Untranslated, advice))
+            .collect()
+    }
 }
 
 /// A position in an object. The methods that return its value mark it as read, unless it has another type.
@@ -139,6 +159,11 @@ impl<'a> Field<'a> {
         self.step(key.to_owned(), &self.value[key])
     }
 
+    fn child(&self, step: &str) -> Self {
+        let item = step.parse::<usize>().ok().and_then(|index| self.value.get(index));
+        self.step(step.to_owned(), item.unwrap_or(&self.value[step]))
+    }
+
     fn step(&self, step: String, value: &'a Json) -> Self {
         Self { object: self.object, path: self.path.iter().cloned().chain([step]).collect(), value }
     }
@@ -150,6 +175,10 @@ impl<'a> Field<'a> {
 
     pub(crate) fn exists(&self) -> bool {
         !self.value.is_null()
+    }
+
+    pub(crate) fn is_off(&self) -> bool {
+        is_off(self.value)
     }
 
     /// The value, without marking it as read.
@@ -194,7 +223,12 @@ impl<'a> Field<'a> {
 
     /// An object that was generated from this field, such as an Application from a template.
     pub(crate) fn generate(&self, json: Json) -> Object {
-        Object { subject: self.object.subject.clone(), prefix: self.full_path(), ..self.object.with(json) }
+        Object {
+            subject: self.object.subject.clone(),
+            written_kind: self.object.written_kind.clone(),
+            prefix: self.full_path(),
+            ..self.object.with(json)
+        }
     }
 
     fn full_path(&self) -> Vec<String> {
@@ -220,6 +254,12 @@ impl<'a> Field<'a> {
     /// Reports this field, which then counts as read.
     pub(crate) fn finding(&self, level: Level, text: &str) -> Finding {
         self.take();
+        self.object.reported.borrow_mut().insert(self.path.clone());
+        self.remark(level, text)
+    }
+
+    /// Like [`Self::finding`], but unknown fields below this one are still reported.
+    pub(crate) fn remark(&self, level: Level, text: &str) -> Finding {
         let name = self.name();
         let text = if name.is_empty() { text.to_owned() } else { format!("{name}: {text}") };
         Finding { place: self.place(), ..self.object.finding(level, &text) }

@@ -29,6 +29,10 @@ pub(crate) fn is_kustomization(path: &str) -> bool {
     KUSTOMIZATIONS.contains(&base_name(path))
 }
 
+pub(crate) fn is_fleet_config(path: &str) -> bool {
+    matches!(base_name(path), "fleet.yaml" | "fleet.yml")
+}
+
 pub(crate) struct Repository<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// Without chart templates, which are not YAML, and without Drover's own files.
@@ -168,7 +172,9 @@ impl<'a> Repository<'a> {
 
 fn parse(path: &str, bytes: &[u8]) -> Result<Vec<Rc<Document>>, yaml::Error> {
     let mut documents = Vec::new();
-    for document in yaml::read(bytes)? {
+    // Fleet takes the last value of a repeated key.
+    let read = if is_fleet_config(path) { yaml::read_lenient(bytes)?.0 } else { yaml::read(bytes)? };
+    for document in read {
         add(path, document.root, &mut documents);
     }
     Ok(documents)

@@ -38,6 +38,10 @@ pub(crate) struct Unit {
     pub(crate) late_variables: BTreeSet<String>,
     /// The variables that have no value, and whose references have a default.
     pub(crate) unset_variables: BTreeSet<String>,
+    /// Its variables are also bound in its chart's output, as 0.3.0 imported them.
+    pub(crate) binds_chart_output: bool,
+    /// The settings that 0.3.0 translated with another meaning.
+    pub(crate) corrections: Vec<Finding>,
     /// The comments of its Helm values, by their path.
     pub(crate) remarks: BTreeMap<Vec<String>, Comment>,
     /// The variables whose values are not in its bundle.
@@ -51,6 +55,12 @@ pub(crate) struct Unit {
     pub(crate) is_site_data: bool,
     /// The Git generator that gave it, and the folder that matched.
     pub(crate) glob: Option<(Rc<FolderGlob>, String)>,
+    /// Its name without the words for its cluster or stage: `web` for `web-prod`.
+    pub(crate) application: String,
+    /// The unit for a cluster that is added later with the profile of this one's cluster, if that gets the application.
+    pub(crate) newcomer: Option<Box<Unit>>,
+    /// It gets a bundle of its own, because the shared one has a defect.
+    pub(crate) stands_alone: bool,
     /// The reasons why its bundle must not be deployed as it is.
     pub(crate) blockers: Vec<Finding>,
 }
@@ -214,6 +224,10 @@ impl Unit {
         crate::selectors::named_cluster(selector).filter(|_| is_alone)
     }
 
+    pub(crate) fn with_newcomer(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.newcomer.as_deref())
+    }
+
     pub(crate) fn is_chart(&self) -> bool {
         matches!(self.engine, Engine::Helm { .. })
     }
@@ -232,14 +246,27 @@ impl Unit {
         self.blockers.push(field.finding(Level::Disabled, text));
     }
 
-    /// Adds an entry of `ignore` for the objects that `target` selects by group, kind, namespace and name.
-    pub(crate) fn ignore(&mut self, target: &Field<'_>, group: Option<String>, fields: Vec<String>) {
-        let named = ["kind", "namespace", "name"].map(|key| (key, target.get(key).text()));
-        let named = named.into_iter().chain([("group", group)]).filter_map(|(key, text)| Some((key, text?)));
-        let target: Values =
-            named.filter(|(_, text)| text != "*").map(|(key, text)| (key.to_owned(), text.into())).collect();
-        if !fields.is_empty() {
-            self.settings.ignore.push(json!({"target": target, "fields": fields}));
-        }
+    /// Records how 0.3.0 translated a field, for an update of its import.
+    pub(crate) fn correct(&mut self, field: &Field<'_>, mistake: &str) {
+        let finding = field.remark(Level::Untranslated, &format!("the earlier import {mistake}"));
+        self.corrections.push(finding.because(Cause::Mistranslated));
     }
+
+    /// No old tool substitutes in a chart's output, but Drover binds patches and late variables only there.
+    pub(crate) fn is_for_values_only(&self, name: &str) -> bool {
+        let needs_output = self.late_variables.contains(name) || refers_to(&json!(self.patches).to_string(), name);
+        self.is_chart() && !self.binds_chart_output && !needs_output
+    }
+
+    /// The names that its bundle lists in `variables`.
+    pub(crate) fn variable_names(&self) -> BTreeSet<&str> {
+        let uses_cluster = json!([self.values, self.patches]).to_string().contains("${cluster.");
+        let names = self.variables.keys().chain(self.supplied.keys()).map(String::as_str);
+        names.chain(uses_cluster.then_some("cluster")).collect()
+    }
+}
+
+/// Whether a text has a reference that Drover binds if the name is listed.
+pub(crate) fn refers_to(text: &str, name: &str) -> bool {
+    ['}', '|', '.'].iter().any(|end| text.contains(&format!("${{{name}{end}")))
 }

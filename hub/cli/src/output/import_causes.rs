@@ -53,6 +53,8 @@ causes! {
     Setting: "Other settings",
     OldTool: "The old tool itself",
     Held: "Not enabled by an earlier version",
+    Mistranslated: "Translated wrongly by an earlier version",
+    Kept: "Left in Git without a bundle",
 }
 
 /// An Application's source, a Kustomization, a HelmRelease or a Fleet bundle, on one cluster.

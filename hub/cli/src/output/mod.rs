@@ -15,6 +15,7 @@ pub mod freezes;
 pub mod history;
 pub mod images;
 pub mod import_causes;
+pub mod import_overview;
 pub mod list;
 pub mod live_plan;
 pub mod objects;

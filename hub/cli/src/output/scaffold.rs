@@ -110,7 +110,7 @@ impl From<&hub_import::Finding> for Finding {
 }
 
 impl Finding {
-    fn line(&self, display: DisplayOptions) -> String {
+    pub(super) fn line(&self, display: DisplayOptions) -> String {
         let (label, tone) = match self.level {
             Level::Note => ("note", Tone::Faint),
             Level::Untranslated => ("untranslated", Tone::Busy),
@@ -180,26 +180,32 @@ impl Initialized {
     }
 }
 
+impl FileState {
+    pub(super) fn label(self, is_written: bool) -> &'static str {
+        match self {
+            Self::New if is_written => "created",
+            Self::New => "would create",
+            Self::Unchanged => "unchanged",
+            Self::Conflict => "conflict:",
+            Self::Edited => "edited",
+            Self::Stale if is_written => "updated",
+            Self::Stale => "would update",
+            Self::Obsolete if is_written => "removed",
+            Self::Obsolete => "would remove",
+        }
+    }
+}
+
 fn files_text(files: &[NewFile], is_written: bool) -> String {
     let mut text = String::new();
     for file in files {
-        let state = match file.state {
-            FileState::New if is_written => "created",
-            FileState::New => "would create",
-            FileState::Unchanged => "unchanged",
-            FileState::Conflict => "conflict:",
-            FileState::Edited => "edited",
-            FileState::Stale if is_written => "updated",
-            FileState::Stale => "would update",
-            FileState::Obsolete if is_written => "removed",
-            FileState::Obsolete => "would remove",
-        };
+        let state = file.state.label(is_written);
         push_line(&mut text, &format!("{state} {}{}", file.path, if file.disabled { " (disabled)" } else { "" }));
     }
     text
 }
 
-fn steps_text(steps: &[String]) -> String {
+pub(super) fn steps_text(steps: &[String]) -> String {
     if steps.is_empty() {
         return String::new();
     }

@@ -1,22 +1,24 @@
 //! `drover import --finish`: deletes the old tool's objects from the checkout, once the bundles have replaced them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_import::{Cause, Finding, Finished, Import, Level, OUTPUT_FOLDER, Place, Tool};
+use hub_import::{Cause, Finding, Finished, Level, Migration, OUTPUT_FOLDER, Place};
 use hub_render::worktree::tree;
 
-use super::new_files;
 use super::programs::{Programs, read_inputs};
+use super::{details, new_files};
 use crate::output::scaffold::{self, FileState, Imported, NewFile};
 use crate::output::{self, Output, count};
 
 const COMMIT_LAST: &str = "Commit only when `drover compare` finds no owner in any cluster: an old tool that still reads \
                            this repository would delete its applications";
 
+const NAMED_OBJECTS_MAX: usize = 10;
+
 pub(super) struct Finish<'a> {
-    pub(super) tool: Tool,
+    pub(super) migration: Migration<'a>,
     pub(super) programs: &'a Programs<'a>,
     /// The path of the import's record.
     pub(super) record: String,
@@ -24,22 +26,28 @@ pub(super) struct Finish<'a> {
 }
 
 impl Finish<'_> {
-    /// `import` and `files` are the result that `--update` would have.
-    pub(super) fn run(self, import: &Import, files: &[NewFile], output: &Output) -> Result<ExitCode> {
+    /// `files` is the result that `--update` would have.
+    pub(super) fn run(self, files: &[NewFile], output: Output) -> Result<ExitCode> {
         let root = self.programs.root;
-        let mut finished = Finished { findings: obstacles(import, files), ..Finished::default() };
+        let import = self.migration.import;
+        let mut finished = Finished { findings: stale(files), ..Finished::default() };
         if finished.findings.is_empty() {
             let mut snapshot = tree::paths(root)?;
             read_inputs(root, &mut snapshot)?;
-            finished = hub_import::finish(self.tool, &snapshot, self.programs);
+            finished = hub_import::finish(&self.migration, &snapshot, self.programs);
+            self.programs.check()?;
         }
-        let Finished { mut changes, mut findings } = finished;
+        let Finished { mut changes, mut findings, kept } = finished;
         let is_refused = findings.iter().any(|finding| finding.level == Level::Skipped);
         if is_refused {
             changes.clear();
         } else {
             let stays = |place: &&Place| changes.get(&place.file) != Some(&None);
             findings.extend(import.copied.iter().filter(stays).map(copied));
+            findings.extend(
+                import.findings.iter().filter(|finding| finding.cause == Cause::Mistranslated).map(uncorrected),
+            );
+            announce(&kept);
         }
         let written = !(is_refused || self.is_dry_run);
         // The record goes last, so that its options remain after a failure.
@@ -67,7 +75,7 @@ impl Finish<'_> {
             conflicts: BTreeMap::new(),
             next_steps: next_steps.into_iter().map(str::to_owned).collect(),
         };
-        output.show(&document, |display| document.text(display))?;
+        details::show(root, &document, output)?;
         output::write_stderr(&match is_refused {
             true => "the migration was not finished; nothing was written".to_owned(),
             false => format!("every bundle renders as before with these {}", count(changes.len() as u64, "change")),
@@ -82,33 +90,27 @@ fn copied(place: &Place) -> Finding {
     Finding { level: Level::Untranslated, place: place.clone(), message, cause: Cause::Values }
 }
 
-/// The reasons why the bundles do not replace the old tool's files yet.
-fn obstacles(import: &Import, files: &[NewFile]) -> Vec<Finding> {
-    let finding = |place, cause, message| Finding { level: Level::Skipped, place, message, cause };
-    let mut found = Vec::new();
-    for file in files.iter().filter(|file| !matches!(file.state, FileState::Unchanged | FileState::Edited)) {
-        let place = Place { file: file.path.clone(), line: 0 };
-        found.push(finding(
-            place,
-            Cause::File,
-            "it is out of date; import with --update, and roll that out first".into(),
-        ));
+/// Names the objects that stay, before any file changes.
+fn announce(kept: &BTreeSet<String>) {
+    let mut names: Vec<String> = kept.iter().take(NAMED_OBJECTS_MAX).cloned().collect();
+    if kept.len() > names.len() {
+        names.push(format!("and {} more", kept.len() - names.len()));
     }
-    let is_completed = |bundle: &String| {
-        let path = format!("{OUTPUT_FOLDER}/bundles/{bundle}.drover.yaml");
-        files.iter().any(|file| file.path == path && file.state == FileState::Edited)
+    if !names.is_empty() {
+        output::write_stderr(&format!("These stay in Git, and Drover does not deploy them: {}", names.join(", ")));
+    }
+}
+
+fn uncorrected(finding: &Finding) -> Finding {
+    Finding { message: format!("{} before --finish", finding.message), ..finding.clone() }
+}
+
+fn stale(files: &[NewFile]) -> Vec<Finding> {
+    let finding = |file: &NewFile| Finding {
+        level: Level::Skipped,
+        place: Place { file: file.path.clone(), line: 0 },
+        message: "it is out of date; import with --update, and roll that out first".into(),
+        cause: Cause::File,
     };
-    for application in import.applications.iter().filter(|one| !one.bundle.as_ref().is_some_and(is_completed)) {
-        let is_left_out = |cause: &Cause| matches!(cause, Cause::Excluded | Cause::Unreached | Cause::OldTool);
-        if let Some(cause) = application.cause.filter(|cause| !is_left_out(cause)) {
-            let (name, file) = (&application.name, &application.place.file);
-            let text = format!(
-                "{name} has no enabled bundle; complete its bundle, or import with --update --skip {file} to go without it"
-            );
-            found.push(finding(application.place.clone(), cause, text));
-        }
-    }
-    found.sort();
-    found.dedup();
-    found
+    files.iter().filter(|file| !matches!(file.state, FileState::Unchanged | FileState::Edited)).map(finding).collect()
 }

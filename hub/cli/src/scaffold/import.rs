@@ -1,12 +1,12 @@
 //! `drover import`: writes declarations for the configuration of Argo CD, Flux or Rancher Fleet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use hub_desired::source::tree::Snapshot;
-use hub_import::{Cause, Import, OUTPUT_FOLDER, Options, Tool};
+use hub_import::{Cause, Import, Migration, OUTPUT_FOLDER, Options, Tool, Translation};
 use hub_render::worktree::tree;
 
 use super::finish::Finish;
@@ -14,7 +14,7 @@ use super::new_files::{self, Found};
 use super::programs::{Programs, read_inputs};
 use super::record::{Choices, Record};
 use super::refresh::{Refresh, Step, covers};
-use super::roots;
+use super::{details, roots, upgrade};
 use crate::checkout::{RenderOptions, commit};
 use crate::output::scaffold::{self, FileState, Imported, NewFile};
 use crate::output::{self, Output, shell_quote};
@@ -56,8 +56,8 @@ pub struct Arguments {
     /// Write nothing, and exit 1 if --update would change a file or fail
     #[arg(long, conflicts_with_all = ["update", "dry_run"])]
     check: bool,
-    /// End the migration: delete the old tool's objects from the files, and the patches that hide them. Refuses unless
-    /// every bundle renders as before. Commit the result only when the old tool deploys no cluster
+    /// End the migration: delete the old tool's objects that bundles replace, and list the others. Refuses unless every
+    /// bundle renders as before. Commit the result only when the old tool deploys no cluster
     #[arg(long, conflicts_with_all = ["update", "check"])]
     finish: bool,
     /// Resolve the conflicts of this file or folder by leaving it as it is (repeatable)
@@ -86,41 +86,46 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     );
     let snapshot = tree::paths(root)?;
     let earlier = read_record(root, &record_path(arguments.from))?;
-    let choices = arguments.choices.or(&if is_refresh { earlier.options.clone() } else { Choices::default() });
+    let mut choices = arguments.choices.or(&if is_refresh { earlier.options.clone() } else { Choices::default() });
     ensure!(
         !(arguments.finish && earlier.files.is_empty()),
         "there is no {} to finish; check --from and the directory, or import first",
         record_path(arguments.from)
     );
-    let programs = Programs { root, renderer: arguments.render_options.renderer(), is_offline: arguments.offline };
-    let import = translate(arguments, snapshot, &choices, &earlier, &programs)?;
-    let next = earlier.next(choices, &import);
+    if arguments.finish {
+        // Its own --skip disables no bundle.
+        choices.skip.clone_from(&earlier.options.skip);
+    }
+    let programs = Programs::new(root, arguments.render_options.renderer(), arguments.offline);
+    let translation = translate(arguments, snapshot, &choices, &earlier, &programs)?;
+    programs.check()?;
+    let next = earlier.next(choices, &translation);
+    let import = translation.import;
     let deserted = earlier.deserted(&next).find(|(_, file)| root.join(file).exists()).map(|(cluster, _)| cluster);
     let refresh =
         Refresh { earlier: &earlier, next: &next, kept: &arguments.keep, overwritten: &arguments.overwrite, deserted };
-    let (mut files, mut steps, mut conflicts) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for (path, file) in earlier.files.iter().chain(&next.files).collect::<BTreeMap<_, _>>() {
+    let mut steps = BTreeMap::new();
+    for path in earlier.files.keys().chain(next.files.keys()).collect::<BTreeSet<_>>() {
         let found = new_files::read(root, path)?;
-        let step = if is_refresh { refresh.update(path, &found) } else { refresh.create(path, &found) };
-        let state = match &step {
-            Step::Unchanged if !next.files.contains_key(path) => continue,
-            Step::Unchanged => FileState::Unchanged,
-            Step::Edited => FileState::Edited,
-            Step::Create(_) => FileState::New,
-            Step::Replace(_) => FileState::Stale,
-            Step::Remove => FileState::Obsolete,
-            Step::Conflict(reason) => {
-                conflicts.insert(path.clone(), reason.clone());
-                FileState::Conflict
-            }
-        };
-        files.push(NewFile { path: path.clone(), kind: file.kind.clone(), disabled: file.disabled, state });
-        steps.push((path.as_str(), step));
+        steps.insert(
+            path.as_str(),
+            if is_refresh { refresh.update(path, &found) } else { refresh.create(path, &found) },
+        );
     }
+    if earlier.is_from_earlier_version() {
+        upgrade::guard(&programs, &refresh, &mut steps)?;
+    }
+    let (files, conflicts) = describe(&refresh, &steps);
     if arguments.finish {
-        let record = record_path(arguments.from);
-        let step = Finish { tool: arguments.from.into(), programs: &programs, record, is_dry_run: arguments.dry_run };
-        return step.run(&import, &files, &arguments.output);
+        let skipped = [&next.options.skip[..], &arguments.choices.skip].concat();
+        let migration = Migration { tool: arguments.from.into(), import: &import, skipped: &skipped };
+        let step = Finish {
+            migration,
+            programs: &programs,
+            record: record_path(arguments.from),
+            is_dry_run: arguments.dry_run,
+        };
+        return step.run(&files, arguments.output);
     }
     let failure = failure(arguments, &import, &files);
     let (is_success, written) = (failure.is_none(), failure.is_none() && !(arguments.dry_run || arguments.check));
@@ -138,9 +143,32 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let findings = import.findings.iter().map(scaffold::Finding::from).collect();
     let applications = import.applications.iter().map(Into::into).collect();
     let document = Imported { written, files, findings, applications, conflicts, next_steps };
-    arguments.output.show(&document, |display| document.text(display))?;
+    details::show(root, &document, arguments.output)?;
     output::write_stderr(&document.summary());
     Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The state of each file, and the reason for each conflict.
+fn describe(refresh: &Refresh<'_>, steps: &BTreeMap<&str, Step>) -> (Vec<NewFile>, BTreeMap<String, String>) {
+    let mut files = Vec::new();
+    let mut conflicts = BTreeMap::new();
+    for (&path, step) in steps {
+        let Some(file) = refresh.file(path) else { continue };
+        let state = match step {
+            Step::Unchanged if !refresh.next.files.contains_key(path) => continue,
+            Step::Unchanged => FileState::Unchanged,
+            Step::Edited => FileState::Edited,
+            Step::Create(_) => FileState::New,
+            Step::Replace(_) => FileState::Stale,
+            Step::Remove => FileState::Obsolete,
+            Step::Conflict(reason) => {
+                conflicts.insert(path.to_owned(), reason.clone());
+                FileState::Conflict
+            }
+        };
+        files.push(NewFile { path: path.to_owned(), kind: file.kind.clone(), disabled: file.disabled, state });
+    }
+    (files, conflicts)
 }
 
 /// The next step, if the command fails.
@@ -161,7 +189,7 @@ fn failure(arguments: &Arguments, import: &Import, files: &[NewFile]) -> Option<
     })
 }
 
-fn write(root: &Path, steps: &[(&str, Step)]) -> Result<()> {
+fn write(root: &Path, steps: &BTreeMap<&str, Step>) -> Result<()> {
     // --keep can hide a link on the way to every file.
     ensure!(!root.join(OUTPUT_FOLDER).is_symlink(), "{OUTPUT_FOLDER} is a symbolic link; replace it with a folder");
     steps.iter().try_for_each(|(path, step)| match step {
@@ -198,7 +226,7 @@ fn translate(
     choices: &Choices,
     earlier: &Record,
     programs: &Programs<'_>,
-) -> Result<Import> {
+) -> Result<Translation> {
     let root = &arguments.path;
     // An import must not read its own result, but labels that a person gave a Cluster are an input.
     for (path, file) in &earlier.files {
@@ -221,6 +249,8 @@ fn translate(
         artifact_folder: choices.artifact_folder.as_deref().map(|path| roots::folder(path, &snapshot)).transpose()?,
         layout: earlier.layout(),
         held: earlier.held(|path| covers(&arguments.overwrite, path)),
+        keeps_groups: earlier.keeps_groups(),
+        outdated: earlier.outdated(|path| covers(&arguments.overwrite, path) && !covers(&arguments.keep, path)),
     };
     if let Ok(location) = commit::locate(root) {
         options.urls.extend(remotes(&location.repository));

@@ -1,5 +1,6 @@
 //! Commands that write a repository's first declarations. Only `import --update` changes a file.
 
+mod details;
 mod finish;
 pub mod import;
 pub mod init;
@@ -8,3 +9,5 @@ mod programs;
 mod record;
 mod refresh;
 mod roots;
+mod transient;
+mod upgrade;

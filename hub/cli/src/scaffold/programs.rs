@@ -1,5 +1,6 @@
 //! Runs Helm and Kustomize for an import, with the hub's own code and sandbox.
 
+use std::cell::OnceCell;
 use std::path::Path;
 
 use hub_desired::desired::lock::Origin;
@@ -9,12 +10,15 @@ use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree, WorktreeError, tree};
 use serde_json::Value as Json;
 
+use super::transient;
 use crate::output::defect_line;
 
 pub(super) struct Programs<'a> {
     pub(super) root: &'a Path,
-    pub(super) renderer: Renderer,
+    renderer: Renderer,
     pub(super) is_offline: bool,
+    /// The first rendering that failed because of this machine. Nothing is rendered after it.
+    interruption: OnceCell<String>,
 }
 
 /// Reads the links, and the files whose content an import needs.
@@ -24,15 +28,33 @@ pub(super) fn read_inputs(root: &Path, snapshot: &mut Snapshot) -> anyhow::Resul
     Ok(tree::read(root, snapshot, inputs)?)
 }
 
-impl Programs<'_> {
+impl<'a> Programs<'a> {
+    pub(super) fn new(root: &'a Path, renderer: Renderer, is_offline: bool) -> Self {
+        Self { root, renderer, is_offline, interruption: OnceCell::new() }
+    }
+
+    /// Fails if a result so far may be wrong, because a rendering did not finish.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        let Some(cause) = self.interruption.get() else { return Ok(()) };
+        anyhow::bail!(
+            "a rendering did not finish, so nothing was written; run the command again when this machine is less busy, or \
+             leave the application out with --skip FILE. The cause: {cause}"
+        )
+    }
+
     /// Reads the remaining input files from disk, and renders.
-    fn evaluate(&self, mut snapshot: Snapshot) -> Result<Worktree, String> {
+    pub(super) fn evaluate(&self, mut snapshot: Snapshot) -> Result<Worktree, String> {
+        self.check().map_err(|error| error.to_string())?;
         let role = SourceRole::default();
         let mut loader = hub_render::worktree::Loader::new(&snapshot, &role, None, &self.renderer);
         loop {
             let needed = loader.needed_files(&snapshot);
             if needed.is_empty() {
-                return Ok(loader.finish(snapshot, None));
+                let worktree = loader.finish(snapshot.clone(), None);
+                let Some(defect) = transient::failure(&worktree, &snapshot, &self.renderer) else {
+                    return Ok(worktree);
+                };
+                return Err(self.interruption.get_or_init(|| defect_line(&defect.file, None, &defect.message)).clone());
             }
             tree::read(self.root, &mut snapshot, needed).map_err(|error| error.to_string())?;
         }

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use hub_import::{Cause, Generated, Held, Import, Layout, Level, OUTPUT_FOLDER};
+use hub_import::{Cause, Generated, Held, Layout, Level, OUTPUT_FOLDER, Translation};
 use serde::{Deserialize, Serialize};
 
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,7 +17,13 @@ pub(super) struct Record {
     /// Set if an import of format 1 chose the form of the bundles.
     #[serde(default, rename = "perClusterLayout", skip_serializing_if = "std::ops::Not::not")]
     has_per_cluster_layout: bool,
-    /// The applications that stay disabled, because that import did not enable them.
+    /// Set if an import of format 1 or 2 grouped the applications.
+    #[serde(default, rename = "keepsGroups", skip_serializing_if = "std::ops::Not::not")]
+    keeps_groups: bool,
+    /// The files that keep the meaning which such an import gave their settings.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    outdated: BTreeSet<String>,
+    /// The applications that stay disabled, because such an import did not enable them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     held: BTreeSet<String>,
     /// The clusters that have an enabled application.
@@ -44,7 +50,8 @@ pub(super) struct Choices {
     /// another one are disabled
     #[arg(long = "ref", value_name = "REF")]
     pub(super) refs: Vec<String>,
-    /// Disable this bundle, or leave out the applications that this file or FOLDER/ defines (repeatable)
+    /// Disable this bundle, or leave out the applications that this file or FOLDER/ defines (repeatable); with --finish,
+    /// leave them in Git if they have no bundle
     #[arg(long, value_name = "BUNDLE|PATH")]
     pub(super) skip: Vec<String>,
     /// Remove this bundle's objects from other bundles that have them too (repeatable; earlier ones win)
@@ -96,16 +103,41 @@ impl Record {
         if self.format == 1 || self.has_per_cluster_layout { Layout::PerCluster } else { Layout::Shared }
     }
 
+    pub(super) fn is_from_earlier_version(&self) -> bool {
+        (1..FORMAT).contains(&self.format)
+    }
+
+    pub(super) fn keeps_groups(&self) -> bool {
+        self.keeps_groups || self.is_from_earlier_version()
+    }
+
+    /// The files whose settings an update must not correct.
+    pub(super) fn outdated(&self, is_released: impl Fn(&str) -> bool) -> BTreeSet<String> {
+        let paths = self.files.keys().filter(|path| self.is_from_earlier_version() || self.outdated.contains(*path));
+        paths.filter(|path| !is_released(path)).cloned().collect()
+    }
+
     /// The applications that an update must not enable. `is_released` gets the path of a bundle's file.
     pub(super) fn held(&self, is_released: impl Fn(&str) -> bool) -> Held {
         let released = self.files.iter().filter(|(path, _)| is_released(path)).flat_map(|(_, file)| &file.applications);
-        if self.format == 1 { Held::AllNew } else { Held::Only(&self.held - &released.cloned().collect()) }
+        if self.is_from_earlier_version() {
+            Held::AllNew
+        } else {
+            Held::Only(&self.held - &released.cloned().collect())
+        }
     }
 
     /// The record that follows this one.
-    pub(super) fn next(&self, options: Choices, import: &Import) -> Self {
-        let (has_per_cluster_layout, held) = (self.layout() == Layout::PerCluster, import.held.clone());
-        let mut record = Self { format: FORMAT, has_per_cluster_layout, held, options, ..Self::default() };
+    pub(super) fn next(&self, options: Choices, Translation { import, outdated }: &Translation) -> Self {
+        let mut record = Self {
+            format: FORMAT,
+            has_per_cluster_layout: self.layout() == Layout::PerCluster,
+            keeps_groups: self.keeps_groups(),
+            outdated: outdated.clone(),
+            held: import.held.clone(),
+            options,
+            ..Self::default()
+        };
         let enabled = import.applications.iter().filter(|application| application.cause.is_none());
         record.deployed = enabled.filter_map(|application| application.cluster.clone()).collect();
         for finding in import.findings.iter().filter(|finding| finding.level <= Level::Disabled) {
@@ -168,7 +200,7 @@ mod tests {
         let record = Record::parse(FORMAT_1)?;
         assert_eq!((record.files["drover/a"].text(), record.options.take_over_helm_releases), ("a\nb\n".into(), true));
         assert_eq!(Record::parse(&record.text()?)?, record);
-        for (from, to) in [("drover/a", "drover/../a"), ("drover/a", "/drover/a"), (": 1,", ": 3,")] {
+        for (from, to) in [("drover/a", "drover/../a"), ("drover/a", "/drover/a"), (": 1,", ": 4,")] {
             assert!(Record::parse(&FORMAT_1.replace(from, to)).is_err(), "{to}");
         }
         Ok(())

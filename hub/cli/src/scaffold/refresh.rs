@@ -22,6 +22,12 @@ pub(super) enum Step {
     Conflict(String),
 }
 
+impl Step {
+    pub(super) fn is_change(&self) -> bool {
+        matches!(self, Self::Create(_) | Self::Replace(_) | Self::Remove)
+    }
+}
+
 pub(super) struct Refresh<'a> {
     pub(super) earlier: &'a Record,
     pub(super) next: &'a Record,
@@ -44,6 +50,14 @@ fn conflict(reason: &str) -> Step {
 }
 
 impl Refresh<'_> {
+    pub(super) fn file(&self, path: &str) -> Option<&File> {
+        self.next.files.get(path).or(self.earlier.files.get(path))
+    }
+
+    pub(super) fn overwrites(&self, path: &str) -> bool {
+        !covers(self.kept, path) && covers(self.overwritten, path)
+    }
+
     /// The step of an import that only creates files.
     pub(super) fn create(&self, path: &str, found: &Found) -> Step {
         match self.overwrite(path, found) {
@@ -55,7 +69,7 @@ impl Refresh<'_> {
 
     pub(super) fn update(&self, path: &str, found: &Found) -> Step {
         let is_kept = covers(self.kept, path);
-        if !is_kept && covers(self.overwritten, path) {
+        if self.overwrites(path) {
             return self.overwrite(path, found);
         }
         // That is how a hand-over from a central Argo CD looks. Following it would take the bundles away again.

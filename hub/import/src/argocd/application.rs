@@ -6,6 +6,7 @@ use serde_json::json;
 use super::clusters::Clusters;
 use super::source;
 use crate::context::Context;
+use crate::diff_rules::{self, DiffRule, Effect, Scope};
 use crate::finding::Level::{self, Disabled, Note, Untranslated};
 use crate::finding::{Cause, Finding};
 use crate::object::{Field, Object, Rule};
@@ -46,6 +47,24 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&["kustomize.forceCommonLabels", "kustomize.forceCommonAnnotations"], Note, "not needed"),
 ];
 
+/// A rule without a group matches only these.
+const CORE_KINDS: [&str; 14] = [
+    "ConfigMap",
+    "Endpoints",
+    "LimitRange",
+    "Namespace",
+    "Node",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "Pod",
+    "PodTemplate",
+    "ReplicationController",
+    "ResourceQuota",
+    "Secret",
+    "Service",
+    "ServiceAccount",
+];
+
 /// The effect of each annotation with this prefix.
 const ANNOTATIONS: [(&str, &str); 4] = [
     ("argocd.argoproj.io/sync-wave", "waves do not order bundles; add `dependsOn`"),
@@ -80,15 +99,7 @@ pub(super) fn read(
     let mut base = Unit { name, origin: application.root().place(), ..Unit::default() };
     base.settings.namespace = destination.get("namespace").text();
     sync_policy(context, application, &mut base);
-    for rule in spec.get("ignoreDifferences").items() {
-        let (mut fields, expressions) = (rule.get("jsonPointers").texts(), rule.get("jqPathExpressions"));
-        let pointers: Option<Vec<_>> = expressions.items().iter().map(|item| pointer(item.peek().as_str()?)).collect();
-        if let Some(pointers) = pointers {
-            expressions.list();
-            fields.extend(pointers);
-        }
-        base.ignore(&rule, rule.get("group").text(), fields);
-    }
+    ignored_differences(context, &spec, &mut base);
     let mut units = sources(context, &spec, &base)?;
     let (variant, selector) = match selector {
         Some(selector) => {
@@ -113,6 +124,32 @@ pub(super) fn read(
         unit.blockers.extend_from_slice(&blockers);
     }
     Ok(units)
+}
+
+fn ignored_differences(context: &Context<'_>, spec: &Field<'_>, unit: &mut Unit) {
+    let options = spec.get("syncPolicy.syncOptions").texts();
+    let is_respected = options.iter().any(|option| option == "RespectIgnoreDifferences=true");
+    let effect = if is_respected { Effect::CreateOnly } else { Effect::DriftOnly };
+    for rule in spec.get("ignoreDifferences").items() {
+        let mut fields = diff_rules::pointers(context, &rule.get("jsonPointers").items());
+        let expressions = rule.get("jqPathExpressions");
+        let pointers: Option<Vec<_>> = expressions.items().iter().map(|item| pointer(item.peek().as_str()?)).collect();
+        if let Some(pointers) = pointers {
+            expressions.list();
+            fields.extend(pointers);
+        }
+        let group = rule.get("group").text();
+        let lacks_group = group.is_none() && rule.get("kind").text().is_none_or(|kind| !CORE_KINDS.contains(&&*kind));
+        let has_glob =
+            ["name", "namespace"].iter().filter_map(|key| rule.get(key).text()).any(|text| text.contains('*'));
+        if lacks_group || has_glob {
+            let advice = "Argo CD needs the group and exact names, so the rule matches more objects in Drover; remove it \
+                          from `ignore` if it is not needed";
+            context.report([rule.remark(Untranslated, advice)]);
+        }
+        let targets = diff_rules::by_names(&rule, group);
+        DiffRule { field: &rule, targets, scope: Scope::Fields(fields), effect }.add_to(context, unit);
+    }
 }
 
 /// The JSON pointer for a jq expression that only names fields and list items, such as `.webhooks[]?.caBundle`.
@@ -170,6 +207,15 @@ fn sources(context: &Context<'_>, spec: &Field<'_>, base: &Unit) -> Result<Vec<U
     Ok(units)
 }
 
+/// The field that keeps the objects of a deleted Application, also of one from an ApplicationSet.
+pub(super) fn protection(application: &Object) -> Option<Field<'_>> {
+    let finalizers = application.get("metadata.finalizers");
+    let cascades = finalizers.texts().iter().any(|name| name.starts_with("resources-finalizer.argocd.argoproj.io"));
+    let mut options = application.get("spec.syncPolicy.syncOptions").items().into_iter();
+    let option = options.find(|option| matches!(option.peek().as_str(), Some("Delete=false" | "Delete=confirm")));
+    option.or((!cascades && !finalizers.is_off()).then_some(finalizers))
+}
+
 fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
     let automated = application.get("spec.syncPolicy.automated");
     let is_automated = automated.peek().is_object() && automated.get("enabled").flag() != Some(false);
@@ -177,8 +223,11 @@ fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
     settings.needs_approval = !is_automated;
     settings.never_prunes = !(automated.get("prune").is_true() && is_automated);
     settings.only_reports_drift = !(automated.get("selfHeal").is_true() && is_automated);
-    let finalizers = application.get("metadata.finalizers").texts();
-    settings.orphans = !finalizers.iter().any(|name| name.starts_with("resources-finalizer.argocd.argoproj.io"));
+    settings.orphans = application.get("metadata.finalizers").is_off() || protection(application).is_some();
+    let options = application.get("metadata.annotations").key("argocd.argoproj.io/sync-options");
+    if options.text().is_some_and(|text| text.contains("Prune=")) && !settings.orphans {
+        context.note(&options, Untranslated, "to keep the objects when the bundle leaves Git, set `onRemoval: orphan`");
+    }
     let paused = application.get("metadata.annotations").key("argocd.argoproj.io/skip-reconcile");
     if paused.peek() == "true" {
         let advice = "the Application is not reconciled; enable the bundle when it should be deployed";
@@ -189,13 +238,11 @@ fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
         let (level, advice): (Level, &str) = match text.split_once('=').unwrap_or((&text, "")) {
             // Drover always behaves like this.
             ("CreateNamespace" | "ServerSideApply" | "PruneLast" | "ApplyOutOfSyncOnly", "true")
-            | ("RespectIgnoreDifferences" | "SkipDryRunOnMissingResource" | "FailOnSharedResource", "true") => continue,
+            | ("SkipDryRunOnMissingResource" | "FailOnSharedResource", "true") => continue,
+            // See `ignored_differences` and `protection`.
+            ("RespectIgnoreDifferences", _) | ("Delete", "false" | "confirm") => continue,
             ("Prune", "false" | "confirm") => {
                 unit.settings.never_prunes = true;
-                continue;
-            }
-            ("Delete", "false" | "confirm") => {
-                unit.settings.orphans = true;
                 continue;
             }
             ("CreateNamespace", _) => (Note, "the bundle's namespace is created if it is missing"),

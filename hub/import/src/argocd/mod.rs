@@ -4,11 +4,13 @@
 //! are first followed in a scratch context, whose units and findings are dropped.
 
 mod application;
+mod build_variables;
 mod clusters;
 mod generators;
 mod git;
 mod glob;
 pub(crate) mod go_template;
+mod installation;
 mod merge;
 mod plugin;
 mod remote;
@@ -32,6 +34,7 @@ const SECRET_ROUNDS_MAX: usize = 4;
 pub(crate) fn read(context: &Context<'_>) {
     let repository = &context.repository;
     context.report(repository.unreadable(|_, text| text.contains(API_VERSION)));
+    installation::report(context);
     let (scratch, index) = (Context::new(repository.snapshot, context.options, context.programs), Index::new(context));
     let roots = roots::find(context, &scratch, &index);
     let mut secrets = clusters::Secrets::new();

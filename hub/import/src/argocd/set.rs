@@ -73,6 +73,10 @@ pub(super) fn read(context: &Context<'_>, clusters: &Clusters, set: &Object) -> 
             let shared = without_cluster(application.name(), if row.selector.is_some() { "" } else { &unit.variant });
             unit.name = format!("{}{suffix}", if is_one || shared.is_empty() { set.name() } else { &shared });
             unit.settings.orphans = is_preserved || matches!(&*policy, "create-only" | "create-update");
+            if let Some(field) = application::protection(application).filter(|_| !unit.settings.orphans) {
+                unit.settings.orphans = true;
+                unit.correct(&field, "deletes the objects with their bundle; it needs `onRemoval: orphan`");
+            }
             unit.settings.needs_approval |= matches!(&*policy, "create-only" | "create-delete");
             unit.blockers.extend_from_slice(&blockers);
             unit.glob = glob.clone().zip(folder_of(row));

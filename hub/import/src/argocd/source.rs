@@ -3,7 +3,7 @@
 use globset::Glob;
 use serde_json::{Value as Json, json};
 
-use super::{plugin, remote, source_files};
+use super::{build_variables, plugin, remote, source_files};
 use crate::bundles::compact;
 use crate::context::Context;
 use crate::finding::{Cause, Finding, Level};
@@ -35,10 +35,12 @@ pub(super) fn read(
         let chart = Chart::Published { url, name, version: revision.text().unwrap_or_default(), credentials: None };
         let chart = context.published(unit, &revision, chart);
         helm(context, &source.get("helm"), all, chart, unit);
+        plugin::check_discovery(context, source, None, unit);
         return Ok(());
     }
     if url.starts_with("oci://") || context.check_repository(&url_field, &url).is_err() {
         elsewhere(context, source, all, &url, unit);
+        plugin::check_discovery(context, source, None, unit);
         return Ok(());
     }
     unit.blockers.extend(context.check_revision(&revision));
@@ -61,8 +63,14 @@ fn local(
     unit: &mut Unit,
 ) -> Result<(), Finding> {
     let (path, repository) = (source.get("path"), &context.repository);
-    let is_set = |key: &str| source.get(key).peek().as_object().is_some_and(|map| !map.is_empty());
+    plugin::check_discovery(context, source, Some(&folder), unit);
+    // Argo CD drops options that only spell out defaults, and then looks at the files.
+    let is_set = |key: &str| !source.get(key).is_off();
     let has_kustomization = repository.kustomization(&folder).is_some();
+    let recurse = source.get("directory.recurse");
+    if recurse.flag().is_some() && !is_set("directory") && (has_kustomization || repository.has_chart(&folder)) {
+        unit.correct(&recurse, "read the folder as plain manifests");
+    }
     if is_set("directory")
         || !(is_set("helm") || is_set("kustomize") || has_kustomization || repository.has_chart(&folder))
     {
@@ -213,8 +221,10 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
         None => unit.block(&text, "it is not a YAML map; correct it, and add it to `render.helm.values`"),
     }
     for parameter in options.get("parameters").items() {
-        let [name, value] = ["name", "value"].map(|key| parameter.get(key).text().unwrap_or_default());
-        let mut typed = values::typed(&value, parameter.get("forceString").is_true());
+        let [name, written] = ["name", "value"].map(|key| parameter.get(key).text().unwrap_or_default());
+        let expanded = build_variables::expand(context, &parameter, written.into(), unit);
+        let value = expanded.as_str().unwrap_or_default();
+        let mut typed = values::typed(value, parameter.get("forceString").is_true());
         let advice = values::quote_large_integers(&mut typed);
         context.report(advice.map(|advice| parameter.finding(Level::Untranslated, advice).because(Cause::Values)));
         if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
@@ -239,6 +249,13 @@ fn values_file(
         let note = "if this file is encrypted, the hub decrypts it; give it the age key with --decryption-key";
         context.report([field.finding(Level::Note, note).because(Cause::Encryption)]);
         text = path.to_owned();
+    }
+    if text.contains(['*', '?', '['])
+        || text.trim_start_matches('$').contains('$')
+        || text.contains(build_variables::PREFIX)
+    {
+        unit.correct(field, "took it for the name of a missing file");
+        return Err(field.skip("Argo CD expands its variables and globs; list the files in `valuesFiles`"));
     }
     let from = match &unit.engine {
         Engine::Helm { chart: Chart::Remote(from), .. } => from.clone(),
@@ -292,10 +309,12 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
     let has_selectors = !options.get("labelWithoutSelector").is_true();
     let has_templates = options.get("labelIncludeTemplates").is_true();
     if !labels.is_empty() {
+        let labels = build_variables::expand(context, &options.get("commonLabels"), labels.into(), unit);
         fields["labels"] =
             json!([{"pairs": labels, "includeSelectors": has_selectors, "includeTemplates": has_templates}]);
     }
-    fields["images"] = options.get("images").texts().iter().map(|text| image(text)).collect();
+    let images = build_variables::expand(context, &options.get("images"), options.get("images").texts().into(), unit);
+    fields["images"] = images.as_array().into_iter().flatten().filter_map(Json::as_str).map(image).collect();
     let own = context.repository.json(&context.repository.kustomization(folder).unwrap_or_default());
     if let Some(advice) = unit.engine.folder().and_then(|_| image_without_effect(&fields["images"], &own)) {
         unit.block(&options.get("images"), &advice);
@@ -314,7 +333,7 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
     fields["patches"] = patches.into();
     let may_be_missing = options.get("ignoreMissingComponents").is_true();
     fields["components"] = overlay::components(context, unit, &options.get("components"), may_be_missing);
-    if fields.to_string().contains("ARGOCD_") {
+    if fields.to_string().contains(build_variables::PREFIX) {
         unit.block(options, "Argo CD's build variables do not exist; write their values into the new kustomization");
     }
     let fields = compact(fields);

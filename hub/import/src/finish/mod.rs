@@ -1,22 +1,28 @@
 //! Ends a migration: removes the old tool's objects, the entries that list them, and the patches that hide them.
 //!
-//! **Invariant:** the result is refused unless every bundle renders as before for every declared cluster.
+//! **Invariant:** only objects that a declaration replaces are removed, and the result is refused unless every bundle
+//! renders as before for every declared cluster.
 
+mod applications;
 mod edit;
+mod leftovers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::source::catalog::{self, Cache};
+use hub_desired::source::catalog::{self, Cache, Catalog};
 use hub_desired::source::tree::{Snapshot, is_declaration, is_vendored};
 use hub_desired::source::yaml;
 use serde_json::Value as Json;
 
+use crate::applications::Application;
 use crate::context::{Linted, Programs, put};
+use crate::declarations::Import;
 use crate::finding::{Cause, Finding, Level};
 use crate::object::Object;
 use crate::paths::{base_name, join, parent};
-use crate::repository::{Repository, is_input, is_kustomization};
+use crate::repository::{Repository, is_fleet_config, is_input, is_kustomization};
 use crate::{Tool, argocd, flux};
+use leftovers::{APPLICATION_KINDS, Leftover, Survey, subject};
 
 const FLUX_LABEL: &str = "app.kubernetes.io/part-of=flux";
 /// The lists of a kustomization that give it content.
@@ -29,32 +35,57 @@ pub struct Finished {
     pub changes: BTreeMap<String, Option<String>>,
     /// The changes must not be made if one has the level `Skipped`.
     pub findings: Vec<Finding>,
+    /// The kind and name of each object that stays.
+    pub kept: BTreeSet<String>,
+}
+
+/// The migration to finish.
+pub struct Migration<'a> {
+    pub tool: Tool,
+    /// The result of an update that changes no file.
+    pub import: &'a Import,
+    /// The bundles, files and folders whose applications need no bundle.
+    pub skipped: &'a [String],
 }
 
 struct Finisher<'a> {
     tool: Tool,
     repository: Repository<'a>,
     changes: BTreeMap<String, Option<String>>,
+    kept: Vec<Leftover>,
 }
 
 /// `snapshot` is the tree with the declarations as people have edited them.
 #[must_use]
-pub fn finish(tool: Tool, snapshot: &Snapshot, programs: &dyn Programs) -> Finished {
+pub fn finish(migration: &Migration<'_>, snapshot: &Snapshot, programs: &dyn Programs) -> Finished {
+    let catalog = catalog::parse(snapshot, "main", None, &mut Cache::default()).catalog;
     let before = programs.lint(snapshot.clone());
-    let findings = defects(&before, "the renderings can be compared only once `drover lint` passes");
+    let mut findings = defects(&before, "the renderings can be compared only once `drover lint` passes");
+    findings.extend(applications::refusals(migration, &catalog));
     if !findings.is_empty() {
         return Finished { findings, ..Finished::default() };
     }
-    let mut finisher = Finisher { tool, repository: Repository::new(snapshot), changes: BTreeMap::new() };
-    finisher.remove_objects();
+    let mut finisher = Finisher {
+        tool: migration.tool,
+        repository: Repository::new(snapshot),
+        changes: BTreeMap::new(),
+        kept: Vec::new(),
+    };
+    let unpatched = snapshot.files.keys().any(|path| is_vendored(path)).then(|| finisher.without_patches(programs));
+    let hidden = |parent: &Application| {
+        unpatched.iter().flat_map(|linted| hidden_applications(migration, linted, &catalog, parent)).collect()
+    };
+    finisher.kept =
+        Survey { migration, repository: &finisher.repository, catalog: &catalog, hidden: &hidden }.leftovers();
+    finisher.remove_objects(migration.import);
     while finisher.tidy_kustomizations() {}
     finisher.tidy_declarations();
-    let mut findings = Vec::new();
+    findings.extend(finisher.kept.iter().map(Leftover::finding));
     let (mut after, mut changed) = finisher.compare(&before, programs);
     if !changed.is_empty() {
-        // Charts and remote content still have the objects that their patches hide.
+        // Charts, remote content and the files that stay still have the objects that their patches hide.
         for file in changed.values().filter(|file| finisher.changes.remove(*file).is_some()) {
-            let text = "its patches stay, because they hide objects of the old tool in a chart or in remote content";
+            let text = "its patches stay, because they hide objects of the old tool that remain";
             findings.push(Finding::at(Level::Note, file, 0, text));
         }
         (after, changed) = finisher.compare(&before, programs);
@@ -66,7 +97,55 @@ pub fn finish(tool: Tool, snapshot: &Snapshot, programs: &dyn Programs) -> Finis
         findings.push(Finding::at(Level::Skipped, &file, 0, text).because(Cause::Defect));
     }
     findings.extend(finisher.templates_left());
-    Finished { changes: finisher.changes, findings }
+    let kept = finisher.kept.into_iter().map(|leftover| leftover.subject).collect();
+    Finished { changes: finisher.changes, findings, kept }
+}
+
+/// The applications that a bundle's patches delete, and that were neither imported nor given a bundle of their name.
+fn hidden_applications(
+    migration: &Migration<'_>,
+    unpatched: &Linted,
+    catalog: &Catalog,
+    parent: &Application,
+) -> Vec<String> {
+    let objects = parent
+        .bundle
+        .as_ref()
+        .zip(parent.cluster.as_ref())
+        .and_then(|(bundle, cluster)| (unpatched.objects)(bundle, cluster));
+    let is_unknown = |json: &&Json| {
+        let name = &json["metadata"]["name"];
+        APPLICATION_KINDS.iter().any(|kind| json["kind"] == *kind)
+            && is_own(migration.tool, json)
+            && !migration
+                .import
+                .applications
+                .iter()
+                .any(|other| other != parent && other.cluster == parent.cluster && *name == other.name)
+            && !catalog
+                .bundles
+                .values()
+                .any(|bundle| *name == bundle.name && parent.bundle.as_ref() != Some(&bundle.name))
+    };
+    objects.iter().flatten().filter(is_unknown).map(subject).collect()
+}
+
+/// The items of a List, or else the object itself.
+fn members(json: &Json) -> &[Json] {
+    let is_list = json["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+    json["items"]
+        .as_array()
+        .filter(|items| is_list && !items.is_empty())
+        .map_or(std::slice::from_ref(json), Vec::as_slice)
+}
+
+fn is_own(tool: Tool, json: &Json) -> bool {
+    let object = Object::new(json.clone(), Vec::new());
+    match tool {
+        Tool::ArgoCd => (argocd::OWN.matches)(&object),
+        Tool::Flux => (flux::OWN.matches)(&object),
+        Tool::Fleet => object.group() == crate::fleet::GROUP,
+    }
 }
 
 fn defects(linted: &Linted, advice: &str) -> Vec<Finding> {
@@ -98,29 +177,45 @@ impl Finisher<'_> {
         files.map(|(path, _)| path.clone()).filter(|path| is_wanted(path)).collect()
     }
 
-    fn is_own(&self, json: &Json) -> bool {
-        let object = Object::new(json.clone(), Vec::new());
-        let items = json["items"].as_array().filter(|items| !items.is_empty() && object.kind().ends_with("List"));
-        match (items, self.tool) {
-            (Some(items), _) => items.iter().all(|item| self.is_own(item)),
-            (_, Tool::ArgoCd) => (argocd::OWN.matches)(&object),
-            (_, Tool::Flux) => (flux::OWN.matches)(&object),
-            (_, Tool::Fleet) => object.group() == crate::fleet::GROUP,
-        }
+    /// The tree without the patches that hide the old tool's objects.
+    fn without_patches(&mut self, programs: &dyn Programs) -> Linted {
+        self.tidy_declarations();
+        let linted = programs.lint(self.changed_tree());
+        self.changes.clear();
+        linted
     }
 
-    fn remove_objects(&mut self) {
+    fn changed_tree(&self) -> Snapshot {
+        let mut snapshot = self.repository.snapshot.clone();
+        for (file, text) in &self.changes {
+            match text {
+                Some(text) => put(&mut snapshot, file, text),
+                None => drop(snapshot.files.remove(file)),
+            }
+        }
+        snapshot
+    }
+
+    fn remove_objects(&mut self, import: &Import) {
         let is_labelled = |json: &Json| json["metadata"]["labels"]["app.kubernetes.io/part-of"] == "flux";
         for file in self.files(|file| self.repository.is_parsed(file) && !is_kustomization(file)) {
             let documents: Vec<Json> = self.repository.documents(&file).iter().map(|one| one.node.to_json()).collect();
             let installs_flux =
                 self.tool == Tool::Flux && documents.iter().any(|one| is_labelled(one) && one["kind"] == "Deployment");
-            let is_removed = |json: &Json| self.is_own(json) || installs_flux && is_labelled(json);
-            let text = match base_name(&file) {
-                "fleet.yaml" | "fleet.yml" if self.tool == Tool::Fleet => None,
-                name if name.starts_with(".argocd-source") && self.tool == Tool::ArgoCd => None,
+            let kept: Vec<&Json> = self.kept.iter().filter(|one| one.place.file == file).map(|one| &one.json).collect();
+            let is_removed =
+                |json: &Json| (is_own(self.tool, json) || installs_flux && is_labelled(json)) && !kept.contains(&json);
+            let is_copied = import.copied.iter().any(|place| place.file == file);
+            let text = match self.tool {
+                Tool::Fleet if is_fleet_config(&file) && kept.is_empty() => None,
+                Tool::ArgoCd if base_name(&file).starts_with(".argocd-source") && is_copied => None,
                 _ if documents.iter().any(is_removed) => {
-                    edit::without_documents(&self.repository.text(&file), is_removed)
+                    let is_item =
+                        |list: &str, item: &Json| list == "items" && documents.contains(item) && is_removed(item);
+                    let rest = edit::without_documents(&self.repository.text(&file), |json| {
+                        members(json).iter().all(is_removed)
+                    });
+                    rest.map(|text| edit::without_items(&text, &is_item))
                 }
                 _ => continue,
             };
@@ -132,6 +227,14 @@ impl Finisher<'_> {
         let Some(path) = path.as_str().and_then(|path| join(folder, path)) else { return false };
         let file = self.repository.kustomization(&path).unwrap_or(path);
         self.changes.get(&self.repository.real(&file)) == Some(&None)
+    }
+
+    /// Like [`Self::is_gone`], for the folders that a path with variables can lead to.
+    fn is_gone_in_all(&self, template: &str, path: &Json) -> bool {
+        let Some(template) = path.as_str().and_then(|path| join(template, path)) else { return false };
+        let files = self.repository.snapshot.files.keys();
+        let mut matches = files.filter(|file| crate::path_variables::may_match(&template, file)).peekable();
+        matches.peek().is_some() && matches.all(|file| self.changes.get(file) == Some(&None))
     }
 
     /// Whether a patch concerns only the old tool's objects.
@@ -146,10 +249,32 @@ impl Finisher<'_> {
             "kind": text("kind").split('|').next()});
         let inline = patch["patch"].as_str().or(patch.as_str()).and_then(|text| yaml::read(text.as_bytes()).ok());
         let inline = inline.filter(|all| !all.is_empty() && patch["target"].is_null());
-        self.is_own(&target)
+        is_own(self.tool, &target)
             || text("group").is_empty() && kinds.contains(&text("kind"))
             || self.tool == Tool::Flux && text("labelSelector") == FLUX_LABEL
-            || inline.is_some_and(|all| all.iter().all(|document| self.is_own(&document.root.to_json())))
+            || inline.is_some_and(|all| all.iter().all(|document| is_own(self.tool, &document.root.to_json())))
+    }
+
+    /// Whether a patch of the kustomization in `folder` may concern an object that stays.
+    fn patches_leftover(&self, folder: &str, patch: &Json) -> bool {
+        let inline = patch["patch"]
+            .as_str()
+            .or(patch.as_str())
+            .and_then(crate::values::parse)
+            .map(Json::from)
+            .unwrap_or_default();
+        let (kind, name) = match patch.get("target") {
+            Some(target) => (&target["kind"], &target["name"]),
+            None => (&inline["kind"], &inline["metadata"]["name"]),
+        };
+        let may_match = |pattern: &Json, text: &Json| {
+            pattern == text || pattern.as_str().is_none_or(|own| own.contains(['*', '|', '[', '+']))
+        };
+        let mut matching = self
+            .kept
+            .iter()
+            .filter(|one| may_match(kind, &one.json["kind"]) && may_match(name, &one.json["metadata"]["name"]));
+        matching.any(|one| self.repository.kustomization_files(folder).contains(&one.place.file))
     }
 
     /// Returns whether anything changed. A kustomization that has lost all its content is deleted.
@@ -161,7 +286,8 @@ impl Finisher<'_> {
             let is_removed = |list: &str, item: &Json| match list {
                 "resources" | "bases" | "components" => self.is_gone(folder, item),
                 "patches" | "patchesJson6902" | "patchesStrategicMerge" => {
-                    self.is_gone(folder, item.get("path").unwrap_or(item)) || self.is_own_patch(item)
+                    self.is_gone(folder, item.get("path").unwrap_or(item))
+                        || self.is_own_patch(item) && !self.patches_leftover(folder, item)
                 }
                 _ => false,
             };
@@ -189,7 +315,10 @@ impl Finisher<'_> {
             let edited = edit::without_items(&text, &|list, item| match list {
                 "patches" => self.is_own_patch(item),
                 "overrides" => has_only_own_patches(item),
-                "exclude" => self.is_gone(&folder, item),
+                "exclude" => match spec["render"]["manifests"]["path"].as_str().and_then(|path| join(&folder, path)) {
+                    Some(template) => self.is_gone_in_all(&template, item),
+                    None => self.is_gone(&folder, item),
+                },
                 _ => false,
             });
             let is_stale = |line: &&str| {
@@ -202,13 +331,7 @@ impl Finisher<'_> {
 
     /// Lints the changed tree. Also returns the bundles that render differently, each with its file.
     fn compare(&self, before: &Linted, programs: &dyn Programs) -> (Linted, BTreeMap<String, String>) {
-        let mut snapshot = self.repository.snapshot.clone();
-        for (file, text) in &self.changes {
-            match text {
-                Some(text) => put(&mut snapshot, file, text),
-                None => drop(snapshot.files.remove(file)),
-            }
-        }
+        let snapshot = self.changed_tree();
         let read = |snapshot| catalog::parse(snapshot, "main", None, &mut Cache::default()).catalog;
         let (old, new) = (read(self.repository.snapshot), read(&snapshot));
         let after = programs.lint(snapshot);

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{GROUP, helm, is_config, post_render};
 use crate::context::Context;
+use crate::diff_rules::{self, DiffRule, Effect, Scope};
 use crate::finding::{Finding, Level};
 use crate::object::{Field, Object};
 use crate::paths::{base_name, child, join, parent};
@@ -88,7 +89,8 @@ impl Reader<'_> {
     ) -> bool {
         let (context, is_plain) = (self.context, matches!(unit.engine, Engine::Manifests { .. }));
         let has_own = inspect::files(context, unit).iter().any(|file| context.repository.text(file).contains(GROUP));
-        let needs_objects = is_plain || has_own || forced_namespace.is_some();
+        let needs_objects =
+            is_plain || has_own || forced_namespace.is_some() && !context.is_excluded(&unit.origin.file);
         // A rendering that fails here is reported with the defects of the finished bundle.
         let objects = match unit.engine.folder() {
             Some(_) if needs_objects => inspect::objects(context, unit).ok(),
@@ -120,28 +122,46 @@ impl Reader<'_> {
     /// Returns the namespace that replaces those in the manifests.
     fn settings(&self, layers: &[Field<'_>], unit: &mut Unit) -> Option<String> {
         let repo = self.repo.map(|repo| repo.get("spec"));
-        let all: Vec<Field<'_>> = repo.iter().chain(layers).cloned().collect();
-        let forced = repo.and_then(|spec| spec.get("targetNamespace").text()).or(last(layers, "namespace").0);
+        // The GitRepo wins over the file, and a customization over both.
+        let all: Vec<Field<'_>> = layers[..1].iter().chain(&repo).chain(&layers[1..]).cloned().collect();
+        let forced = repo.as_ref().and_then(|spec| spec.get("targetNamespace").text()).or(last(layers, "namespace").0);
         unit.settings.namespace = forced.clone().or(last(layers, "defaultNamespace").0);
-        let flags = |path: &str| all.iter().filter_map(|layer| layer.get(path).flag()).collect::<Vec<_>>();
-        unit.settings.orphans = flags("keepResources").contains(&true);
-        unit.settings.only_reports_drift = flags("correctDrift.enabled").last() != Some(&true);
-        unit.settings.service_account =
-            last(&all, "serviceAccount").0.map(|name| format!("cattle-fleet-system/{name}"));
+        unit.settings.orphans = all.iter().filter(|layer| layer.get("keepResources").is_true()).count() > 0;
+        let corrects = |layer: &Field<'_>| layer.get("correctDrift.enabled").is_true();
+        let by_default = repo.iter().chain(&layers[..1]).filter(|layer| corrects(layer)).count() > 0;
+        let customization = layers.get(1).filter(|layer| layer.get("correctDrift").exists());
+        unit.settings.only_reports_drift = !customization.map_or(by_default, corrects);
+        let in_file = layers[0].get("correctDrift.enabled");
+        if by_default && customization.is_none() && in_file.flag() == Some(false) {
+            unit.correct(&in_file, "let it win over the GitRepo");
+        }
+        let account = last(&all, "serviceAccount").0;
+        if let (Some(own), field) = last(layers, "serviceAccount")
+            && Some(&own) != account.as_ref()
+        {
+            unit.correct(&field, "let it win over the GitRepo");
+        }
+        unit.settings.service_account = account.map(|name| format!("cattle-fleet-system/{name}"));
         for patch in layers.iter().flat_map(|layer| layer.get("diff.comparePatches").items()) {
-            let mut fields = patch.get("jsonPointers").texts();
-            for operation in patch.get("operations").items() {
-                match (operation.get("op").text().as_deref(), operation.get("path").text()) {
-                    (Some("remove"), Some(path)) => fields.push(path),
-                    _ => {
-                        self.context.note(&operation, Level::Untranslated, "only `remove` is translated; use `ignore`")
-                    }
-                }
-            }
-            let group = patch.get("apiVersion").text().and_then(|text| Some(text.split_once('/')?.0.to_owned()));
-            unit.ignore(&patch, group, fields);
+            self.compare_patch(&patch, unit);
         }
         forced
+    }
+
+    fn compare_patch(&self, patch: &Field<'_>, unit: &mut Unit) {
+        let mut paths = patch.get("jsonPointers").items();
+        for operation in patch.get("operations").items() {
+            if operation.get("op").text().as_deref() == Some("remove") && operation.get("path").text().is_some() {
+                paths.push(operation.get("path"));
+            } else {
+                let advice = "only `remove` is translated; use `ignore` with `driftOnly`";
+                self.context.note(&operation, Level::Untranslated, advice);
+            }
+        }
+        let group = patch.get("apiVersion").text().and_then(|text| Some(text.split_once('/')?.0.to_owned()));
+        let targets = diff_rules::by_names(patch, group);
+        let scope = Scope::Fields(diff_rules::pointers(self.context, &paths));
+        DiffRule { field: patch, targets, scope, effect: Effect::DriftOnly }.add_to(self.context, unit);
     }
 
     fn manifests(&self, unit: &mut Unit) {

@@ -18,7 +18,8 @@ use crate::context::Context;
 use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};
 use crate::finding::{Cause, Finding, Place};
 use crate::object::{Object, Rule};
-use crate::paths::{base_name, parent};
+use crate::paths::parent;
+use crate::repository::is_fleet_config as is_config;
 use crate::unit::Unit;
 use bundle::Bundle;
 use clusters::{Clusters, WORKSPACE_LABEL};
@@ -112,10 +113,6 @@ pub(crate) fn read(context: &Context<'_>) {
         }
     }
     managers.iter().for_each(Manager::finish);
-}
-
-fn is_config(path: &str) -> bool {
-    matches!(base_name(path), "fleet.yaml" | "fleet.yml")
 }
 
 impl<'a> Manager<'a> {

@@ -28,6 +28,30 @@ const RULES: &[Rule] = &[
     Rule(&["spec.patchesStrategicMerge", "spec.patchesJson6902"], Disabled, "write them as `patches`"),
 ];
 
+/// The labels and annotations that change how a parent applies a Kustomization or a HelmRelease.
+const MARKS: [(&str, &[&str], &str); 3] = [
+    ("prune", &["disabled"], "to keep the objects when the bundle leaves Git, set `onRemoval: orphan`"),
+    ("reconcile", &["disabled"], NOT_UPDATED),
+    ("ssa", &["ignore", "ifnotpresent"], NOT_UPDATED),
+];
+
+const NOT_UPDATED: &str =
+    "Flux does not update this object from Git, and the bundle follows Git; compare it with the live one";
+
+const LISTED_VARIABLES: &str = "Flux replaces every ${name}, and a bundle only those that it lists; after you use another \
+    one, import with --update or add it to `variables`";
+
+pub(super) fn report_marks(context: &Context<'_>, object: &Object) {
+    for (name, values, advice) in MARKS {
+        for part in ["metadata.labels", "metadata.annotations"] {
+            let field = object.get(part).key(&format!("kustomize.toolkit.fluxcd.io/{name}"));
+            if field.text().is_some_and(|text| values.contains(&&*text.to_lowercase())) {
+                context.note(&field, Untranslated, advice);
+            }
+        }
+    }
+}
+
 /// The settings that a Kustomization and a HelmRelease have in common, added to those of its parent.
 pub(super) fn common(applied: &Applied) -> Unit {
     let Applied { object, parent, documents, unresolved } = applied;
@@ -82,6 +106,7 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
     let built: Vec<Vec<String>> = units.iter().map(|unit| built_folders(object, unit)).collect();
     units.iter_mut().for_each(|unit| customize(context, object, folder.as_deref(), unit));
     report_decryption(context, object);
+    report_marks(context, object);
     // Without a unit, nothing has read the fields that shape the objects.
     let blockers = if units.is_empty() { Vec::new() } else { context.unread(object, RULES) };
     // Its children take over its dependencies and its reasons to be disabled.
@@ -143,6 +168,7 @@ fn add(context: &Context<'_>, object: &Object, substitution: Option<&Substitutio
     unit.settings.tool_namespace = kept.iter().any(|one| one.namespace() == SYSTEM).then_some(SYSTEM);
     unit.is_site_data = object.name() == SYSTEM && !is_incomplete && kept.iter().all(|one| is_data(one));
     if let Some(substitution) = substitution {
+        context.report([Finding::at(Note, ".", 0, LISTED_VARIABLES).because(Cause::Values)]);
         substitution.bind(context, object, &kept, &mut unit);
         if is_incomplete {
             substitution.bind_all(context, object, &mut unit);

@@ -1,12 +1,14 @@
 //! Translates a HelmRelease, after the overlays of its cluster have patched it.
 
+use proto_model::Digest;
 use serde_json::json;
 
-use super::kustomization::common;
+use super::kustomization::{common, report_marks};
 use super::remote::credentials;
 use super::sources::{self, Location, Pool};
 use super::{Applied, release_values, roots};
 use crate::context::Context;
+use crate::diff_rules::{self, DiffRule, Effect, Scope};
 use crate::finding::Level::{Disabled, Note, Untranslated};
 use crate::finding::{Cause, Finding};
 use crate::object::{Field, Object, Rule};
@@ -50,12 +52,18 @@ const DIGEST_IN_VERSION: &str = "Flux appends the digest to the version of a cha
 
 const WITHOUT_DEFAULTS: &str = "Flux leaves out the chart's values.yaml here and Drover does not; compare the output";
 
+const UPGRADED_CRDS: &str = "without `upgrade.crds`, Flux never updates the CRDs in a chart's crds/ and Drover does; \
+    `drover compare` shows those that are behind. To leave them alone, set `render.helm.skipCrds`";
+
+const RELEASE_NAME_BYTES_MAX: usize = 53;
+const RELEASE_HASH_DIGITS: usize = 12;
+
 pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Result<(), Finding> {
     let object = &applied.object;
     let (spec, mut unit) = (object.get("spec"), common(applied));
     let target = spec.get("targetNamespace").text();
     let default_name = target.as_ref().map_or(object.name().to_owned(), |target| format!("{target}-{}", object.name()));
-    let release = spec.get("releaseName").text().unwrap_or(default_name);
+    let release = shortened(spec.get("releaseName").text().unwrap_or(default_name));
     let own_namespace = Some(object.namespace()).filter(|namespace| !namespace.is_empty()).unwrap_or("default");
     unit.settings.namespace = Some(target.unwrap_or_else(|| own_namespace.to_owned()));
     let chart = chart(context, pool, object, &mut unit)?;
@@ -72,24 +80,54 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
         unit.patches.extend(renderer.get("kustomize.patches").list());
     }
     release_values::read(context, pool, applied, &mut unit);
-    unit.settings.only_reports_drift = spec.get("driftDetection.mode").text().as_deref() != Some("enabled");
-    for rule in spec.get("driftDetection.ignore").items() {
-        let target = rule.get("target");
-        target.get("version").text();
-        unit.ignore(&target, target.get("group").text(), rule.get("paths").texts());
-    }
-    unit.settings.skips_crds = skips_crds(context, &spec);
+    drift_detection(context, &spec.get("driftDetection"), &mut unit);
+    unit.settings.skips_crds = skips_crds(context, &spec, &unit);
+    report_marks(context, object);
     context.add([unit], &context.unread(object, RULES));
     Ok(())
 }
 
+/// Flux ends a name that Helm would refuse with its hash.
+fn shortened(name: String) -> String {
+    match name.get(..RELEASE_NAME_BYTES_MAX - RELEASE_HASH_DIGITS - 1) {
+        Some(start) if name.len() > RELEASE_NAME_BYTES_MAX => {
+            format!("{start}-{}", &Digest::of(name.as_bytes()).to_string()[..RELEASE_HASH_DIGITS])
+        }
+        _ => name,
+    }
+}
+
+fn drift_detection(context: &Context<'_>, options: &Field<'_>, unit: &mut Unit) {
+    const MARK: &str = "helm.toolkit.fluxcd.io/driftDetection";
+    unit.settings.only_reports_drift = options.get("mode").text().as_deref() != Some("enabled");
+    for rule in options.get("ignore").items() {
+        rule.get("target.version").text();
+        let paths = rule.get("paths").items();
+        let fields = diff_rules::pointers(context, &paths);
+        let scope = if paths.iter().any(|path| path.peek() == "") { Scope::Object } else { Scope::Fields(fields) };
+        let targets = diff_rules::by_patterns(&rule.get("target"));
+        DiffRule { field: &rule, targets, scope, effect: Effect::DriftOnly }.add_to(context, unit);
+    }
+    let files = crate::inspect::files(context, unit).into_iter().chain(unit.values_files.clone());
+    let inline = json!([unit.values, unit.patches]).to_string().replace("~1", "/");
+    let mut texts = files.map(|file| context.repository.text(&file)).chain([inline]);
+    if !unit.settings.only_reports_drift && texts.any(|text| text.contains(MARK)) {
+        let advice = format!("Drover also corrects the objects marked {MARK}; list them in `ignore` with `driftOnly`");
+        context.report([options.remark(Untranslated, &advice)]);
+    }
+}
+
 /// Flux has a policy for installs and one for upgrades, which skips by default.
-fn skips_crds(context: &Context<'_>, spec: &Field<'_>) -> bool {
+fn skips_crds(context: &Context<'_>, spec: &Field<'_>, unit: &Unit) -> bool {
+    let has_crds = |folder| context.repository.below(folder).iter().any(|(_, name)| name.contains("crds/"));
     let has_old_flag = spec.get("install.skipCRDs").is_true();
     let skips_install = spec.get("install.crds").text().map_or(has_old_flag, |policy| policy == "Skip");
     let upgrade = spec.get("upgrade.crds");
     match upgrade.text().as_deref() {
         None | Some("Skip") if skips_install => return true,
+        None if unit.engine.folder().is_none_or(has_crds) => {
+            context.report([Finding::at(Untranslated, ".", 0, UPGRADED_CRDS)]);
+        }
         None | Some("CreateReplace") => {}
         Some(_) => context.note(&upgrade, Untranslated, "Drover also updates a chart's CRDs; review upgrades"),
     }
@@ -145,6 +183,12 @@ fn chart_from_template(
             Location::Folder(folder) => folder,
             Location::Remote(remote) => return Ok(remote_chart(spec, remote.from, unit)),
         };
+        if spec.get("reconcileStrategy").text().as_deref() != Some("Revision") {
+            let advice = "Flux deploys this chart only when its version changes, and Drover deploys every commit; to \
+                          hold changes back, require an approval in a RolloutPolicy";
+            context
+                .report([Finding::at(Untranslated, &child(&folder, "Chart.yaml"), 0, advice).because(Cause::Version)]);
+        }
         let may_be_missing = spec.get("ignoreMissingValuesFiles").is_true();
         for field in spec.get("valuesFiles").items() {
             let file = field.peek().as_str().and_then(|path| context.path(path));

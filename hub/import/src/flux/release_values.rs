@@ -9,7 +9,7 @@ use super::{Applied, layers};
 use crate::context::Context;
 use crate::finding::{Cause, Level};
 use crate::object::Field;
-use crate::unit::Unit;
+use crate::unit::{Unit, refers_to};
 use crate::values::{self, Values};
 
 const SECRET: &str = "the hub renders charts and never sees a cluster's Secrets, so it cannot merge a whole file from \
@@ -27,6 +27,7 @@ struct Reader<'a> {
 /// In Flux's order: references, then `values`, then references with a `targetPath`.
 pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied, unit: &mut Unit) {
     let release = &applied.object;
+    let chart_files = unit.values_files.clone();
     let mut reader = Reader { context, unit, unresolved: applied.unresolved.clone(), files: Vec::new() };
     let (single, whole): (Vec<_>, Vec<_>) =
         release.get("spec.valuesFrom").items().into_iter().partition(|one| one.get("targetPath").text().is_some());
@@ -49,6 +50,14 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied, unit: 
     let written = Json::from_iter([files.clone(), reader.unit.values.clone().into()]).to_string();
     reader.unit.variables.retain(|name, _| ['}', '|'].iter().any(|end| written.contains(&format!("${{{name}{end}"))));
     reader.unresolved.bind(context, release, &files, reader.unit);
+    for file in chart_files {
+        let text = context.repository.text(&file);
+        let name = unit.variable_names().into_iter().find(|name| refers_to(&text, name));
+        let advice = name.map(|name| {
+            format!("Flux leaves ${{{name}}} in {file} as it is, and Drover would not; rename the variable")
+        });
+        unit.blockers.extend(advice.map(|advice| release.finding(Level::Disabled, &advice).because(Cause::Values)));
+    }
 }
 
 impl Reader<'_> {
