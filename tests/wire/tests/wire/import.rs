@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value as Json;
@@ -41,13 +41,21 @@ impl Checkout {
         Ok(Self { repo, dir })
     }
 
-    /// The exit code, and stdout followed by stderr.
+    /// The exit code, and stdout followed by stderr. The overview of an import is replaced by its details.
     pub(crate) fn drover(&self, arguments: &str) -> Result<(Option<i32>, String)> {
+        let output = self.run(arguments)?;
+        let stdout = String::from_utf8(output.stdout)?;
+        let details = stdout.lines().find_map(|line| line.strip_prefix("Details: ")).map(fs::read_to_string);
+        Ok((output.status.code(), details.transpose()?.unwrap_or(stdout) + std::str::from_utf8(&output.stderr)?))
+    }
+
+    fn run(&self, arguments: &str) -> Result<Output> {
         let mut command = Command::new(program("drover")?);
         command.env("PATH", path_with(&[Program::Helm, Program::Kustomize])?).env("XDG_CACHE_HOME", self.dir.path());
+        // `drover lock` runs Git in other folders.
+        command.env("GIT_CONFIG_GLOBAL", self.repo.dir().join(".git/global"));
         command.current_dir(self.repo.dir()).args(arguments.split(' '));
-        let output = process::output(command)?;
-        Ok((output.status.code(), String::from_utf8([output.stdout, output.stderr].concat())?))
+        process::output(command)
     }
 
     pub(crate) fn json(&self, arguments: &str) -> Result<Json> {
@@ -90,7 +98,7 @@ impl Checkout {
     }
 }
 
-fn case(tool: &str, extension: &str) -> std::path::PathBuf {
+pub(crate) fn case(tool: &str, extension: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/wire/import/{tool}.{extension}"))
 }
 
@@ -184,6 +192,42 @@ fn import_never_changes_a_file_or_leaves_the_directory() -> Result<()> {
     let (code, text) = checkout.drover(import)?;
     ensure!(code == Some(1) && text.contains(&format!("conflict: {path}")), "{text}");
     ensure!(checkout.new_files()? == before);
+    Ok(())
+}
+
+#[test]
+fn a_long_result_fits_one_screen_and_names_the_file_with_all_of_it() -> Result<()> {
+    let checkout = Checkout::new(&fs::read_to_string(case("flux", "in"))?, str::to_owned)?;
+    let import = "import --from flux --offline";
+    let details = checkout.exits(0, &format!("{import} --dry-run"))?;
+    assert_eq!(details, checkout.exits(0, &format!("{import} --dry-run -o wide"))?);
+    ensure!(details.lines().count() > 24 && details.contains("not needed") && checkout.new_files()?.is_empty());
+
+    let output = checkout.run(import)?;
+    let screen = String::from_utf8([output.stdout, output.stderr].concat())?;
+    ensure!(screen.lines().count() <= 24 && !screen.contains("not needed"), "{screen}");
+    ensure!([": skipped: ", "Details: ", "Next steps:"].iter().all(|part| screen.contains(part)), "{screen}");
+    Ok(())
+}
+
+#[test]
+fn a_rendering_that_does_not_finish_fails_the_import() -> Result<()> {
+    let case = "-- web/fleet.yaml --\n{namespace: web, helm: {releaseName: web}}\n\
+                -- web/Chart.yaml --\n{apiVersion: v2, name: web, version: 1.0.0}\n";
+    let checkout = Checkout::new(case, str::to_owned)?;
+    let import = "import --from fleet --cluster one=.";
+    // The memory limit is reached sooner than the time limit.
+    let endless = "{{ $all := until 9999 }}{{ range $all }}{{ range $all }}{{ range $all }}{{ end }}{{ end }}{{ end }}";
+    checkout
+        .repo
+        .write("web/templates/a.yaml", tests_tools::quick_or_full("{{ repeat 3000000000 `a` | len }}", endless))?;
+    let output = checkout.exits(1, import)?;
+    ensure!(output.contains("a rendering did not finish") && !checkout.repo.dir().join("drover").exists(), "{output}");
+    checkout.exits(0, &format!("{import} --skip web/fleet.yaml --dry-run"))?;
+
+    checkout.repo.write("web/templates/a.yaml", "{{ fail `invalid` }}")?;
+    let output = checkout.exits(0, import)?;
+    ensure!(output.contains("web.drover.yaml (disabled)"), "{output}");
     Ok(())
 }
 

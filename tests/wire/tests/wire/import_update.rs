@@ -87,3 +87,69 @@ fn an_update_keeps_names_and_removes_only_what_the_old_tool_dropped() -> Result<
     ensure!(!checkout.read(WEB)?.contains("prod"));
     Ok(())
 }
+
+#[test]
+fn an_import_by_0_3_0_keeps_its_meaning_until_it_is_overwritten() -> Result<()> {
+    let files = [include_str!("import/flux-meaning.in"), include_str!("import/flux-meaning.0.3.0")];
+    let checkout = Checkout::new(&files.concat(), str::to_owned)?;
+    let before = checkout.read(WEB)?;
+    for command in [UPDATE, UPDATE, CHECK] {
+        let output = checkout.exits(0, command)?;
+        for part in [
+            "ignore.0: the earlier import made it an `ignore`",
+            "ignore.1: the earlier import dropped",
+            "replaces TEAM",
+        ] {
+            ensure!(output.contains(part), "{part}: {output}");
+        }
+        assert_eq!(checkout.read(WEB)?, before);
+    }
+    checkout.edit("apps/web.yaml", "team-", "group-")?;
+    checkout.exits(0, UPDATE)?;
+    assert_eq!(checkout.read(WEB)?, before.replace("team-", "group-"));
+
+    checkout.exits(0, &format!("{UPDATE} --overwrite {WEB}"))?;
+    assert_eq!(checkout.read(WEB)?.matches("driftOnly: true").count(), 2);
+    assert_eq!(checkout.data("web", "one")?["web"]["run.sh"], "for TEAM in a b; do echo ${TEAM}; done");
+    ensure!(!checkout.exits(0, CHECK)?.contains("the earlier import"));
+    Ok(())
+}
+
+#[test]
+fn a_correction_that_changes_an_object_of_0_3_0_needs_a_decision() -> Result<()> {
+    const UPDATE: &str = "import --from argocd --offline --update";
+    let files = [include_str!("import/argocd-meaning.in"), include_str!("import/argocd-meaning.0.3.0")];
+    for (option, owner) in [("--keep", "a$$b"), ("--overwrite", "a$b")] {
+        let checkout = Checkout::new(&files.concat(), str::to_owned)?;
+        let output = checkout.exits(1, UPDATE)?;
+        ensure!(
+            output.contains("would change bundle web in cluster one") && output.contains("copied `$$`"),
+            "{output}"
+        );
+        ensure!(checkout.new_files()?.is_empty());
+        checkout.exits(0, &format!("{UPDATE} {option} {WEB}"))?;
+        checkout.exits(0, UPDATE)?;
+        assert_eq!(checkout.data("web", "one")?["web"]["owner"], owner);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_first_update_after_0_3_0_changes_no_cluster_through_another_file() -> Result<()> {
+    let files = [include_str!("import/flux-fleet.in"), include_str!("import/flux-fleet.0.3.0")].concat();
+    let checkout = Checkout::new(&files, str::to_owned)?;
+    checkout.exits(0, UPDATE)?;
+    assert_eq!(checkout.json("plan --against HEAD")?["changes"], serde_json::json!([]));
+    checkout.exits(0, CHECK)?;
+
+    let checkout = Checkout::new(&files, str::to_owned)?;
+    checkout.edit("clusters/staging/apps.yaml", "SIZE: \"1\"", "SIZE: \"2\"")?;
+    refuses(
+        &checkout,
+        UPDATE,
+        "clusters/staging.drover.yaml: the first update with this version would change bundle web",
+    )?;
+    checkout.exits(0, &format!("{UPDATE} --overwrite drover/clusters/staging.drover.yaml"))?;
+    assert_eq!(checkout.data("web", "staging")?["web"]["size"], "float64-2");
+    Ok(())
+}
