@@ -144,3 +144,13 @@ stringData: {name: <name>, server: <server>}
     assert_eq!(checkout.json("lint")?["clusters"], 1);
     Ok(())
 }
+
+#[test]
+fn an_update_of_an_import_by_0_3_0_names_the_bundles_with_inherited_values() -> Result<()> {
+    let files = [include_str!("import/flux-fleet.in"), include_str!("import/flux-fleet.0.3.0")];
+    let checkout = Checkout::new(&files.concat(), str::to_owned)?;
+    let output = checkout.exits(0, "import --from flux --offline --update")?;
+    ensure!(output.contains("inherits the values and files of staging in apps;"), "{output}");
+    ensure!(!output.contains("files of prod-east"), "{output}");
+    Ok(())
+}
