@@ -186,7 +186,8 @@ impl<'a> Reader<'a> {
             // Another Kustomization may provide a source or ConfigMap that this one needs.
             let missing = self.parents.iter().map(|parent| self.pool.missing_inputs(&parent.object));
             // An object is read once, with the blockers of the first parent that applies it.
-            let is_disabled = |one: &Applied| one.object.json["spec"]["suspend"] == true || !one.parent.blockers.is_empty();
+            let is_disabled =
+                |one: &Applied| one.object.json["spec"]["suspend"] == true || !one.parent.blockers.is_empty();
             let ranks = missing.zip(self.parents.iter().map(is_disabled));
             let next = ranks.enumerate().min_by_key(|(_, rank)| *rank).map(|(index, _)| index);
             let parent = self.parents.remove(next.unwrap_or_default());
