@@ -53,7 +53,10 @@ pub(crate) fn group<'a>(units: &'a [Unit], options: &Options, profiles: &Profile
             bundles.push(Bundle { name: label(&unit.name), units: Vec::new(), needs: BTreeMap::new() });
         }
         let bundle = &mut bundles[group_of[index]];
-        if bundle.units.first().is_some_and(|first| first.name != unit.name) {
+        // The bundle keeps its name when the set gets a second region.
+        let is_only_result = unit.general_name.is_some()
+            && units.iter().filter(|other| other.application == unit.application).count() == 1;
+        if is_only_result || bundle.units.first().is_some_and(|first| first.name != unit.name) {
             bundle.name = label(&unit.application);
         }
         bundle.units.push(unit);

@@ -20,6 +20,9 @@ use crate::profiles::{self, Profiles};
 use crate::unit::{Engine, Unit};
 use crate::{content, dependencies, inspect, merging, names, newcomers, policies, variable_sets, yaml_text};
 
+const NEW_CLUSTERS_ONLY: &str =
+    "Only new clusters can set these variables. Imported ones have their values in `overrides` or `targets` below.";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Import {
     /// Sorted by path. A file can already exist.
@@ -28,6 +31,8 @@ pub struct Import {
     pub findings: Vec<Finding>,
     /// Sorted by name and cluster.
     pub applications: Vec<Application>,
+    /// The number of enabled bundles that are missing from `applications`, because they match no cluster.
+    pub unmatched_bundles: usize,
     /// Whether an enabled bundle has remote content that is not pinned.
     pub needs_lock: bool,
     /// Whether any cluster is declared, in the new files or before.
@@ -131,7 +136,22 @@ pub(crate) fn write(context: &Context<'_>) -> Import {
     let has_clusters = !context.catalog.clusters.is_empty() || files.iter().any(|file| file.kind == "Cluster");
     let findings = context.findings.take().into_iter().collect();
     let needs_lock = linted.defects.iter().any(is_unpinned);
-    Import { files, findings, applications, needs_lock, has_clusters, held, copied: context.copied.take() }
+    let counted: BTreeSet<&String> =
+        applications.iter().filter_map(|application| application.bundle.as_ref()).collect();
+    let clusters = context.known_clusters();
+    let has_cluster = |unit: &&Unit| clusters.values().any(|labels| unit.targets(labels));
+    let uncounted = writer.enabled().filter(|(_, bundle)| !counted.contains(&bundle.name));
+    let unmatched_bundles = uncounted.filter(|(_, bundle)| !bundle.units.iter().any(has_cluster)).count();
+    Import {
+        files,
+        findings,
+        applications,
+        unmatched_bundles,
+        needs_lock,
+        has_clusters,
+        held,
+        copied: context.copied.take(),
+    }
 }
 
 /// Checks each suspect in a bundle of its own, and disables those that are defective there. If none is, the defect comes from
@@ -441,6 +461,9 @@ impl Writer<'_> {
             "variableSyntax": settings.has_flux_syntax.then_some(if is_shared { "envsubst" } else { "flux" }),
         })));
         let body = yaml_text::write(&declaration("Bundle", &bundle.name, spec.into()));
+        let variables = newcomers::variables(&bundle.units, &self.sites.profiles);
+        let list: String = variables.iter().map(|name| comment(&format!("- {name}"))).collect();
+        let body = if list.is_empty() { body } else { comment(NEW_CLUSTERS_ONLY) + &list + &body };
         let origins: BTreeSet<&str> = bundle.units.iter().map(|unit| unit.origin.file.as_str()).collect();
         annotated(&origins, blockers, &body)
     }

@@ -56,6 +56,7 @@ pub use declarations::{Import, NewFile};
 pub use finding::{Cause, Finding, Level, Place};
 pub use finish::{Finished, Migration, finish};
 pub use paths::{OUTPUT_FOLDER, public_url};
+pub use profiles::unknown_profiles;
 pub use repository::is_input;
 
 /// The tool to import from.

@@ -67,7 +67,8 @@ fn application(unit: &Unit, variants: &[String]) -> String {
     let is_site = |word: &&str| {
         STAGES.contains(word) || variants.iter().all(|variant| variant.split('-').any(|own| own == *word))
     };
-    let mut words: Vec<&str> = unit.name.split('-').skip_while(is_site).collect();
+    let name = unit.general_name.as_ref().unwrap_or(&unit.name);
+    let mut words: Vec<&str> = name.split('-').skip_while(is_site).collect();
     while words.last().is_some_and(is_site) {
         words.pop();
     }
@@ -173,8 +174,8 @@ pub(crate) fn findings(name: &str, units: &[&Unit]) -> Vec<Finding> {
             (own.only_reports_drift != all.only_reports_drift, "drift is only reported"),
         ];
         let changes: Vec<&str> = changes.iter().filter(|(differs, _)| *differs).map(|(_, text)| *text).collect();
-        let text =
-            format!("bundle {name}: as in its other clusters, {} in {} too", changes.join(", and "), unit.variant);
+        let place = if unit.variant.is_empty() { &unit.name } else { &unit.variant };
+        let text = format!("bundle {name}: as in its other clusters, {} in {place} too", changes.join(", and "));
         (!changes.is_empty()).then(|| Finding::at(Level::Untranslated, &unit.origin.file, unit.origin.line, text))
     };
     units.iter().filter_map(finding).collect()

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::source::catalog::{Catalog, Defect};
 use hub_desired::source::selector::{Operator, Selector};
 use hub_desired::source::tree::Snapshot;
 use hub_desired::source::yaml;
@@ -12,7 +13,7 @@ use serde_json::Value as Json;
 
 use crate::context::{Context, Labels, put};
 use crate::paths::{STAGES, declaration_path, free_name};
-use crate::selectors::{NAME_LABEL, with};
+use crate::selectors::{NAME_LABEL, requirements, with};
 use crate::unit::Unit;
 use crate::{names, values, yaml_text};
 
@@ -68,6 +69,34 @@ pub(crate) fn remove_followers(context: &Context<'_>, snapshot: &mut Snapshot) {
         }
         put(snapshot, file, &texts.join("---\n"));
     }
+}
+
+/// Notes for `drover lint` on profiles that look mistyped. Bundles for all profiles select such a cluster too.
+#[must_use]
+pub fn unknown_profiles(catalog: &Catalog) -> Vec<Defect> {
+    let specs = || catalog.bundles.values().map(|bundle| &bundle.spec);
+    let targets = specs().flat_map(|spec| &spec.targets).map(|target| &target.selector);
+    let overrides = specs().flat_map(|spec| &spec.overrides).map(|entry| &entry.selector);
+    let selectors = targets.chain(overrides).chain(catalog.variable_sets.iter().map(|set| &set.spec.selector));
+    let rules: Vec<_> = selectors.flat_map(requirements).filter(|rule| rule.key == PROFILE_LABEL).collect();
+    let mut known: BTreeSet<&str> = rules.iter().flat_map(|rule| &rule.values).map(String::as_str).collect();
+    let mut members = BTreeMap::new();
+    for cluster in catalog.clusters.values().filter(|_| !rules.is_empty()) {
+        let Some(profile) = cluster.labels.get(PROFILE_LABEL) else { continue };
+        let name = cluster.labels.get(NAME_LABEL).unwrap_or(&cluster.name);
+        // The import names a profile with words of its clusters' names, and perhaps a number.
+        let is_derived = |word: &str| name.split('-').any(|own| own == word) || word.parse::<u32>().is_ok();
+        if members.insert(profile.as_str(), cluster).is_some() || profile.split('-').all(is_derived) {
+            known.insert(profile);
+        }
+    }
+    members.retain(|profile, _| !known.contains(profile));
+    let notes = members.into_iter().map(|(profile, cluster)| {
+        let text =
+            format!("no other cluster has {PROFILE_LABEL}: {profile}, and no bundle names it; check its spelling");
+        cluster.defect("metadata.labels", text).as_note().sanitized()
+    });
+    notes.collect()
 }
 
 /// Equal for units that deploy the same in the same way.

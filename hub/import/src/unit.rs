@@ -55,6 +55,8 @@ pub(crate) struct Unit {
     pub(crate) is_site_data: bool,
     /// The Git generator that gave it, and the folder that matched.
     pub(crate) glob: Option<(Rc<FolderGlob>, String)>,
+    /// Its name without the parts that vary with its ApplicationSet's selector, if it has any: `web` for `web-{{region}}`.
+    pub(crate) general_name: Option<String>,
     /// Its name without the words for its cluster or stage: `web` for `web-prod`.
     pub(crate) application: String,
     /// The unit for a cluster that is added later with the profile of this one's cluster, if that gets the application.

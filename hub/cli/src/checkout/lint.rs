@@ -44,6 +44,10 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     }
     let mut findings = offline.lint();
     findings.extend(plaintext::notes(&arguments.path, offline.input_files()).unwrap_or_default());
+    // An invalid declaration may be the one that has the profile.
+    if offline.is_complete() {
+        findings.extend(hub_import::unknown_profiles(offline.catalog()));
+    }
     let lint = document::Lint {
         bundles: offline.catalog().bundles.len() + offline.catalog().held.len(),
         clusters: offline.clusters().len(),

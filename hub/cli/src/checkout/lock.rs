@@ -10,6 +10,7 @@ use hub_desired::source::remote_url::{artifact_repository, is_artifact_reference
 use hub_desired::source::tree::VENDOR_FOLDER;
 use hub_registry::{Client, Session};
 use hub_render::worktree::lock::{Options, Outcome, lock};
+use hub_render::worktree::{SourceRole, Worktree};
 
 use super::RenderOptions;
 use crate::output::{self, count};
@@ -38,7 +39,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         output::write(&format!("{change}\n"))?;
     }
     if is_partial {
-        output::write_stderr("skipped the charts of declarations that have defects; run `drover lint` to list them");
+        output::write_stderr(why_partial(arguments));
     }
     let (mut pins, mut files) = (count(lock.charts.len() as u64, "chart"), "it".to_owned());
     if !lock.bases.is_empty() {
@@ -58,6 +59,16 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         output::write_stderr(&format!("{LOCK_FILE} is up to date: {pins}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The lock covers every match of a path with variables, but `drover lint` checks only those that a cluster uses.
+fn why_partial(arguments: &Arguments) -> &'static str {
+    let tree = Worktree::load(&arguments.path, &SourceRole::default(), &arguments.render_options.renderer());
+    if tree.is_ok_and(|tree| tree.lint().iter().all(|defect| defect.note)) {
+        "kept any unused pins, because a path with variables also matches invalid files; no declared cluster uses them"
+    } else {
+        "skipped the charts of declarations that have defects; run `drover lint` to list them"
+    }
 }
 
 fn pull_artifact(url: &str, reference: &str, access: Access) -> Result<(String, Vec<u8>), String> {

@@ -1,15 +1,20 @@
 //! The result of `drover import` on one screen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+use proto_model::printable;
 
 use super::import_causes::Cause;
 use super::scaffold::{Finding, Imported, Level, steps_text};
 use super::table::DisplayOptions;
+use super::wrap::wrap;
 use super::{count, push_line};
 
-/// A terminal has 24, and the totals take two.
-pub const LINES_MAX: usize = 22;
+/// A terminal has 24, and the totals take up to three.
+const LINES_MAX: usize = 21;
+/// For output that does not go to a terminal.
+const DEFAULT_COLUMNS: usize = 120;
 const CAUSES_MAX: usize = 5;
 const EXAMPLES_MAX: usize = 3;
 
@@ -19,13 +24,45 @@ pub fn text(result: &Imported, details: &Path, display: DisplayOptions) -> Strin
     let mut findings: Vec<&Finding> = result.findings.iter().filter(|finding| finding.level != Level::Note).collect();
     findings.sort_by_key(|finding| (rank(finding.cause), finding.level));
     let mut text = files(result) + &causes(&findings);
-    for (path, reason) in result.conflicts.iter().take(EXAMPLES_MAX) {
-        push_line(&mut text, &format!("{path}: {reason}"));
+    let mut end = new_cluster_notes(result);
+    push_line(&mut end, &format!("Details: {}", details.display()));
+    end += &wrapped(&steps_text(&result.next_steps), display);
+    // Each cause gets an example before any gets a second one.
+    let mut seen = BTreeSet::new();
+    let (firsts, rest): (Vec<&Finding>, Vec<&Finding>) =
+        findings.into_iter().partition(|finding| seen.insert(finding.cause));
+    let conflicts = result.conflicts.iter().map(|(path, reason)| printable::line(&format!("{path}: {reason}")));
+    let examples = conflicts.chain(firsts.iter().chain(&rest).map(|finding| finding.line(display)));
+    for (index, example) in examples.take(EXAMPLES_MAX).enumerate() {
+        let example = wrapped(&example, display);
+        if index == 0 || fits(&format!("{text}{example}{end}"), display) {
+            text += &example;
+        }
     }
-    let examples = findings.iter().take(EXAMPLES_MAX.saturating_sub(result.conflicts.len()));
-    text.extend(examples.map(|finding| finding.line(display)));
-    push_line(&mut text, &format!("Details: {}", details.display()));
-    text + &steps_text(&result.next_steps)
+    text + &end
+}
+
+/// Whether a text fits on one screen once the terminal has wrapped its lines.
+#[must_use]
+pub fn fits(text: &str, display: DisplayOptions) -> bool {
+    let columns = display.width.unwrap_or(DEFAULT_COLUMNS).max(1);
+    text.lines().map(|line| line.chars().count().div_ceil(columns).max(1)).sum::<usize>() <= LINES_MAX
+}
+
+#[must_use]
+pub fn wrapped(text: &str, display: DisplayOptions) -> String {
+    wrap(text, display.width.or(Some(DEFAULT_COLUMNS)))
+}
+
+/// Other notes are not mentioned, but `drover lint` does not repeat these.
+fn new_cluster_notes(result: &Imported) -> String {
+    let folder = format!("{}/clusters/", hub_import::OUTPUT_FOLDER);
+    let notes =
+        result.findings.iter().filter(|finding| finding.level == Level::Note && finding.file.starts_with(&folder));
+    match notes.count() as u64 {
+        0 => String::new(),
+        number => format!("Before you add a cluster, read {} on new clusters in the details.\n", count(number, "note")),
+    }
 }
 
 /// Causes that need a decision come first, and those that usually need none last.

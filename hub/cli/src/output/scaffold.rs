@@ -149,7 +149,7 @@ impl Imported {
     }
 
     #[must_use]
-    pub fn summary(&self) -> String {
+    pub fn summary(&self, unmatched_bundles: usize) -> String {
         let files = |kind: &str, disabled: bool| {
             let current = self.files.iter().filter(|file| file.state != FileState::Obsolete);
             current.filter(|file| file.kind == kind && file.disabled == disabled).count() as u64
@@ -160,8 +160,14 @@ impl Imported {
             (1, disabled) => format!(", 1 image policy and {disabled} disabled"),
             (enabled, disabled) => format!(", {enabled} image policies and {disabled} disabled"),
         };
+        let unmatched = match unmatched_bundles as u64 {
+            0 => String::new(),
+            number => {
+                format!("not counted below: {} whose targets match no cluster's labels\n", count(number, "bundle"))
+            }
+        };
         format!(
-            "{} and {} disabled, {}{images}; {} skipped, {} untranslated{}\n{}",
+            "{} and {} disabled, {}{images}; {} skipped, {} untranslated{}\n{unmatched}{}",
             count(files("Bundle", false), "bundle"),
             files("Bundle", true),
             count(files("Cluster", false), "cluster"),

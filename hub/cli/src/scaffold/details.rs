@@ -13,7 +13,7 @@ use crate::output::{Output, import_overview};
 pub(super) fn show(root: &Path, result: &Imported, output: Output) -> Result<()> {
     output.show(result, |display| {
         let plain = result.text(DisplayOptions { has_colour: false, ..display });
-        let is_long = !display.is_wide && plain.lines().count() > import_overview::LINES_MAX;
+        let is_long = !display.is_wide && !import_overview::fits(&plain, display);
         match is_long.then(|| save(root, &plain)).flatten() {
             Some(path) => import_overview::text(result, &path, display),
             None => result.text(display),

@@ -10,7 +10,8 @@ use hub_render::worktree::tree;
 use super::programs::{Programs, read_inputs};
 use super::{details, new_files};
 use crate::output::scaffold::{self, FileState, Imported, NewFile};
-use crate::output::{self, Output, count};
+use crate::output::table::DisplayOptions;
+use crate::output::{self, Output, count, import_overview};
 
 const COMMIT_LAST: &str = "Commit only when `drover compare` finds no owner in any cluster: an old tool that still reads \
                            this repository would delete its applications";
@@ -37,7 +38,7 @@ impl Finish<'_> {
             finished = hub_import::finish(&self.migration, &snapshot, self.programs);
             self.programs.check()?;
         }
-        let Finished { mut changes, mut findings, kept } = finished;
+        let Finished { mut changes, mut findings, kept, partly_deployed } = finished;
         let is_refused = findings.iter().any(|finding| finding.level == Level::Skipped);
         if is_refused {
             changes.clear();
@@ -47,7 +48,8 @@ impl Finish<'_> {
             findings.extend(
                 import.findings.iter().filter(|finding| finding.cause == Cause::Mistranslated).map(uncorrected),
             );
-            announce(&kept);
+            announce(&(&kept - &partly_deployed), "does not deploy them");
+            announce(&partly_deployed, "deploys only a part of each");
         }
         let written = !(is_refused || self.is_dry_run);
         // The record goes last, so that its options remain after a failure.
@@ -91,13 +93,14 @@ fn copied(place: &Place) -> Finding {
 }
 
 /// Names the objects that stay, before any file changes.
-fn announce(kept: &BTreeSet<String>) {
+fn announce(kept: &BTreeSet<String>, effect: &str) {
     let mut names: Vec<String> = kept.iter().take(NAMED_OBJECTS_MAX).cloned().collect();
     if kept.len() > names.len() {
         names.push(format!("and {} more", kept.len() - names.len()));
     }
     if !names.is_empty() {
-        output::write_stderr(&format!("These stay in Git, and Drover does not deploy them: {}", names.join(", ")));
+        let line = format!("These stay in Git, and Drover {effect}: {}", names.join(", "));
+        output::write_stderr(import_overview::wrapped(&line, DisplayOptions::for_stdout()).trim_end());
     }
 }
 

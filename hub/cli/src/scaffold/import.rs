@@ -144,7 +144,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let applications = import.applications.iter().map(Into::into).collect();
     let document = Imported { written, files, findings, applications, conflicts, next_steps };
     details::show(root, &document, arguments.output)?;
-    output::write_stderr(&document.summary());
+    output::write_stderr(&document.summary(import.unmatched_bundles));
     Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

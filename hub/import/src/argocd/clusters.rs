@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hub_desired::source::selector::{Operator, Selector};
+use serde_json::Value as Json;
 
 use crate::context::{Context, Labels};
 use crate::finding::{Cause, Finding, Level};
@@ -36,6 +37,23 @@ pub(super) struct Cluster {
 
 pub(super) fn is_secret(object: &Object) -> bool {
     object.kind() == "Secret" && object.json["metadata"]["labels"][SECRET_LABEL] == "cluster"
+}
+
+/// Reports an object from which a controller makes a cluster Secret, such as an ExternalSecret or a SealedSecret.
+pub(super) fn report_indirect(context: &Context<'_>, object: &Object) {
+    if object.kind() != "Secret" && object.kind().ends_with("Secret") && has_cluster_label(&object.json) {
+        let text = "it registers a cluster whose name and labels are not imported; declare a Cluster with those labels \
+                    and `cluster-name`, and import with --update";
+        context.report([object.finding(Level::Untranslated, text).because(Cause::Cluster)]);
+    }
+}
+
+fn has_cluster_label(json: &Json) -> bool {
+    match json {
+        Json::Object(fields) => json["labels"][SECRET_LABEL] == "cluster" || fields.values().any(has_cluster_label),
+        Json::Array(items) => items.iter().any(has_cluster_label),
+        _ => false,
+    }
 }
 
 /// Reads only the name, address and metadata.

@@ -60,6 +60,7 @@ fn report_unreached(context: &Context<'_>, index: &Index, trace: &Trace, has_nam
             context.report([Finding::at(Level::Skipped, chart, 0, advice).because(Cause::Unreached)]);
         }
         for object in repository.documents(file).iter().map(Object::of) {
+            clusters::report_indirect(context, &object);
             if walk::is_application(&object) {
                 context.unreached(&object);
             } else if has_named_clusters && clusters::is_secret(&object) {

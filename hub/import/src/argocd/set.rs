@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::finding::Level::{Disabled, Note, Untranslated};
 use crate::finding::{Cause, Finding};
 use crate::object::{Field, Object, Rule};
+use crate::selectors::{overlap, requirements};
 use crate::unit::{Engine, FolderGlob, Unit};
 use crate::values::{self, Values, visit_strings};
 use crate::{folders, overlay};
@@ -66,11 +67,16 @@ pub(super) fn read(context: &Context<'_>, clusters: &Clusters, set: &Object) -> 
     let targets: BTreeSet<_> = all.iter().map(|(_, units)| &units[0].variant).collect();
     let has_selectors = generated.iter().any(|one| one.row.selector.is_some());
     let is_one = all.len() > 1 && targets.len() == all.len() && glob.is_none() && !has_selectors;
+    let joins_rows = has_selectors && glob.is_none() && !context.options.keeps_groups;
+    let is_partition = joins_rows && is_partition(set, &all);
     let (blockers, mut found) = (context.unread(set, RULES), Vec::new());
     for (Generated { application, row, .. }, units) in all {
         for mut unit in units {
             let suffix = unit.name.strip_prefix(application.name()).unwrap_or_default();
             let shared = without_cluster(application.name(), if row.selector.is_some() { "" } else { &unit.variant });
+            let general = if is_partition { set.name().to_owned() } else { without_labels(set, &shared, row) };
+            let is_general = joins_rows && !general.is_empty() && !shared.is_empty() && general != shared;
+            unit.general_name = is_general.then(|| format!("{general}{suffix}"));
             unit.name = format!("{}{suffix}", if is_one || shared.is_empty() { set.name() } else { &shared });
             unit.settings.orphans = is_preserved || matches!(&*policy, "create-only" | "create-update");
             if let Some(field) = application::protection(application).filter(|_| !unit.settings.orphans) {
@@ -87,6 +93,28 @@ pub(super) fn read(context: &Context<'_>, clusters: &Clusters, set: &Object) -> 
         share_bundle(context, set, &mut found);
     }
     Ok(found)
+}
+
+/// A name without the words that the template filled in and that the row's selector has too.
+fn without_labels(set: &Object, name: &str, row: &Row) -> String {
+    let labels: Vec<String> = row.selector.iter().flat_map(requirements).flat_map(|rule| rule.values).collect();
+    let has = |text: &str, word: &str| text.split('-').any(|own| own == word);
+    let template = set.text("/spec/template/metadata/name");
+    let words = name.split('-').filter(|word| has(template, word) || !labels.iter().any(|label| has(label, word)));
+    words.collect::<Vec<_>>().join("-")
+}
+
+/// Whether the Applications are one although their names differ in more than labels: they have one namespace, and no
+/// cluster can get two of them.
+fn is_partition(set: &Object, all: &[(&Generated, Vec<Unit>)]) -> bool {
+    let name = |one: &Generated| without_labels(set, &without_cluster(one.application.name(), ""), &one.row);
+    let names: BTreeSet<String> = all.iter().map(|(one, _)| name(one)).collect();
+    let is_alternative = |first: &Unit, second: &Unit| {
+        first.settings.namespace == second.settings.namespace && !overlap(&first.selectors, &second.selectors)
+    };
+    let mut rows = all.iter().enumerate();
+    (names.len() > 1 || names.contains(""))
+        && rows.all(|(index, (_, own))| all[..index].iter().all(|(_, other)| is_alternative(&own[0], &other[0])))
 }
 
 /// Empty if the Application is skipped. `count` is the number of Applications in the set.

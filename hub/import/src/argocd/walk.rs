@@ -209,6 +209,7 @@ impl<'a> Walk<'a> {
             known.insert(cluster.name.clone(), cluster);
         }
         if !is_own(object) {
+            clusters::report_indirect(context, object);
             if is_application(object) {
                 context.report([object.get("kind").skip("expected Application or ApplicationSet; correct it")]);
             }

@@ -11,6 +11,7 @@ use crate::Tool;
 use crate::applications::Application;
 use crate::finding::{Cause, Finding, Level, Place};
 use crate::object::Document;
+use crate::paths::{join, within};
 use crate::repository::{Repository, is_fleet_config};
 
 pub(super) const APPLICATION_KINDS: [&str; 6] =
@@ -33,6 +34,8 @@ const SUPPORTING_KINDS: [&str; 12] = [
 
 enum Reason {
     NoBundle,
+    /// Bundles replace its applications except these.
+    Partial(String),
     Unreached,
     Untranslated,
     /// Its remote content has these applications.
@@ -55,9 +58,14 @@ impl Leftover {
         Self { place: Place { file: document.file.clone(), line: document.node.line }, json, subject, reason }
     }
 
+    pub(super) fn is_partly_deployed(&self) -> bool {
+        matches!(self.reason, Reason::Partial(_) | Reason::Parent(_))
+    }
+
     pub(super) fn finding(&self) -> Finding {
         let reason = match &self.reason {
             Reason::NoBundle => "no enabled bundle replaces it".to_owned(),
+            Reason::Partial(missing) => format!("bundles replace only a part of it, without {missing}"),
             Reason::Unreached => "no root leads to it, and someone may apply it by hand".to_owned(),
             Reason::Untranslated => "it was not translated".to_owned(),
             Reason::Parent(children) => format!("no bundle replaces {children} in its remote content"),
@@ -122,6 +130,10 @@ impl Survey<'_> {
     fn reason(&self, document: &Document) -> Option<Reason> {
         let applications = self.applications_in(document);
         if let Some(missing) = applications.iter().find(|one| !is_replaced(self.catalog, one)) {
+            if applications.iter().any(|one| is_replaced(self.catalog, one)) || self.has_replaced_path(document) {
+                let rest = applications.iter().copied().filter(|one| !is_replaced(self.catalog, one));
+                return Some(Reason::Partial(rest.map(describe).collect::<Vec<_>>().join(", ")));
+            }
             return Some(if missing.cause == Some(Cause::Unreached) { Reason::Unreached } else { Reason::NoBundle });
         }
         if !applications.is_empty() {
@@ -142,6 +154,16 @@ impl Survey<'_> {
         }
     }
 
+    /// A GitRepo's applications have their places in its folders.
+    fn has_replaced_path(&self, document: &Document) -> bool {
+        let json = document.node.to_json();
+        let paths = json["spec"]["paths"].as_array().into_iter().flatten();
+        paths.filter_map(|path| join("", path.as_str()?)).any(|folder| {
+            let mut applications = self.migration.import.applications.iter();
+            applications.any(|one| within(&folder, &one.place.file).is_some() && is_replaced(self.catalog, one))
+        })
+    }
+
     fn applications_in(&self, document: &Document) -> Vec<&Application> {
         self.migration.import.applications.iter().filter(|one| self.has(document, &one.place)).collect()
     }
@@ -151,6 +173,10 @@ impl Survey<'_> {
         document.file == place.file
             && starts().filter(|start| *start <= place.line).max().is_none_or(|start| start == document.node.line)
     }
+}
+
+fn describe(Application { name, cluster, .. }: &Application) -> String {
+    cluster.as_ref().map_or_else(|| name.clone(), |cluster| format!("{name} in {cluster}"))
 }
 
 /// Whether a document is a source of an object that stays, or its base or patch.

@@ -37,6 +37,8 @@ pub struct Finished {
     pub findings: Vec<Finding>,
     /// The kind and name of each object that stays.
     pub kept: BTreeSet<String>,
+    /// Those of `kept` that bundles replace in part.
+    pub partly_deployed: BTreeSet<String>,
 }
 
 /// The migration to finish.
@@ -97,8 +99,10 @@ pub fn finish(migration: &Migration<'_>, snapshot: &Snapshot, programs: &dyn Pro
         findings.push(Finding::at(Level::Skipped, &file, 0, text).because(Cause::Defect));
     }
     findings.extend(finisher.templates_left());
+    let partial = finisher.kept.iter().filter(|leftover| leftover.is_partly_deployed());
+    let partly_deployed = partial.map(|leftover| leftover.subject.clone()).collect();
     let kept = finisher.kept.into_iter().map(|leftover| leftover.subject).collect();
-    Finished { changes: finisher.changes, findings, kept }
+    Finished { changes: finisher.changes, findings, kept, partly_deployed }
 }
 
 /// The applications that a bundle's patches delete, and that were neither imported nor given a bundle of their name.

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::profiles::has_followers;
 use crate::unit::Unit;
 use crate::values;
-pub(crate) use report::findings;
+pub(crate) use report::{findings, variables};
 
 /// The old tools give a cluster these names by default, and values have them for other reasons.
 const STOCK_NAMES: [&str; 3] = ["default", "in-cluster", "local"];

@@ -49,7 +49,7 @@ impl Checkout {
         Ok((output.status.code(), details.transpose()?.unwrap_or(stdout) + std::str::from_utf8(&output.stderr)?))
     }
 
-    fn run(&self, arguments: &str) -> Result<Output> {
+    pub(crate) fn run(&self, arguments: &str) -> Result<Output> {
         let mut command = Command::new(program("drover")?);
         command.env("PATH", path_with(&[Program::Helm, Program::Kustomize])?).env("XDG_CACHE_HOME", self.dir.path());
         // `drover lock` runs Git in other folders.
@@ -206,6 +206,7 @@ fn a_long_result_fits_one_screen_and_names_the_file_with_all_of_it() -> Result<(
     let output = checkout.run(import)?;
     let screen = String::from_utf8([output.stdout, output.stderr].concat())?;
     ensure!(screen.lines().count() <= 24 && !screen.contains("not needed"), "{screen}");
+    ensure!(screen.lines().all(|line| line.chars().count() <= 120), "{screen}");
     ensure!([": skipped: ", "Details: ", "Next steps:"].iter().all(|part| screen.contains(part)), "{screen}");
     Ok(())
 }

@@ -6,6 +6,7 @@ use serde_json::json;
 use crate::import::Checkout;
 use crate::import_layout::{FLEET, IMPORT};
 use crate::import_settings::{OBJECTS, RELEASE};
+use crate::import_sharing::regional_set;
 
 const FINISH: &str = "import --from flux --offline --finish";
 
@@ -135,4 +136,15 @@ fn a_repeated_key_is_read_as_by_fleet_and_an_invalid_file_can_be_skipped() -> Re
     let output = checkout.exits(0, "import --from fleet --finish --skip first/fleet.yaml")?;
     ensure!(output.contains("first/fleet.yaml stays") && output.contains("removed web/fleet.yaml"), "{output}");
     checkout.read("first/fleet.yaml").map(drop)
+}
+
+#[test]
+fn a_set_with_one_skipped_application_is_listed_as_partly_deployed() -> Result<()> {
+    let case = regional_set("web-{{region}}", &["web"]).replace("chart/south.yaml", "chart/other.yaml");
+    let checkout = Checkout::new(&case, str::to_owned)?;
+    checkout.exits(0, "import --from argocd")?;
+    let output = checkout.exits(0, "import --from argocd --finish --skip web-south")?;
+    ensure!(output.contains("deploys only a part of each: ApplicationSet web\n"), "{output}");
+    ensure!(output.contains("without web-south in rome") && !output.contains("does not deploy"), "{output}");
+    checkout.read("apps/set.yaml").map(drop)
 }

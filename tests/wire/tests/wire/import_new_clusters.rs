@@ -154,3 +154,102 @@ fn an_update_of_an_import_by_0_3_0_names_the_bundles_with_inherited_values() -> 
     ensure!(!output.contains("files of prod-east"), "{output}");
     Ok(())
 }
+
+#[test]
+fn an_inherited_release_name_is_reported_although_it_lacks_the_clusters_name() -> Result<()> {
+    let alone = chart("") + &application("apps/web-prod", "production", "path: chart");
+    let both = alone.clone() + &application("apps/web-east", "east", "path: chart, helm: {releaseName: blue}");
+    for (case, cluster) in [(&alone, "production"), (&both, "east")] {
+        let (_, output) = imported("argocd", case)?;
+        ensure!(output.contains(&format!("release name or namespace that only {cluster} has in web")), "{output}");
+    }
+    let (_, output) = imported("argocd", &both.replace("blue", "web-prod"))?;
+    ensure!(!output.contains("release name"), "{output}");
+    Ok(())
+}
+
+#[test]
+fn the_data_in_a_flux_root_is_left_out_with_a_finding_that_the_overview_mentions() -> Result<()> {
+    let mut case = config_map("clusters/east", "site", "");
+    for name in (0..12).map(|number| format!("app{number}")) {
+        case +=
+            &(kustomization("east", &name, &format!("path: ./{name}, interval: 1m")) + &config_map(&name, &name, ""));
+    }
+    let (checkout, output) = imported("flux", &case)?;
+    ensure!(output.contains("does not get the ConfigMaps and Secrets in the Flux root of east"), "{output}");
+    let screen = String::from_utf8(checkout.run("import --from flux --update")?.stdout)?;
+    ensure!(screen.contains("Before you add a cluster, read 2 notes"), "{screen}");
+    Ok(())
+}
+
+#[test]
+fn the_bundle_and_a_finding_say_that_imported_clusters_ignore_a_variable() -> Result<()> {
+    let site = |cluster: &str| {
+        let source = format!("path: chart, helm: {{valuesObject: {{host: {cluster}.example}}}}");
+        application(&format!("apps/web-{cluster}"), cluster, &source)
+    };
+    let (checkout, output) =
+        imported("argocd", &(chart("host: '{{ .Values.host }}'") + &site("east") + &site("west")))?;
+    ensure!(output.contains("variables for web that have no effect on imported clusters such as east"), "{output}");
+    let bundle = checkout.read("drover/bundles/web.drover.yaml")?;
+    ensure!(bundle.contains("# Only new clusters can set") && bundle.contains("\n# - web.host\n"), "{bundle}");
+    Ok(())
+}
+
+#[test]
+fn lint_notes_a_mistyped_profile() -> Result<()> {
+    let sites = ["dev", "east"].map(|cluster| kustomization(cluster, "web", "path: ./web"));
+    let (checkout, _) = imported("flux", &(sites.concat() + &config_map("web", "web", "")))?;
+    add_north(&checkout, "")?;
+    assert_eq!(checkout.json("lint")?["defects"], json!([]));
+    checkout.edit("drover/clusters/north.drover.yaml", "east", "eats")?;
+    let output = checkout.exits(0, "lint")?;
+    ensure!(output.contains("no other cluster has cluster-profile: eats"), "{output}");
+    Ok(())
+}
+
+#[test]
+fn lock_refers_to_lint_only_for_a_folder_that_a_cluster_uses() -> Result<()> {
+    let case = kustomization("east", "web", "path: ./web/east") + &overlay("web/east", "");
+    let (checkout, _) = imported("flux", &case)?;
+    checkout.repo.write("web/north/kustomization.yaml", "resources: [gone.yaml]\n")?;
+    let output = checkout.exits(0, "lock")?;
+    ensure!(output.contains("no declared cluster uses them") && !output.contains("drover lint"), "{output}");
+    add_north(&checkout, "")?;
+    ensure!(checkout.exits(0, "lock")?.contains("run `drover lint`"));
+    lint_asks_for(&checkout, &["gone.yaml"])
+}
+
+#[test]
+fn a_cluster_that_a_controller_registers_is_reported() -> Result<()> {
+    let secrets = "-- secrets/north.yaml --
+apiVersion: external-secrets.io/v1
+kind: ExternalSecret
+metadata: {name: north}
+spec: {target: {template: {metadata: {labels: {argocd.argoproj.io/secret-type: cluster}}}}}
+-- web/south.yaml --
+apiVersion: bitnami.com/v1alpha1
+kind: SealedSecret
+metadata: {name: south}
+spec: {template: {metadata: {labels: {argocd.argoproj.io/secret-type: cluster}}}}
+";
+    let case = application("apps/web", "in-cluster", "path: web") + secrets;
+    for (kind, expected) in [("type: cluster", 2), ("type: repository", 0)] {
+        let (_, output) = imported("argocd", &case.replace("type: cluster", kind))?;
+        assert_eq!(output.matches("it registers a cluster").count(), expected, "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_totals_explain_bundles_that_match_no_cluster() -> Result<()> {
+    let repo = "-- repo.yaml --
+apiVersion: fleet.cattle.io/v1alpha1
+kind: GitRepo
+metadata: {name: all, namespace: fleet-local}
+spec: {repo: 'https://git.example.com/acme/fleet.git', paths: [web], targets: [{clusterSelector: {matchLabels: {env: lab}}}]}
+";
+    let (_, output) = imported("fleet", &(config_map("web", "web", "") + repo))?;
+    ensure!(output.contains("not counted below: 1 bundle whose targets match no cluster's labels"), "{output}");
+    Ok(())
+}

@@ -227,3 +227,46 @@ fn a_suspended_kustomization_does_not_disable_the_child_of_another() -> Result<(
     assert_eq!(enabled_bundles(&checkout)?, ["web"], "{output}");
     Ok(())
 }
+
+/// An ApplicationSet with a row for each application in the regions `north` and `south`, which have one cluster each.
+pub(crate) fn regional_set(name: &str, applications: &[&str]) -> String {
+    let mut case = chart("region: '{{ .Values.region }}'")
+        .replace("name: web, namespace", "name: '{{ .Release.Name }}', namespace");
+    let mut rows = Vec::new();
+    for (cluster, region) in [("oslo", "north"), ("rome", "south")] {
+        rows.extend(applications.iter().map(|app| json!({"app": app, "region": region, "code": &region[..1]})));
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"name": cluster},
+            "metadata": {"name": cluster, "labels": {"argocd.argoproj.io/secret-type": "cluster", "region": region}}});
+        case += &format!("-- secrets/{cluster}.yaml --\n{secret}\n-- chart/{region}.yaml --\nregion: {region}\n");
+    }
+    let generators =
+        json!([{"list": {"elements": rows}}, {"clusters": {"selector": {"matchLabels": {"region": "{{region}}"}}}}]);
+    let spec = json!({"destination": {"server": "{{server}}", "namespace": "shop"},
+        "source": {"repoURL": "https://git.example.com/acme/fleet.git", "path": "chart",
+            "helm": {"releaseName": "{{app}}", "valueFiles": ["{{region}}.yaml"]}}});
+    let set = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "ApplicationSet", "metadata": {"name": "web"},
+        "spec": {"generators": [{"matrix": {"generators": generators}}], "template": {"metadata": {"name": name}, "spec": spec}}});
+    case + &format!("-- apps/set.yaml --\n{set}\n")
+}
+
+#[test]
+fn the_regions_of_an_application_set_share_a_bundle() -> Result<()> {
+    for (name, applications) in
+        [("web-{{region}}", &["web"][..]), ("web-{{code}}", &["web"]), ("{{region}}-{{app}}", &["api", "web"])]
+    {
+        let (checkout, output) = imported("argocd", &regional_set(name, applications))?;
+        assert_eq!(enabled_bundles(&checkout)?, applications, "{output}");
+        assert_eq!(checkout.data("web", "oslo")?, json!({"web": {"region": "north"}}));
+        assert_eq!(checkout.data("web", "rome")?, json!({"web": {"region": "south"}}));
+    }
+    Ok(())
+}
+
+#[test]
+fn the_regions_stay_apart_in_a_repository_that_keeps_its_groups() -> Result<()> {
+    let (checkout, _) = imported("argocd", &regional_set("web-{{region}}", &["web"]))?;
+    checkout.edit("drover/argocd.imported", "{", "{\"keepsGroups\": true,")?;
+    checkout.exits(0, "import --from argocd --update")?;
+    assert_eq!(enabled_bundles(&checkout)?.len(), 2);
+    Ok(())
+}
