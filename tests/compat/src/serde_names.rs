@@ -64,7 +64,7 @@ pub fn unmatched(mut released: Vec<&str>, mut current: Vec<String>) -> Vec<&str>
     for (may_be_renamed, may_have_moved) in [(false, false), (true, false), (false, true)] {
         released.retain(|old| {
             let extends = |new: &String| {
-                let (mut old, mut new) = (old.split(' '), new.split(' '));
+                let (mut old, mut new) = (old.split_whitespace(), new.split_whitespace());
                 let (same_crate, same_name) = (old.next() == new.next(), old.next() == new.next());
                 (same_crate || may_have_moved)
                     && (same_name || may_be_renamed)

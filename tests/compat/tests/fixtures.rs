@@ -55,6 +55,7 @@ fn a_type_may_be_renamed_or_extended_but_its_members_may_not_change() {
     let broken =
         |current: [&str; 2]| serde_names::unmatched(vec!["c A x y", "c B x"], current.map(String::from).into());
     assert!(broken(["c Renamed x new y", "c B x"]).is_empty());
+    assert!(serde_names::unmatched(vec!["c Empty [] "], vec!["c Empty [] new".into()]).is_empty());
     assert!(broken(["other A x y", "c B x"]).is_empty());
     assert_eq!(broken(["other Renamed x y", "c B x"]), ["c A x y"]);
     assert_eq!(broken(["c A y x", "c B x"]), ["c A x y"]);
