@@ -418,4 +418,10 @@ impl Rollout {
         let exempt = (&self.failed.0 | &self.skipped.0).into_iter();
         (self.unhealthy.len() - exempt.filter(|cluster| self.unhealthy.contains_key(cluster)).count()) as u64
     }
+
+    /// Takes over the canaries of the rollout that this one replaces, as far as they have its goal.
+    pub(super) fn keep_canaries_of(&mut self, last: &Self) {
+        self.canaries.clone_from(&last.canaries);
+        self.canaries.values_mut().for_each(|canaries| canaries.0 &= &self.moved.0);
+    }
 }

@@ -249,8 +249,7 @@ impl DeliveryHandler<'_> {
             }
             rollout.edit_turns(|turns| turns.dropped = bundle.dropped_clusters());
             bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
-            rollout.canaries = unfinished.map(|last| last.canaries.clone()).unwrap_or_default();
-            rollout.canaries.values_mut().for_each(|canaries| canaries.0 &= &rollout.moved.0);
+            unfinished.into_iter().for_each(|last| rollout.keep_canaries_of(last));
             if self.delivery.is_rejected(bundle, &bundle.goal) {
                 rollout.state = refused();
             }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
+use proto_model::Health;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
@@ -63,7 +64,7 @@ impl DeliveryHandler<'_> {
     /// The bundle's stage with the failures and recoveries of its proven candidates; `None` if there is nothing new.
     pub(super) fn stage_with_later_failures(&self, name: &str, bundle: &Bundle) -> Option<Arc<Stage>> {
         let stage = bundle.stage.as_deref().filter(|_| self.header.supports(Feature::LapsedProofs))?;
-        let failing = bundle.failing() | bundle.apply_failed();
+        let failing = bundle.failing() | bundle.apply_failed() | broken_again(bundle);
         let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
         if troubled.is_empty() || self.delivery.bundles.values().all(|other| other.promoted_from() != Some(name)) {
             return None;
@@ -98,5 +99,16 @@ impl DeliveryHandler<'_> {
             }
         }
         changed.map(Arc::new)
+    }
+}
+
+/// A fix that breaks like the release before it gets the verdict "no evidence". Once no cluster passes, those that proved it
+/// must be among these.
+fn broken_again(bundle: &Bundle) -> RoaringBitmap {
+    let broken = &bundle.verdicts.no_evidence.0 & &*bundle.with_health(Health::Degraded);
+    if !broken.is_empty() && !bundle.is_soaking() && bundle.passing().is_empty() {
+        broken
+    } else {
+        RoaringBitmap::new()
     }
 }
