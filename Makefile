@@ -1,5 +1,7 @@
 # build, demo and the tests use the same profile and features, so each crate is compiled once.
 
+MAKEFLAGS += --no-print-directory
+
 CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
 DROVER := $(CARGO_TARGET_DIR)/debug/drover
@@ -47,7 +49,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist dist-cli check-tag prepare-runner publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -77,9 +79,10 @@ help:
 
 # The tests need this feature. Without it here, they would compile tokio and all that uses it again.
 TEST_FEATURES := --features tokio/test-util
+PROGRAMS := -p hub-server -p hub-cli -p spoke-agent
 
 build:
-	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent $(TEST_FEATURES)
+	$(CARGO) build $(PROGRAMS) $(TEST_FEATURES)
 
 # Another architecture needs its Rust target and GNU cross compiler, such as Debian's gcc-aarch64-linux-gnu.
 CROSS = $(if $(filter $(TARGET),$(HOST)),,--config 'target.$(TARGET).linker="$(subst -unknown,,$(TARGET))-gcc"')
@@ -118,12 +121,6 @@ check-tag:
 	@test '$(TAG)' = v$(VERSION) || { echo 'the tag is "$(TAG)", but Cargo.toml has version $(VERSION)' >&2; exit 1; }
 	@grep -qx '## $(VERSION)' CHANGELOG.md || { echo 'CHANGELOG.md has no heading "## $(VERSION)"' >&2; exit 1; }
 
-# Installs what `make dist` needs for both architectures on Ubuntu.
-prepare-runner:
-	sudo apt-get update
-	sudo apt-get install --yes mmdebstrap debian-archive-keyring gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-	rustup target add $(ARM64)
-
 publish: check-tag
 	crane=$$($(TOOLS) crane) && helm=$$($(TOOLS) helm) && \
 	  CRANE=$$crane HELM=$$helm deploy/publish.sh '$(DIST)' $(VERSION) '$(REGISTRY)'
@@ -131,12 +128,16 @@ publish: check-tag
 docs:
 	mdbook=$$($(TOOLS) mdbook) && "$$mdbook" build docs
 
-demo: build
+# The demo can do without Helm, so it never waits for a Go build: only micromamba installs a prebuilt one.
+INSTALLS_HELM = $(shell command -v helm >/dev/null || command -v micromamba)
+WITH_HELM = $(if $(INSTALLS_HELM),helm=$$(timeout --foreground 120 $(TESTKUBE) build helm) && PATH="$$PATH:$${helm%/*}";)
+
+demo:
+	$(CARGO) build $(PROGRAMS) $(if $(INSTALLS_HELM)$(filter kube,$(CLUSTERS)),-p tests-tools) $(TEST_FEATURES)
 ifeq ($(CLUSTERS),kube)
-	$(CARGO) build --workspace --bin testkube $(TEST_FEATURES)
-	$(TESTKUBE) run --clusters 3 -- $(DROVER) $(UP) '{kubeconfigs}'
+	@$(WITH_HELM) exec $(TESTKUBE) run --clusters 3 -- $(DROVER) $(UP) '{kubeconfigs}'
 else ifeq ($(CLUSTERS),memory)
-	@exec $(DROVER) $(UP)
+	@$(WITH_HELM) exec $(DROVER) $(UP)
 else
 	@echo 'CLUSTERS must be memory or kube' >&2; exit 2
 endif
@@ -155,23 +156,35 @@ SELECTED = $(if $(ONLY),and ($(ONLY)))
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.
 NEXTEST_FLAGS = --workspace --test-threads $$(($$(nproc) * 8))
 
-test: build-tests
+# Recipes call it before `$(MAKE) build-tests`. As two prerequisites, `make -j` would run both at once.
+REQUIRE = @tests/tools/prerequisites.sh
+
+test:
+	$(REQUIRE) quick $(if $(ONLY),--some)
+	$(MAKE) build-tests
 	$(TESTKUBE) test --tier quick $(NEXTEST_FLAGS) --filterset 'not ($(SYSTEM_TESTS)) $(SELECTED)'
 	$(if $(ONLY),,$(CARGO) test --quiet --workspace --doc)
 
 # A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
-test-system: build-tests
-	$(TESTKUBE) preflight
+test-system:
+	$(REQUIRE) system $(if $(ONLY),--some)
+	$(MAKE) build-tests
 	$(if $(ONLY),,$(TESTKUBE) build >/dev/null)
 	$(TESTKUBE) test $(NEXTEST_FLAGS) --filterset '($(SYSTEM_TESTS)) $(SELECTED)'
 
-test-upgrade: build-tests
+test-upgrade:
+	$(REQUIRE) system --some
+	$(MAKE) build-tests
 	$(TESTKUBE) test --workspace --profile upgrade --no-capture
 
-test-dist: dist build-tests
+test-dist:
+	$(REQUIRE) system
+	$(MAKE) dist build-tests
 	DROVER_DIST='$(abspath $(DIST))' $(TESTKUBE) test --workspace --profile dist
 
-test-arm64: build-tests
+test-arm64:
+	$(REQUIRE) system --some
+	$(MAKE) build-tests
 	$(MAKE) install TARGET=$(ARM64) DESTDIR= PREFIX='$(CARGO_TARGET_DIR)/arm64'
 	DROVER_ARM64='$(abspath $(CARGO_TARGET_DIR))/arm64/bin' $(TESTKUBE) test --workspace --profile arm64
 
@@ -202,6 +215,7 @@ test-node-short: build-tests
 	DROVER_DIST= $(NODE_TESTS)
 
 test-full:
+	$(REQUIRE) system
 	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test test-system
 	$(MAKE) test-upgrade test-dist test-arm64
 
@@ -232,8 +246,9 @@ fuzz:
 	done
 
 # Benchmarks use release builds, a separate hub process and the static spoke.
-bench: spoke
-	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- preflight
+bench:
+	$(REQUIRE) system --some
+	$(MAKE) spoke
 	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- build etcd kwok
 	$(CARGO) build --release -p hub-server -p hub-cli -p tests-bench
 	$(CARGO_TARGET_DIR)/release/tests-bench

@@ -25,21 +25,33 @@ jobs:
 
   linux:
     needs: mac
-    # The programs need at least the glibc of this machine.
-    runs-on: ubuntu-22.04
-    timeout-minutes: 240
+    runs-on: ubuntu-24.04
+    container:
+      # The programs need at least this image's glibc. It also has the keys for the Debian packages of the hub's image.
+      image: rust:slim-bookworm
+      options: --init
+      volumes:
+      - /usr/local/lib/android:/unused/android
+      - /usr/local/.ghcup:/unused/ghcup
+      - /usr/share/dotnet:/unused/dotnet
+    timeout-minutes: 360
     permissions:
       contents: write
       packages: write
     steps:
+    # A runner guarantees only 14 GB of free disk.
+    - run: find /unused -mindepth 2 -delete && df -h .
+    # Without Git, the checkout is an archive instead of a repository.
+    - run: apt-get update && apt-get install --yes --no-install-recommends git
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: actions/setup-go@v6
       with: {go-version: "1.26", cache: false}
     - uses: mamba-org/setup-micromamba@v2
+      with: {init-shell: none}
     - uses: actions/download-artifact@v5
       with: {name: mac, path: dist}
-    - run: make prepare-runner
+    - run: .ci/prepare dist
     - run: make dist
       env:
         TARGETS: x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu

@@ -7,7 +7,6 @@
 //! - [`gitea`] starts a Git server with HTTPS and ssh.
 //! - [`oidc`] makes that server an OpenID Connect provider, and [`web_client`] signs in at it.
 //! - [`process`] starts any program so that it never outlives the test, however the test ends.
-//! - [`preflight`] lists every prerequisite that a machine lacks.
 //!
 //! Everything here blocks: call it from `tokio::task::spawn_blocking` in an async test. It needs Linux, for `/proc` and
 //! for children that die with their parent.
@@ -25,7 +24,8 @@ pub mod node;
 pub mod oidc;
 mod pins;
 pub mod ports;
-pub mod preflight;
+#[cfg(test)]
+mod prerequisites_tests;
 pub mod process;
 pub mod prometheus;
 pub mod proxies;

@@ -289,8 +289,6 @@ const GITEA: Module = Module {
     tags: "sqlite sqlite_unlock_notify",
 };
 
-const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
-
 /// The module and folder that contain kwok's stages.
 pub(crate) const STAGES: (&str, &str) = ("sigs.k8s.io/kwok", "kustomize/stage/fast");
 
@@ -318,37 +316,13 @@ impl Module {
             (words.next() == Some(module)).then(|| words.next()).flatten().filter(|version| version.starts_with('v'))
         })
     }
-
-    /// The oldest Go release that can build it, as (major, minor).
-    pub(crate) fn go_version(&self) -> Option<(u32, u32)> {
-        self.go_mod.lines().find_map(|line| parse_go_version(line.strip_prefix("go ")?))
-    }
-}
-
-/// The oldest Go release that builds everything.
-pub(crate) fn go_version() -> Option<(u32, u32)> {
-    MODULES.iter().filter_map(|module| module.go_version()).max()
-}
-
-/// Reads `1.26.3`, `1.26rc1` or `1.26` as (1, 26).
-pub(crate) fn parse_go_version(text: &str) -> Option<(u32, u32)> {
-    let mut parts = text.trim().split('.');
-    let major = parts.next()?.parse().ok()?;
-    let minor: String = parts.next()?.chars().take_while(char::is_ascii_digit).collect();
-    Some((major, minor.parse().ok()?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn go_versions() {
-        assert_eq!(parse_go_version("1.26.8"), Some((1, 26)));
-        assert_eq!(parse_go_version("1.27rc1"), Some((1, 27)));
-        assert_eq!(parse_go_version("devel"), None);
-        assert_eq!(go_version(), Some((1, 26)));
-    }
+    const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
 
     #[test]
     fn programs_report_their_pinned_versions() {

@@ -8,11 +8,13 @@ use anyhow::{Result, ensure};
 use crate::process;
 use crate::tools::{self, Program};
 
-const SCRIPTS: [&str; 5] = [
+const SCRIPTS: [&str; 7] = [
+    ".ci/prepare",
     ".ci/run",
     "deploy/publish.sh",
     "tests/node/applications/store/programs/postgres.sh",
     "tests/tools/node.sh",
+    "tests/tools/prerequisites.sh",
     "tests/tools/run-test.sh",
 ];
 const WORKFLOWS: [&str; 3] =

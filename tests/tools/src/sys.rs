@@ -1,11 +1,8 @@
 //! Linux system calls and `/proc` lookups that the standard library lacks. Holds all of this crate's `unsafe` code.
 
-use std::ffi::CString;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -203,21 +200,6 @@ pub fn shut_down_connections() -> io::Result<usize> {
         }
     };
     Ok(descriptors.into_iter().filter(shut_down).count())
-}
-
-/// Free bytes, for this user, on the file system of an existing path.
-#[allow(unsafe_code, reason = "the standard library does not offer statvfs")]
-#[allow(clippy::unnecessary_cast, reason = "the fields are narrower on 32-bit systems")]
-pub fn free_disk_bytes(path: &Path) -> io::Result<u64> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    // SAFETY: the path ends in NUL, and the result is plain data of this frame, read only after success.
-    unsafe {
-        let mut stats: libc::statvfs = std::mem::zeroed();
-        if libc::statvfs(path.as_ptr(), &raw mut stats) != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok((stats.f_bavail as u64).saturating_mul(stats.f_frsize as u64))
-    }
 }
 
 /// The processes whose parent is `pid`.

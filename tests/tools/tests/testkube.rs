@@ -80,13 +80,3 @@ fn a_killed_testkube_leaves_no_process() {
     testkube.wait().unwrap();
     wait_until("every process ends", || !children.iter().any(|pid| is_running(*pid)));
 }
-
-#[test]
-fn preflight_names_everything_that_is_missing_at_once() {
-    let output = Command::new(TESTKUBE).arg("preflight").env("PATH", "/nonexistent").output().unwrap();
-    let printed = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{printed}");
-    for name in ["cargo", "cc", "git", "go"] {
-        assert!(printed.contains(&format!("MISSING  {name}: ")), "{printed}");
-    }
-}

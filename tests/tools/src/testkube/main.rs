@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use tests_tools::{Program, Tier, preflight, tools};
+use tests_tools::{Program, Tier, tools};
 
 /// Real Kubernetes clusters for tests and for trying things out.
 #[derive(Parser)]
@@ -21,8 +21,6 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Action {
-    /// List what this machine has and lacks for tests with real servers; exit 1 if anything is missing
-    Preflight,
     /// Install pinned programs if this machine does not have them yet, and print their paths
     Build {
         /// Default: all but those of the real node
@@ -53,7 +51,6 @@ enum Action {
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
-        Action::Preflight => list_prerequisites(),
         Action::Build { programs } => build(&programs),
         Action::Test { tier, arguments } => test::run(tier, &arguments),
         Action::LintScripts => lint_scripts(),
@@ -73,21 +70,6 @@ fn lint_scripts() -> Result<ExitCode> {
     tests_tools::python::lint()?;
     tests_tools::shell::lint()?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn list_prerequisites() -> Result<ExitCode> {
-    let mut code = ExitCode::SUCCESS;
-    let mut out = io::stdout().lock();
-    for check in preflight::check(Tier::System) {
-        match check.found {
-            Ok(found) => writeln!(out, "ok       {}: {found}", check.name)?,
-            Err(problem) => {
-                writeln!(out, "MISSING  {}: {problem}", check.name)?;
-                code = ExitCode::FAILURE;
-            }
-        }
-    }
-    Ok(code)
 }
 
 fn build(programs: &[Program]) -> Result<ExitCode> {

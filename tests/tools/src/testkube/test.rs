@@ -4,10 +4,9 @@ use std::ffi::OsString;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
-use tests_tools::{Client, Cluster, Options, Program, Tier, preflight, process, tools};
+use tests_tools::{Client, Cluster, Options, Program, Tier, process, tools};
 
 pub(crate) fn run(tier: Tier, arguments: &[OsString]) -> Result<ExitCode> {
-    preflight::require(tier)?;
     let mut command = Command::new(tools::program(Program::Nextest)?);
     command.args(["nextest", "run"]).args(arguments);
     // Polling creates many errors that nobody prints; panics keep their backtraces.
