@@ -112,6 +112,11 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
         }
     }
     output.show(&document::Status::from(&status), |display| arguments.text(&status, display))?;
+    if matches!(output.format, Format::Table | Format::Wide) && !arguments.no_headers {
+        // Scripts read every line below the heading as a row, and do not need the hints.
+        let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
+        summary::error_list(&errors).lines().for_each(output::write_stderr);
+    }
     Ok(ExitCode::SUCCESS)
 }
 

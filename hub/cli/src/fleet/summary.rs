@@ -100,10 +100,9 @@ async fn failing_releases(client: &mut Client, filter: &Filter) -> Result<String
     Ok(if text.is_empty() { text } else { text + "\n" })
 }
 
-/// The frequent errors of a bundle whose clusters have something in common.
-pub(crate) async fn errors_with_hints(client: &mut Client, bundle: &str) -> Result<Vec<ErrorCount>, Error> {
-    let filter = Filter { bundles: vec![bundle.to_owned()], ..Filter::default() };
-    let errors = Summary::new(fetch(client, &filter, None).await?, &[]).errors;
+/// The frequent errors whose clusters have something in common.
+pub(crate) async fn errors_with_hints(client: &mut Client, filter: &Filter) -> Result<Vec<ErrorCount>, Error> {
+    let errors = Summary::new(fetch(client, filter, None).await?, &[]).errors;
     Ok(errors.into_iter().filter(|error| error.hint.is_some()).collect())
 }
 

@@ -53,7 +53,8 @@ pub async fn list(mut client: Client, arguments: BundleArguments) -> Result<Exit
 
 pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let mut rollout = rollout(&mut client, &arguments.bundle).await?;
-    rollout.errors_with_hints = summary::errors_with_hints(&mut client, &rollout.bundle).await?;
+    let filter = proto_wire::status::Filter { bundles: vec![rollout.bundle.clone()], ..Default::default() };
+    rollout.errors_with_hints = summary::errors_with_hints(&mut client, &filter).await?;
     let errors = summary::error_list(&rollout.errors_with_hints);
     let gap = if errors.is_empty() { "" } else { "\n" };
     arguments.output.show(&rollout, |display| text(&rollout, display) + gap + &errors)?;
@@ -355,6 +356,10 @@ fn row(rollout: &Rollout, wave: &Wave, display: DisplayOptions) -> Vec<Cell> {
         _ if wave.recovered > 0 && wave.status == "failed" => format!("{} recovered", wave.recovered),
         "soaking" if wave.metric_gate.is_some() => "waiting for metrics".into(),
         "soaking" => format!("{} left", format_duration(wave.soak_remaining_secs)),
+        // The headline has the next step.
+        "awaiting_approval" if rollout.shown_state() == "blocked" && wave.approvers.is_empty() => {
+            "also needs approval".into()
+        }
         "awaiting_approval" => match wave.approvals_required {
             Some(required) if wave.approvers.is_empty() => {
                 format!("0 of {required}; run `{}`", approval_command(rollout))

@@ -3,7 +3,7 @@
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, LapsedProof};
 use hub_desired::waves::wave_label;
-use proto_model::Digest;
+use proto_model::{Digest, Health};
 
 use super::Message;
 
@@ -24,7 +24,8 @@ pub fn lapse_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Strin
     let previous = fleet.bundles().get(stage)?;
     let proof = previous.rollout.as_ref().filter(|rollout| rollout.state == State::Done)?;
     let is_same_commit = Some(previous.current_candidate()?.number) == bundle.current_candidate()?.upstream;
-    let unready = &proof.moved.0 - &proof.skipped.0 - previous.passing() - previous.without_evidence();
+    let idle = previous.without_evidence() - &*previous.with_health(Health::Degraded);
+    let unready = &proof.moved.0 - &proof.skipped.0 - previous.passing() - idle;
     let has_unready = unready.iter().any(|cluster| previous.goal.contains_key(&cluster));
     (is_same_commit && has_unready)
         .then(|| format!("warning: {stage} has proven this commit, but is not ready now; see `drover status {stage}`"))

@@ -79,7 +79,7 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
         pipeline: fleet.delivery().earlier_stages(bundle).last().unwrap_or(name).to_owned(),
         depth: fleet.delivery().earlier_stages(bundle).map(|_| 1_u32).sum(),
         commit: commit.filter(|commit| !commit.is_empty()).map(str::to_owned),
-        is_proven: current.is_some_and(|current| current.outcome == Outcome::Proven),
+        is_proven: current.is_some_and(|current| current.outcome == Outcome::Proven && !bundle.has_lapsed(current)),
         hotfix: current.and_then(|current| current.hotfix.clone()),
         next: fleet.delivery().next_candidate(bundle).map(|next| next.commit().to_owned()),
         candidates: stage.waiting().rev().map(view).collect(),

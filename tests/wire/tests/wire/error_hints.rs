@@ -78,6 +78,9 @@ fn every_view_names_the_shared_label_within_the_scope() -> Result<()> {
             "failing": 5, "clusters": 5, "other_failing": 0, "other_clusters": 7, "waiting": 2});
         assert_eq!(document[list][0]["hint"], expected);
     }
+    let table =
+        web.hub.fleet.command("drover").arg("status").env("DROVER_CONTEXT", web.hub.fleet.context()).output()?;
+    ensure!(String::from_utf8_lossy(&table.stderr).contains(HINT), "{table:?}");
 
     let token = web.api_token("eve", "ROLE_UNSPECIFIED")?;
     let (_, summary) = web.call(&token, "status.v1.StatusService/GetSummary", &json!({}))?;

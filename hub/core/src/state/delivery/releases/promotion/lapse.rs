@@ -27,13 +27,20 @@ pub struct LapsedProof<'a> {
     pub can_recover: bool,
 }
 
+impl Bundle {
+    /// Whether this stage had proven its candidate, which now fails beyond the budget.
+    #[must_use]
+    pub fn has_lapsed(&self, candidate: &Candidate) -> bool {
+        let budget = self.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(self.goal.len() as u64));
+        candidate.outcome == Outcome::Proven && candidate.failed_later.0.len() > budget
+    }
+}
+
 impl Delivery {
     pub(super) fn lapse_of<'a>(&'a self, bundle: &'a Bundle, candidate: &'a Candidate) -> Option<LapsedProof<'a>> {
         let parent = self.ancestors(bundle, candidate).next()?;
         let previous = parent.bundle;
-        let budget = previous.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(previous.goal.len() as u64));
-        let has_lapsed = parent.candidate.outcome == Outcome::Proven && parent.candidate.failed_later.0.len() > budget;
-        has_lapsed.then(|| {
+        previous.has_lapsed(parent.candidate).then(|| {
             let current = previous.current_candidate();
             let can_recover = current.is_some_and(|current| !current.failed_later.is_empty());
             LapsedProof { stage: parent.name, can_recover }
