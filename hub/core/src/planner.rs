@@ -73,7 +73,7 @@ pub struct Moves {
 pub fn plan<'a>(
     index: &mut PlannerIndex,
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     hub: &Guard,
     inputs: &PlannerInputs,
     dirty: impl IntoIterator<Item = &'a String>,
@@ -106,7 +106,7 @@ pub fn plan<'a>(
 fn bundle_plans<'a, 'b>(
     index: &mut PlannerIndex,
     fleet: &'a Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     hub: &Guard,
     offline: &RoaringBitmap,
     dirty: impl IntoIterator<Item = &'b String>,
@@ -159,7 +159,7 @@ fn bundle_plans<'a, 'b>(
 /// again.
 fn schedule_moves(
     fleet: &Fleet,
-    guard_context: (&impl Facts, &Guard),
+    guard_context: (&dyn Facts, &Guard),
     observed: (&PlannerInputs, &ClusterIndex),
     plans: &mut [BundlePlan<'_>],
 ) -> BTreeMap<String, u64> {
@@ -186,7 +186,7 @@ fn next_batch(group: &[&BundlePlan<'_>]) -> RoaringBitmap {
 
 /// The fleet-wide guard: if this plan would exceed the fleet's daily deletion limit, holds every move with counted
 /// deletions and returns true. Moves of later waves are counted when their wave runs.
-fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [BundlePlan<'_>]) -> bool {
+fn hold_fleet_wide(fleet: &Fleet, facts: &dyn Facts, hub: &Guard, plans: &mut [BundlePlan<'_>]) -> bool {
     let unapproved = |plan: &BundlePlan<'_>| {
         let deleting = plan.moving_removals().filter(|(cluster, _)| !guard::is_approved(plan.bundle, *cluster));
         deleting.map(|(cluster, removals)| (cluster, removals.counted)).collect::<Vec<_>>()

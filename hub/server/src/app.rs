@@ -46,7 +46,7 @@ use crate::rendering::RenderService;
 use crate::replicas::{
     BodySync, HistorySync, PeerConnections, ReplicaId, Replicas, StatusSync, consistency, readiness,
 };
-use crate::runtime::{SpokeRuntime, StopSignal};
+use crate::runtime::{SpokeRuntime, StopSignal, spawn};
 use crate::sources::{self, SourceService};
 use crate::spokes::{Prepuller, SpokeCaller, SpokeServer};
 use crate::status::{FleetGauges, Indexer, StatusStore};
@@ -237,7 +237,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         hooks: hub.serve_webhooks(&args, &services).await?,
         websocket: websocket.as_ref().map(|listener| listener.socket.local_addr()).transpose()?,
     };
-    let leader = tokio::spawn(leader_loop.run());
+    let leader = spawn(leader_loop.run());
     // A sole voter already leads, and must not refuse its first requests for a level that it is about to raise.
     hub.membership().raise_level().await;
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
@@ -245,14 +245,14 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let web = hub.serve_web(web, routes.clone()).await?;
     let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive, raise_file_limit()), metrics)
         .with_backlog(services.spokes.backlog());
-    let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
+    let mut tasks = vec![spawn(renewal), spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.extend(hub.spawn_configured_tasks(&services, &args, web.as_ref().map(|web| web.url.clone())));
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
-    tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
+    tasks.push(spawn(sources::run(services.sources, dir, args, fetcher)));
     let (spokes, handle) = SpokeRuntime::start().context("start the threads for spokes")?;
     tasks.push(handle.spawn(Arc::clone(&services.spokes).wake_changed()));
-    let acceptor = tokio::spawn(acceptor.with_websocket(websocket).with_spoke_runtime(handle).serve(listener, stopped));
+    let acceptor = spawn(acceptor.with_websocket(websocket).with_spoke_runtime(handle).serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
     Ok(Running { addresses, web, hub, stop, acceptor, leader, tasks, _spokes: spokes, _lock: lock })
 }
@@ -421,7 +421,7 @@ impl Hub {
         };
         let Self { identity, replicas, status, leader, .. } = self.clone();
         let serving = SharedSecret::read(file)?.serve(address, Inviter { identity, replicas, status, leader })?;
-        Ok(Some(tokio::spawn(serving)))
+        Ok(Some(spawn(serving)))
     }
 
     async fn serve_web(&self, listener: Option<WebListener>, routes: Routes) -> anyhow::Result<Option<WebServer>> {
@@ -433,11 +433,11 @@ impl Hub {
     /// Like [`Self::spawn_tasks`], for those that depend on flags.
     fn spawn_configured_tasks(&self, services: &Services, args: &Run, web_url: Option<String>) -> [JoinHandle<()>; 5] {
         [
-            tokio::spawn(self.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&self.metrics))),
-            tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)),
-            tokio::spawn(self.metric_gates(args).run()),
-            tokio::spawn(self.prepuller(services).run()),
-            tokio::spawn(self.notifier(args, web_url).run()),
+            spawn(self.replicas.clone().watch_health(args.dir.clone(), Arc::clone(&self.metrics))),
+            spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)),
+            spawn(self.metric_gates(args).run()),
+            spawn(self.prepuller(services).run()),
+            spawn(self.notifier(args, web_url).run()),
         ]
     }
 
@@ -447,22 +447,17 @@ impl Hub {
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let registry = services.spokes.registry();
         [
-            tokio::spawn(services.spokes.clone().dispatch()),
-            tokio::spawn(gc::run(replicas.log(), bodies, stop.clone())),
-            tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
-            tokio::spawn(services.status_sync.clone().run()),
-            tokio::spawn(self.history_sync().run()),
-            tokio::spawn(self.membership().run()),
-            tokio::spawn(replicas.clone().keep_connected()),
-            tokio::spawn(self.ca_rotator(dir).run()),
-            tokio::spawn(self.history.clone().run(replicas.log(), move || clock.confirmed_unix_millis().is_some())),
-            tokio::spawn(readiness::track(
-                replicas.clone(),
-                services.body_sync.clone(),
-                Arc::clone(&metrics),
-                stop.clone(),
-            )),
-            tokio::spawn(consistency::run(replicas, status, metrics, stop)),
+            spawn(services.spokes.clone().dispatch()),
+            spawn(gc::run(replicas.log(), bodies, stop.clone())),
+            spawn(services.body_sync.clone().run(move || registry.wake_all())),
+            spawn(services.status_sync.clone().run()),
+            spawn(self.history_sync().run()),
+            spawn(self.membership().run()),
+            spawn(replicas.clone().keep_connected()),
+            spawn(self.ca_rotator(dir).run()),
+            spawn(self.history.clone().run(replicas.log(), move || clock.confirmed_unix_millis().is_some())),
+            spawn(readiness::track(replicas.clone(), services.body_sync.clone(), Arc::clone(&metrics), stop.clone())),
+            spawn(consistency::run(replicas, status, metrics, stop)),
         ]
     }
 
@@ -533,7 +528,7 @@ impl Hub {
 
 fn health_service() -> HealthServer<impl Health> {
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(async move {
+    spawn(async move {
         reporter.set_serving::<ControlServer<ControlService>>().await;
         reporter.set_serving::<StatusServiceServer<StatusService>>().await;
         reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;

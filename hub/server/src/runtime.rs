@@ -1,8 +1,10 @@
 //! Helpers for background tasks: the stop signal, the wall clock and timers.
 
+use std::pin::Pin;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 /// Becomes true when the hub stops.
 pub(crate) type StopSignal = watch::Receiver<bool>;
@@ -10,6 +12,12 @@ pub(crate) type StopSignal = watch::Receiver<bool>;
 /// Resolves when the hub stops, or when the signal's sender is dropped.
 pub(crate) async fn stopping(stop: &mut StopSignal) {
     let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Like `tokio::spawn`, which would compile its task code again for each type of future.
+pub(crate) fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    let future: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(future);
+    tokio::spawn(future)
 }
 
 pub(crate) fn unix_millis() -> u64 {

@@ -32,9 +32,9 @@ use crate::limits;
 use crate::status::{HeadDefects, StatusSource};
 
 /// The inputs of one scan.
-pub struct Scan<'a, S> {
+pub struct Scan<'a> {
     pub fleet: &'a Fleet,
-    pub replica: &'a S,
+    pub replica: &'a dyn StatusSource,
     pub subscriptions: &'a Subscriptions,
     /// Returns `None` while this replica lacks the body.
     pub read_defects: &'a dyn Fn(&Digest) -> Option<HeadDefects>,
@@ -43,7 +43,7 @@ pub struct Scan<'a, S> {
 
 /// The next command to propose, if any. It fits into one entry, so scan again after applying it.
 #[must_use]
-pub fn scan<S: StatusSource>(scan: &Scan<'_, S>) -> Option<Notify> {
+pub fn scan(scan: &Scan<'_>) -> Option<Notify> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let state = fleet.notifications();
     if !fleet.supports(Feature::Notifications) || fleet.recovery().is_some() {

@@ -254,7 +254,7 @@ impl std::ops::Deref for BundleView {
 #[must_use]
 pub fn clusters(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     only_clusters: &[String],
     only_bundles: &[String],
 ) -> Vec<ClusterView> {
@@ -317,7 +317,7 @@ pub fn clusters(
 }
 
 /// The hold of one cluster, apart from its place in the rollout. It costs no pass over the fleet.
-fn own_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Option<Hold> {
+fn own_hold(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Option<Hold> {
     let (cluster, record) = fleet.by_number(number)?;
     let holds = rollout_holds::RolloutHolds::without_gates(fleet, replica.planner_inputs());
     holds.set_scope([number].into());
@@ -337,7 +337,7 @@ fn cluster_hold(
 }
 
 /// The defects at the heads of all sources, by bundle.
-fn defects(fleet: &Fleet, replica: &impl StatusSource) -> BTreeMap<String, Defect> {
+fn defects(fleet: &Fleet, replica: &dyn StatusSource) -> BTreeMap<String, Defect> {
     let heads = fleet.sources().values().filter_map(|source| source.head.as_ref());
     heads.flat_map(|head| replica.defects(&head.defects)).collect()
 }
@@ -357,7 +357,7 @@ impl ClusterBundle<'_> {
     fn view(
         &self,
         fleet: &Fleet,
-        replica: &impl StatusSource,
+        replica: &dyn StatusSource,
         holds: &rollout_holds::RolloutHolds<'_>,
     ) -> Option<BundleView> {
         let mut view = self.without_hold(fleet, replica)?;
@@ -367,7 +367,7 @@ impl ClusterBundle<'_> {
         Some(view)
     }
 
-    fn without_hold(&self, fleet: &Fleet, replica: &impl StatusSource) -> Option<BundleView> {
+    fn without_hold(&self, fleet: &Fleet, replica: &dyn StatusSource) -> Option<BundleView> {
         let Self { cluster, record: known, name, bundle, connection, .. } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);

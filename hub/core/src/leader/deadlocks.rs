@@ -21,7 +21,7 @@ pub(super) struct DeadlockBreaker {
 impl DeadlockBreaker {
     /// The request to supersede a rollout that was in a cycle at the last search too, and has not advanced since. One
     /// is enough to break a cycle, so the others have to be found twice again.
-    pub(super) fn poll(&mut self, fleet: &Fleet, facts: &impl Facts, now_millis: u64) -> Option<OperatorRequest> {
+    pub(super) fn poll(&mut self, fleet: &Fleet, facts: &dyn Facts, now_millis: u64) -> Option<OperatorRequest> {
         if now_millis < self.due_millis {
             return None;
         }

@@ -227,7 +227,7 @@ impl ProposalQueue {
 
     /// The next entry to propose, if any. Commands and moves take turns and never share an entry, because moves must be
     /// planned from a `Fleet` that already includes the commands.
-    pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
+    pub fn next(&mut self, fleet: &Fleet, facts: &dyn Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
         // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
         // the guard's counts from then have expired.
@@ -259,7 +259,7 @@ impl ProposalQueue {
         (!commands.is_empty() || !invalid_moves.is_empty()).then(|| Proposal { entry: entry(commands), invalid_moves })
     }
 
-    fn take_commands(&mut self, fleet: &Fleet, facts: &impl Facts, at_unix_millis: u64) -> Vec<Command> {
+    fn take_commands(&mut self, fleet: &Fleet, facts: &dyn Facts, at_unix_millis: u64) -> Vec<Command> {
         let (mut out, mut bytes) = (Vec::new(), 256);
         let mut scratch = fleet.at_time(at_unix_millis);
         let expiry = Command::Lapse(self.suspension_timers.take(fleet));
@@ -365,7 +365,7 @@ impl ProposalQueue {
     }
 
     /// Takes the reports that change the stored status of a current assignment.
-    fn take_reports(&mut self, fleet: &Fleet, facts: &impl Facts, mut free_bytes: usize) -> Option<Observations> {
+    fn take_reports(&mut self, fleet: &Fleet, facts: &dyn Facts, mut free_bytes: usize) -> Option<Observations> {
         let mut index: BTreeMap<String, u32> = BTreeMap::new();
         let mut items = Vec::new();
         while items.len() < limits::OBSERVATIONS_PER_ENTRY_MAX {
@@ -402,7 +402,7 @@ impl ProposalQueue {
     fn take_moves(
         &mut self,
         fleet: &Fleet,
-        facts: &impl Facts,
+        facts: &dyn Facts,
         hub: &Guard,
         invalid_moves: &mut Vec<guard::InvalidMove>,
     ) -> Vec<Command> {
@@ -457,7 +457,7 @@ impl ProposalQueue {
 
     /// Plans the dirty bundles together with those whose moves are still queued, because the fleet-wide guard must see
     /// all of them.
-    fn plan(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard) {
+    fn plan(&mut self, fleet: &Fleet, facts: &dyn Facts, hub: &Guard) {
         let mut dirty = std::mem::take(&mut self.dirty);
         let hour = fleet.at_unix_millis() / 3_600_000;
         let is_later = std::mem::replace(&mut self.hour, hour) != hour;
@@ -525,7 +525,7 @@ fn changing(fleet: &Fleet) -> impl Iterator<Item = &String> {
 }
 
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
-fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
+fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<String> {
     let may_repeat_withdrawn = planner::has_moved_objects(fleet, facts);
     let links = fleet.delivery().links();
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
@@ -561,7 +561,7 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<St
 /// replicated.
 fn failure_messages(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     inputs: &PlannerInputs,
     moves: &BundleMoves,
 ) -> Vec<(u32, String)> {

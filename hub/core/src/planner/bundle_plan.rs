@@ -109,7 +109,7 @@ impl<'a> BundlePlan<'a> {
         &self.members.off_goal - deferred - &self.members.pending
     }
 
-    pub(super) fn find_removals(&mut self, cache: &mut RemovalCache<'_, impl Facts>) {
+    pub(super) fn find_removals(&mut self, cache: &mut RemovalCache<'_>) {
         let members = &self.members;
         let removing = &members.with_removals - self.holds.of(Reason::Recovery) - self.holds.of(Reason::Undeclared);
         self.removals = cache.for_clusters(self.name, self.bundle, &removing);
@@ -119,7 +119,7 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// Adds the holds of the deletion guard.
-    pub(super) fn guard(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, undeclared: &RoaringBitmap) {
+    pub(super) fn guard(&mut self, fleet: &Fleet, facts: &dyn Facts, hub: &Guard, undeclared: &RoaringBitmap) {
         let bundle = self.bundle;
         let available = self.available();
         guard::spare_in_rollback(fleet, facts, (self.name, bundle), hub, &mut self.removals);

@@ -24,7 +24,7 @@ pub(crate) struct Deadlock<'a> {
 }
 
 /// The rollouts that a cycle runs through, in the order of their names.
-pub(crate) fn find<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Vec<Deadlock<'a>> {
+pub(crate) fn find<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<Deadlock<'a>> {
     let stalled = fleet.bundles().iter().filter_map(|(name, bundle)| Some((name, stalled_clusters(fleet, bundle)?)));
     let stalled: Vec<_> = stalled.collect();
     if stalled.is_empty() || fleet.recovery().is_some() {
@@ -54,14 +54,14 @@ fn stalled_clusters(fleet: &Fleet, bundle: &Bundle) -> Option<RoaringBitmap> {
 
 /// Which bundles wait for which. Apart from the first step of a path it ignores in which cluster they do, so it can
 /// show a cycle that would resolve itself. The cost is a rollout that is superseded early.
-struct WaitGraph<'a, 'f, F> {
+struct WaitGraph<'a, 'f> {
     fleet: &'a Fleet,
-    facts: &'f F,
+    facts: &'f dyn Facts,
     transfers: PendingTransfers<'a>,
     queued: QueuedTransfers,
 }
 
-impl<'a, F: Facts> WaitGraph<'a, '_, F> {
+impl<'a> WaitGraph<'a, '_> {
     /// Follows the waits of `start` in `clusters` to a bundle that needs the queued goal of `start`.
     fn close_cycle(&mut self, start: &'a str, clusters: &RoaringBitmap) -> Option<&'a str> {
         let fleet = self.fleet;

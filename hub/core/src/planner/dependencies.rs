@@ -51,7 +51,7 @@ pub fn site_waits(fleet: &Fleet, name: &str, bundle: &Bundle) -> SiteWaits {
 /// Holds the clusters that would get new content before a dependency. A removal needs none.
 pub(super) fn hold(
     subject: &Subject<'_>,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     offline: &RoaringBitmap,
     holds: &mut Holds,
 ) -> Vec<DependencyWait> {
@@ -171,7 +171,7 @@ fn is_in_first_wave(bundle: &Bundle) -> bool {
 /// Those of `clusters` in which two named bundles exchange objects. Neither can go first there, so no site waits for that.
 fn moving_together(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     [one, two]: [(&str, &Bundle); 2],
     clusters: &RoaringBitmap,
 ) -> RoaringBitmap {
@@ -228,7 +228,7 @@ fn unready(fleet: &Fleet, dependency: &SiteDependency, other: &Bundle, behind: R
 /// Those of `clusters` that the dependency's rollout goes on without.
 fn left_behind(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     name: &str,
     other: &Bundle,
     clusters: &RoaringBitmap,

@@ -37,7 +37,7 @@ pub(super) struct Fallback {
 /// Plans the fallback moves of a bundle.
 pub(super) fn plan_fallback(
     fleet: &Fleet,
-    (facts, hub): (&impl Facts, &Guard),
+    (facts, hub): (&dyn Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
 ) -> Fallback {
@@ -103,7 +103,7 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
     variants
 }
 
-fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
+fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: u32, pair: &Pair) -> bool {
     !pair.is_withheld()
         && facts.has_all_variables(pair)
         && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
@@ -111,7 +111,7 @@ fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool
 }
 
 /// Whether a first installation leaves no object with two owners. Objects of another bundle may be newer than `pair`.
-fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
+fn is_free_to_install(fleet: &Fleet, facts: &dyn Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
     // The bundle's former name is still to be installed there.
     if fleet.delivery().renamed_from(plan.bundle).any(|(_, old)| old.goal.contains_key(&cluster)) {
         return false;
@@ -137,7 +137,7 @@ fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, 
 /// Fallbacks for clusters that were offline during the last completed rollout and have reconnected.
 fn for_reconnected_clusters(
     fleet: &Fleet,
-    (facts, hub): (&impl Facts, &Guard),
+    (facts, hub): (&dyn Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
@@ -186,7 +186,7 @@ fn for_reconnected_clusters(
 /// The other bundles that own some of the pair's objects in a cluster, or may. They release them only with their own goals.
 pub(super) fn owners<'a>(
     fleet: &'a Fleet,
-    facts: &'a impl Facts,
+    facts: &'a dyn Facts,
     name: &'a str,
     cluster: u32,
     pair: &Pair,

@@ -109,7 +109,7 @@ pub trait Facts {
 }
 
 /// The objects of a pair, from its variant or, if that is lost, from a spoke's report.
-pub(super) fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
+pub(super) fn identities(fleet: &Fleet, facts: &dyn Facts, pair: &Pair) -> Option<Arc<Identities>> {
     facts.identities(pair).or_else(|| facts.reported_identities(fleet.lost().get(pair)?.as_ref()?))
 }
 
@@ -119,7 +119,7 @@ pub fn removals_for(
     fleet: &Fleet,
     (name, bundle): (&str, &Bundle),
     cluster: u32,
-    facts: &impl Facts,
+    facts: &dyn Facts,
 ) -> Option<Arc<Removals>> {
     RemovalCache::new(fleet, facts).for_clusters(name, bundle, [cluster]).remove(&cluster)
 }
@@ -132,14 +132,14 @@ pub fn keeps_assignment(known: &Cluster, bundle: &Bundle) -> bool {
 
 /// The apply rules that a variant needs, if the spoke of a cluster does not support them.
 #[must_use]
-pub fn unsupported_rules(fleet: &Fleet, facts: &impl Facts, cluster: u32, variant: &Digest) -> Option<u32> {
+pub fn unsupported_rules(fleet: &Fleet, facts: &dyn Facts, cluster: u32, variant: &Digest) -> Option<u32> {
     let (_, known) = fleet.by_number(cluster)?;
     facts.required_rules(variant).filter(|required| *required > known.supported_rules())
 }
 
 /// The backend that a variant needs, if the spoke of a cluster has another.
 #[must_use]
-pub fn missing_backend(fleet: &Fleet, facts: &impl Facts, cluster: u32, variant: &Digest) -> Option<Backend> {
+pub fn missing_backend(fleet: &Fleet, facts: &dyn Facts, cluster: u32, variant: &Digest) -> Option<Backend> {
     let (_, known) = fleet.by_number(cluster)?;
     facts.backend(variant).filter(|needed| *needed != known.backend())
 }
@@ -190,7 +190,7 @@ pub(super) fn guarded(
 
 /// The number of objects that may be deleted fleet-wide within the guard's time window: the hub guard's share of all
 /// objects, with a minimum per cluster.
-pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
+pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> u64 {
     let mut total = 0;
     let mut clusters = BTreeSet::new();
     for bundle in fleet.bundles().values() {
@@ -244,13 +244,13 @@ pub enum InvalidMove {
 
 /// Validates moves that go into one entry, before they are proposed.
 #[must_use]
-pub fn validate(hub: &Guard, cache: &mut RemovalCache<'_, impl Facts>, together: &[BundleMoves]) -> Vec<InvalidMove> {
+pub fn validate(hub: &Guard, cache: &mut RemovalCache<'_>, together: &[BundleMoves]) -> Vec<InvalidMove> {
     together.iter().flat_map(|moves| validate_bundle(hub, cache, moves, together)).collect()
 }
 
 fn validate_bundle(
     hub: &Guard,
-    cache: &mut RemovalCache<'_, impl Facts>,
+    cache: &mut RemovalCache<'_>,
     moves: &BundleMoves,
     together: &[BundleMoves],
 ) -> Vec<InvalidMove> {
@@ -311,12 +311,7 @@ fn validate_bundle(
 }
 
 /// Clusters whose fallback move would delete guarded objects or has the wrong permit.
-fn unsafe_fallbacks(
-    hub: &Guard,
-    cache: &mut RemovalCache<'_, impl Facts>,
-    moves: &BundleMoves,
-    bundle: &Bundle,
-) -> Vec<u32> {
+fn unsafe_fallbacks(hub: &Guard, cache: &mut RemovalCache<'_>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
     let joins = moves.fallbacks.iter().flat_map(|(_, clusters)| &clusters.0);
     let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
     if returning.is_empty() {

@@ -23,7 +23,7 @@ type OutgoingTransfer = (usize, u32);
 /// Pending transfers as (previous owner, new owner), by cluster.
 pub type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
-pub fn pending_transfers<'a>(fleet: &'a Fleet, facts: &impl Facts) -> PendingTransfers<'a> {
+pub fn pending_transfers<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> PendingTransfers<'a> {
     let (mut cache, mut transfers) = (RemovalCache::new(fleet, facts), PendingTransfers::new());
     for (old_owner, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
         let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));

@@ -123,7 +123,7 @@ impl Subject<'_> {
     }
 
     /// `queued` must be up to date.
-    pub(super) fn decide(&self, facts: &impl Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
+    pub(super) fn decide(&self, facts: &dyn Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
         let mut holds = self.own_holds();
         let off_goal = &self.members.off_goal;
         holds.add(Reason::Interrupted, self.fleet.interrupted(self.bundle, offline) - off_goal);
@@ -191,7 +191,7 @@ impl<'a> Decider<'a> {
     /// The result is valid for the clusters in `scope`. Its guard holds are those that the planner has stored.
     pub fn decide(
         &mut self,
-        facts: &impl Facts,
+        facts: &dyn Facts,
         name: &str,
         bundle: &Bundle,
         scope: &RoaringBitmap,
@@ -215,13 +215,7 @@ pub(crate) fn stored_holds(fleet: &Fleet, name: &str, bundle: &Bundle, scope: &R
     own_holds(fleet, &super::facts::InMemoryFacts::default(), name, bundle, scope)
 }
 
-pub(super) fn own_holds(
-    fleet: &Fleet,
-    facts: &impl Facts,
-    name: &str,
-    bundle: &Bundle,
-    scope: &RoaringBitmap,
-) -> Holds {
+pub(super) fn own_holds(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, scope: &RoaringBitmap) -> Holds {
     let mut clusters = ClusterIndex::default();
     clusters.add(fleet, scope);
     Subject { fleet, name, bundle, members: &BundleIndex::of(fleet, facts, bundle, scope), clusters: &clusters }

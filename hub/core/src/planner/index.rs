@@ -80,7 +80,7 @@ struct Grouping {
 
 impl PlannerIndex {
     /// Applies changes to clusters and queued goals, and drops removed bundles.
-    pub(super) fn update(&mut self, fleet: &Fleet, facts: &impl Facts) {
+    pub(super) fn update(&mut self, fleet: &Fleet, facts: &dyn Facts) {
         self.clusters.update(fleet);
         // The objects of a lost pair can change at any time, through another report or a restored body, so cache
         // nothing.
@@ -96,12 +96,7 @@ impl PlannerIndex {
     }
 
     /// Updates and returns the index of one bundle.
-    pub(super) fn members<F: Facts>(
-        &mut self,
-        name: &str,
-        bundle: &Bundle,
-        cache: &mut RemovalCache<'_, F>,
-    ) -> Arc<BundleIndex> {
+    pub(super) fn members(&mut self, name: &str, bundle: &Bundle, cache: &mut RemovalCache<'_>) -> Arc<BundleIndex> {
         let known = self.bundles.entry(name.to_owned()).or_default();
         let members = Arc::make_mut(known);
         members.update(bundle, cache);
@@ -113,11 +108,7 @@ impl PlannerIndex {
 
     /// Clusters in which a bundle waits for a dependency. A dependency that Git does not target at the cluster does not
     /// count: a newer, still queued commit may have removed it, and the wait would never end.
-    pub(super) fn blocked<F: Facts>(
-        &mut self,
-        members: &BundleIndex,
-        cache: &mut RemovalCache<'_, F>,
-    ) -> RoaringBitmap {
+    pub(super) fn blocked(&mut self, members: &BundleIndex, cache: &mut RemovalCache<'_>) -> RoaringBitmap {
         let fleet = cache.fleet();
         let mut blocked = RoaringBitmap::new();
         for (Dependency { bundle, until }, clusters) in &members.dependencies {
@@ -163,7 +154,7 @@ impl PlannerIndex {
 }
 
 impl BundleIndex {
-    fn update<F: Facts>(&mut self, bundle: &Bundle, cache: &mut RemovalCache<'_, F>) {
+    fn update(&mut self, bundle: &Bundle, cache: &mut RemovalCache<'_>) {
         let mut changed = std::mem::take(&mut self.unknown_removals) | std::mem::take(&mut self.unknown_dependencies);
         changed.extend(self.goal.changed_keys(&bundle.goal));
         changed.extend(self.assigned.changed_keys(&bundle.assigned));
@@ -182,7 +173,7 @@ impl BundleIndex {
         }
     }
 
-    fn index_head<F: Facts>(&mut self, bundle: &Bundle, cache: &RemovalCache<'_, F>, changed: &RoaringBitmap) {
+    fn index_head(&mut self, bundle: &Bundle, cache: &RemovalCache<'_>, changed: &RoaringBitmap) {
         let latest = bundle.latest_goal();
         let before = std::mem::replace(&mut self.latest, latest.clone());
         if latest.ptr_eq(&bundle.goal) {
@@ -201,13 +192,13 @@ impl BundleIndex {
     }
 
     /// An index of some clusters, without removals and wave groups.
-    pub(super) fn of(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, clusters: &RoaringBitmap) -> Self {
+    pub(super) fn of(fleet: &Fleet, facts: &dyn Facts, bundle: &Bundle, clusters: &RoaringBitmap) -> Self {
         let mut index = Self::default();
         index.index_goals(fleet, facts, bundle, clusters);
         index
     }
 
-    fn index_goals(&mut self, fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, clusters: &RoaringBitmap) {
+    fn index_goals(&mut self, fleet: &Fleet, facts: &dyn Facts, bundle: &Bundle, clusters: &RoaringBitmap) {
         let mut by_variant: BTreeMap<Digest, RoaringBitmap> = BTreeMap::new();
         for cluster in clusters {
             let goal = fleet.delivery().goal_in(&bundle.goal, cluster);

@@ -31,7 +31,7 @@ impl RevertComparison {
     }
 
     /// `None` if a body is missing.
-    pub fn is_undone(&mut self, facts: &impl Facts, pairs: Versions<Pair>) -> Option<bool> {
+    pub fn is_undone(&mut self, facts: &dyn Facts, pairs: Versions<Pair>) -> Option<bool> {
         let tables = pairs.map(|pair| pair.variables);
         let variants = pairs.map(|pair| pair.variant);
         let by_variable = by_equality(&tables)
@@ -53,7 +53,7 @@ fn by_equality<T: PartialEq>([before, changed, later]: &Versions<T>) -> Option<b
 }
 
 /// A variable that comes or goes does so with the field that uses it.
-fn has_variable_back(facts: &impl Facts, tables: Versions<Digest>) -> Option<bool> {
+fn has_variable_back(facts: &dyn Facts, tables: Versions<Digest>) -> Option<bool> {
     let none = Variables::default();
     let read =
         |table: Digest| if table == none.digest() { Some(none.clone().into()) } else { facts.variable_table(&table) };
@@ -63,7 +63,7 @@ fn has_variable_back(facts: &impl Facts, tables: Versions<Digest>) -> Option<boo
     Some(changes.any(|(name, old)| later.0.get(name) == Some(old)))
 }
 
-fn has_field_back(facts: &impl Facts, variants: Versions<Digest>) -> Option<bool> {
+fn has_field_back(facts: &dyn Facts, variants: Versions<Digest>) -> Option<bool> {
     let [before, changed, later] = variants.map(|digest| Variant::decode(&facts.body(&digest)?).ok());
     let variants = [before?, changed?, later?];
     let settings = variants.each_ref().map(|variant| serde_json::to_value(&variant.settings).unwrap_or_default());
@@ -91,7 +91,7 @@ fn has_field_back(facts: &impl Facts, variants: Versions<Digest>) -> Option<bool
     Some(before.keys().chain(changed.keys()).any(is_undone))
 }
 
-fn manifests(facts: &impl Facts, objects: BTreeSet<&Digest>) -> Option<BTreeMap<Identity, Json>> {
+fn manifests(facts: &dyn Facts, objects: BTreeSet<&Digest>) -> Option<BTreeMap<Identity, Json>> {
     let read = |digest| {
         let manifest: Json = serde_json::from_slice(&facts.body(digest)?).ok()?;
         let identity = object::identity(&manifest).ok()?;

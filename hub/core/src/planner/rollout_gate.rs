@@ -24,7 +24,7 @@ const VALUE_WITNESSES_MAX: u64 = 100;
 /// Evaluates the bundle's rollout, if it has one, and returns the fleet time at which to do so again.
 pub(super) fn evaluate_plan(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     inputs: &PlannerInputs,
     clusters: &ClusterIndex,
     plan: &mut BundlePlan<'_>,
@@ -101,7 +101,7 @@ fn relabelled(plan: &BundlePlan<'_>) -> RoaringBitmap {
 /// each group that has a soak and is offline.
 fn with_untried_values(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
     offline: &RoaringBitmap,
@@ -134,7 +134,7 @@ fn with_untried_values(
 }
 
 /// Checks that a bundle can be rolled back to a revision or release. The error is meant for the operator.
-pub fn check_rollback(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &Digest) -> Result<(), String> {
+pub fn check_rollback(fleet: &Fleet, facts: &dyn Facts, bundle: &Bundle, to: &Digest) -> Result<(), String> {
     let target = fleet.rollback_target(bundle, to);
     let target = target.ok_or_else(|| format!("release {} is no longer in the history", to.short()))?;
     let is_unchanged = target.pairs.iter().all(|(cluster, pair)| fleet.assigned(bundle, *cluster) == Some(*pair));

@@ -46,7 +46,7 @@ impl RevertFinder {
     pub(super) fn is_taken_back(
         &mut self,
         fleet: &Fleet,
-        facts: &impl Facts,
+        facts: &dyn Facts,
         bundle: &Bundle,
         goal: &Column<u32>,
         cluster: u32,
@@ -69,7 +69,7 @@ impl RevertFinder {
     }
 
     /// Whether the third pair returns a whole object to the first, after the second had changed it. It needs no manifests.
-    fn undoes(&mut self, facts: &impl Facts, pairs: [Pair; 3]) -> bool {
+    fn undoes(&mut self, facts: &dyn Facts, pairs: [Pair; 3]) -> bool {
         let [_, goal, _] = pairs;
         let has_same_variables = pairs.iter().all(|pair| pair.variables == goal.variables);
         let key =
@@ -104,7 +104,7 @@ pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
 /// Call it after the rollout has been evaluated.
 pub(super) fn make_way(
     fleet: &Fleet,
-    guard_context: (&impl Facts, &Guard),
+    guard_context: (&dyn Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &mut BundlePlan<'_>,
 ) {
@@ -172,7 +172,7 @@ fn only_waits_for_windows(plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {
 /// The first group gets the queued goal if nothing would hold it in that goal's own rollout.
 fn head_start(
     fleet: &Fleet,
-    (facts, hub): (&impl Facts, &Guard),
+    (facts, hub): (&dyn Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,

@@ -49,7 +49,7 @@ pub enum OutgoingWait {
     },
 }
 
-pub fn to_give(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, cluster: u32) -> Option<OutgoingWait> {
+pub fn to_give(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, cluster: u32) -> Option<OutgoingWait> {
     if bundle.has_goal(cluster) || guard::keeps_assignment(fleet.by_number(cluster)?.1, bundle) {
         return None;
     }
@@ -75,7 +75,7 @@ pub enum IncomingWait<'a> {
 
 pub fn to_take<'a>(
     fleet: &'a Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     name: &str,
     bundle: &Bundle,
     cluster: u32,

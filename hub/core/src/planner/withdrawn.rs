@@ -24,7 +24,7 @@ pub(super) struct MovedRelease<'a> {
 }
 
 /// Usually there are none, and no bundle needs a closer look.
-pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Vec<MovedRelease<'a>> {
+pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<MovedRelease<'a>> {
     let objects = |pair: Option<&u32>| facts.object_set(&fleet.pair_of(pair.copied())?.variant);
     let mut found = Vec::new();
     for (name, bundle) in fleet.bundles().iter().filter(|_| fleet.supports(Feature::TrackRecords)) {
@@ -42,14 +42,14 @@ pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &impl Facts) -> Ve
 }
 
 /// Whether any bundle's goal may repeat another's withdrawn release, which depends on what all others are assigned.
-pub(crate) fn has_moved_objects(fleet: &Fleet, facts: &impl Facts) -> bool {
+pub(crate) fn has_moved_objects(fleet: &Fleet, facts: &dyn Facts) -> bool {
     !with_moved_objects(fleet, facts).is_empty()
 }
 
 /// Holds a goal that repeats one of `releases`, and tells the state so.
 pub(super) fn hold_repetition(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     releases: &[MovedRelease<'_>],
     plan: &mut BundlePlan<'_>,
 ) {
@@ -70,7 +70,7 @@ pub(super) fn hold_repetition(
 }
 
 /// `None` if a content is unknown.
-fn repeats(fleet: &Fleet, facts: &impl Facts, name: &str, bundle: &Bundle, release: &MovedRelease<'_>) -> Option<bool> {
+fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, release: &MovedRelease<'_>) -> Option<bool> {
     let WithdrawnPair { cluster, pair, earlier } = release.sample;
     // The cluster was given this goal as a fix. What the fix added is deployed now, and would look as if it had moved.
     if bundle

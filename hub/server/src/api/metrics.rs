@@ -19,7 +19,7 @@ use tracing::debug;
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
-use crate::runtime::StopSignal;
+use crate::runtime::{StopSignal, spawn};
 use crate::storage::LogReader;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -41,7 +41,7 @@ pub(crate) fn serve(
     let listener = hub_listener::bind(address)?;
     let bound = listener.local_addr()?;
     let log = replicas.log();
-    tokio::spawn(accept(Arc::new(Endpoints { metrics, log, replicas }), listener, stop));
+    spawn(accept(Arc::new(Endpoints { metrics, log, replicas }), listener, stop));
     Ok(bound)
 }
 
@@ -55,7 +55,7 @@ async fn accept(endpoints: Arc<Endpoints>, listener: TcpListener, mut stop: Stop
             _ = stop.wait_for(|_| false) => return,
         };
         let endpoints = Arc::clone(&endpoints);
-        tokio::spawn(async move {
+        spawn(async move {
             let service = service_fn(move |request| {
                 let response = endpoints.respond(&request);
                 async move { Ok::<_, Infallible>(response) }

@@ -27,6 +27,7 @@ use super::{LiveDiffs, SourceRefresher, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::limits;
 use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
+use crate::runtime::spawn;
 use crate::sources::Triggers;
 use crate::spokes::SpokeCaller;
 use crate::storage::{BodyCache, LogReader};
@@ -179,7 +180,7 @@ impl Peer for PeerService {
     async fn remember(&self, request: Request<RememberRequest>) -> RpcResult<Self::RememberStream> {
         auth::require_member(&request, &self.replicas)?;
         let (out, updates) = mpsc::channel(1);
-        tokio::spawn(self.status_sync.clone().send(request.into_inner(), out));
+        spawn(self.status_sync.clone().send(request.into_inner(), out));
         Ok(Response::new(ReceiverStream::new(updates)))
     }
 

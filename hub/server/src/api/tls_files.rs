@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use crate::args::TlsFiles;
 use crate::limits;
-use crate::runtime::{StopSignal, stopping};
+use crate::runtime::{StopSignal, spawn, stopping};
 
 /// Loads the files that `flag` names, and keeps reloading them until the hub stops. `protocols` are offered by ALPN.
 pub(crate) async fn acceptor(
@@ -37,7 +37,7 @@ pub(crate) async fn acceptor(
         .with_no_client_auth()
         .with_cert_resolver(Arc::clone(&certificate) as Arc<dyn ResolvesServerCert>);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             () = certificate.keep_current() => {}
             () = stopping(&mut stop) => {}

@@ -18,7 +18,7 @@ use super::tls_files;
 use crate::args;
 use crate::identity::Identity;
 use crate::replicas::Replicas;
-use crate::runtime::StopSignal;
+use crate::runtime::{StopSignal, spawn};
 
 /// A listener that is bound but not serving yet. The gRPC services need its URL, and it needs them.
 pub(crate) struct WebListener {
@@ -66,7 +66,7 @@ impl WebListener {
         let backend = WebBackend { routes: backend.routes.prepare(), ..backend };
         let router = hub_web::router(backend, self.site, oidc)?;
         info!(%address, url, tls = tls.is_some(), "serving the web console");
-        Ok(WebServer { address, url, task: tokio::spawn(hub_web::serve(self.listener, tls, router, stop)) })
+        Ok(WebServer { address, url, task: spawn(hub_web::serve(self.listener, tls, router, stop)) })
     }
 }
 

@@ -15,6 +15,7 @@ use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, M
 use crate::identity::Identity;
 use crate::limits;
 use crate::replicas::Replicas;
+use crate::runtime::spawn;
 use crate::storage::{BodyCache, FleetState, gc};
 
 #[derive(Clone)]
@@ -88,7 +89,7 @@ impl BackupWriter {
             match this.write(&state, parts) {
                 Ok(bodies) => {
                     info!(bodies, entry = state.index, "sent a backup");
-                    tokio::spawn(async move {
+                    spawn(async move {
                         on_complete.await;
                         drop(out);
                     });

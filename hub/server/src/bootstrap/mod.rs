@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use crate::identity::{self, HubFile};
+use crate::runtime::spawn;
 use crate::storage::data_dir::{DataDir, State};
 use crate::{args, limits, replicas};
 
@@ -48,7 +49,7 @@ pub async fn run(args: &args::Bootstrap) -> Result<String> {
         return Err(identity::Error::Foreign(args.dir.clone()).into());
     }
     if state(&dir)? == State::Empty {
-        let server = tokio::spawn(secret.serve(args.listen, NoData)?);
+        let server = spawn(secret.serve(args.listen, NoData)?);
         let result = initialize(&dir, args, &secret).await;
         server.abort();
         result?;

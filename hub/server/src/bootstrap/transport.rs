@@ -26,6 +26,7 @@ use zeroize::Zeroizing;
 
 use super::Answer;
 use crate::limits;
+use crate::runtime::spawn;
 
 const TLS_NAME: &str = "drover-hub-bootstrap";
 /// The PKCS #8 encoding of an Ed25519 key, up to its 32-byte seed (RFC 8410).
@@ -72,7 +73,7 @@ impl SharedSecret {
             loop {
                 let (socket, address, slot) = listener.accept().await;
                 let served = Box::pin(connection(socket, slot, acceptor.clone(), service.clone()));
-                tokio::spawn(async move {
+                spawn(async move {
                     if let Err(error) = served.await {
                         debug!(%address, %error, "bootstrap connection failed");
                     }

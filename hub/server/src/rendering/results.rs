@@ -26,7 +26,7 @@ use super::scheduler::Scheduler;
 use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, internal_failure, render_bundle};
 use crate::fetch_limiter::FetchLimiter;
 use crate::limits;
-use crate::runtime::{panicked, sleep_until_some};
+use crate::runtime::{panicked, sleep_until_some, spawn};
 use crate::storage::{BodyCache, RenderNote};
 
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_PUBLISH_WAIT_SECS);
@@ -345,7 +345,7 @@ impl RenderResults {
         let batches = batches.into_iter().map(|batch| (subset(snapshot, &batch.paths), batch)).collect();
         let (service, mirror) = (Arc::clone(&self.service), self.mirror.clone());
         Ok(self.jobs.start(digests.into_iter(), |reporter| {
-            tokio::spawn(run_job(service, mirror, batches, quotas, reporter));
+            spawn(run_job(service, mirror, batches, quotas, reporter));
         }))
     }
 
@@ -463,7 +463,7 @@ async fn run_job(
             bundles.entry(input.bundle.clone()).or_default().push(input);
         }
         for inputs in bundles.into_values() {
-            tokio::spawn(render_bundle(Arc::clone(&run), inputs));
+            spawn(render_bundle(Arc::clone(&run), inputs));
         }
     }
 }

@@ -24,7 +24,7 @@ use super::connections::Traffic;
 use super::{Replicas, with_timeout};
 use crate::limits;
 use crate::metrics::Metrics;
-use crate::runtime::{StopSignal, stopping};
+use crate::runtime::{StopSignal, spawn, stopping};
 use crate::storage::{BodyCache, LogReader, gc};
 
 /// Delay before resending bodies to a replica.
@@ -81,7 +81,7 @@ impl Replicas {
             }
         }
         let rest = async move { while tasks.join_next().await.is_some() {} };
-        tokio::spawn(tokio::time::timeout(Duration::from_secs(limits::STRAGGLER_SECS_MAX), rest));
+        spawn(tokio::time::timeout(Duration::from_secs(limits::STRAGGLER_SECS_MAX), rest));
     }
 
     /// Sends a replica those of `digests` that it is missing.

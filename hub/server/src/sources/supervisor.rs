@@ -20,7 +20,7 @@ use tracing::{error, info, warn};
 use super::poller::follow;
 use super::{SourceConfig, SourceError, SourceService};
 use crate::leader::PreparedCommit;
-use crate::runtime::Panicked;
+use crate::runtime::{Panicked, spawn};
 use crate::storage::state_machine;
 use crate::{ROOT_SOURCE, limits};
 
@@ -278,7 +278,7 @@ impl Supervisor {
         let mirror = spec.mirror();
         let (name, mirrors) = (spec.name.clone(), spec.mirrors.clone());
         let _ = spawn_blocking(move || remove_mirrors(&mirrors, &name, Some(&mirror))).await;
-        let task = tokio::spawn(follow(Arc::clone(&self.service), spec.clone(), self.fetcher.clone()));
+        let task = spawn(follow(Arc::clone(&self.service), spec.clone(), self.fetcher.clone()));
         self.running.insert(spec.name.clone(), Running { spec, task: Some(task) });
         Ok(())
     }

@@ -22,6 +22,7 @@ use tonic::{Status, Streaming};
 
 use crate::limits;
 use crate::rate_limit::random_below;
+use crate::runtime::spawn;
 
 pub(crate) type LogStream = BoxStream<'static, Result<StreamLogsResponse, Status>>;
 type Progress = Result<UploadLogResponse, Status>;
@@ -62,7 +63,7 @@ impl LogRelay {
         let reader = self.0.lock().get_mut(&(cluster.to_owned(), first.ticket)).and_then(Option::take);
         let reader = reader.ok_or_else(|| Status::failed_precondition("nobody is waiting for this log"))?;
         let (progress, responses) = mpsc::channel(2);
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::select! {
                 _ = relay(first, upload, &reader, &progress) => {}
                 () = reader.closed() => {}

@@ -37,7 +37,7 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::rate_limit::RateLimiter;
 use crate::replicas::Replicas;
-use crate::runtime::StopSignal;
+use crate::runtime::{StopSignal, spawn};
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, FleetState, LogReader};
 use crate::tls::SpokeBacklog;
@@ -120,7 +120,7 @@ impl SpokeServer {
         if let Some(wait) =
             self.attaches.reserve(origin, Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX))
         {
-            tokio::spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out));
+            spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out));
         } else {
             self.metrics.streams_refused.inc();
             // A new channel always has capacity for one message.

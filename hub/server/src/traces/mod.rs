@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 
 use crate::limits;
 use crate::replicas::Replicas;
-use crate::runtime::{StopSignal, stopping};
+use crate::runtime::{StopSignal, spawn, stopping};
 use crate::status::StatusStore;
 use crate::storage::{FleetState, LogReader};
 
@@ -53,7 +53,7 @@ impl Tracer {
         let exporter = Exporter::new(endpoint, log.state().fleet().hub_id(), replicas.own_id())?;
         let (commits, new_commits) = mpsc::channel(limits::TRACES_OPEN_MAX);
         let (batches, queued_batches) = mpsc::channel(limits::TRACE_BATCHES_QUEUED_MAX);
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::select! {
                 () = observe(new_commits, log, status, batches) => {}
                 () = exporter.run(queued_batches) => {}

@@ -8,12 +8,12 @@ use hub_core::state::{Bundle, Fleet, Source};
 use super::subscriptions::Subscription;
 use super::{Scan, queue, rollouts};
 use crate::limits;
-use crate::status::{CommitQuery, CommitState, StatusSource, commit_status, rollout_records};
+use crate::status::{CommitQuery, CommitState, commit_status, rollout_records};
 
 const PENDING: &str = "deployment in progress";
 
 /// One group of changes for each source and Notification.
-pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
+pub(super) fn changes<'a>(scan: &'a Scan<'a>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let reported = &fleet.notifications().statuses;
     let ended = reported.iter().filter(|((source, name), last)| {
@@ -39,11 +39,7 @@ pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterat
     }))
 }
 
-fn advance<S: StatusSource>(
-    scan: &Scan<'_, S>,
-    (name, source): (&String, &Source),
-    subscription: &Subscription,
-) -> Option<Vec<Change>> {
+fn advance(scan: &Scan<'_>, (name, source): (&String, &Source), subscription: &Subscription) -> Option<Vec<Change>> {
     let (key, head) = ((name.clone(), subscription.name.clone()), &source.head.as_ref()?.commit);
     let receiver = &subscription.spec.receiver;
     let last = scan.fleet.notifications().statuses.get(&key).filter(|last| last.receiver == *receiver);
@@ -97,8 +93,8 @@ fn advance<S: StatusSource>(
 }
 
 /// The result of `drover wait`, with its cause; `None` while that would keep waiting.
-fn outcome<S: StatusSource>(
-    scan: &Scan<'_, S>,
+fn outcome(
+    scan: &Scan<'_>,
     (name, source): (&String, &Source),
     Subscription { spec, .. }: &Subscription,
     commit: &str,

@@ -10,7 +10,7 @@ use hub_desired::source::catalog::{Defect, DefectReason};
 use super::{Scan, queue};
 
 /// One group of changes for each source.
-pub(super) fn changes<'a, S>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
+pub(super) fn changes<'a>(scan: &'a Scan<'a>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let reported = &fleet.notifications().sources;
     let gone = reported.keys().filter(|name| !fleet.sources().contains_key(*name));
@@ -23,7 +23,7 @@ pub(super) fn changes<'a, S>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<
     })
 }
 
-fn of_head<S>(scan: &Scan<'_, S>, source: &str, head: &Head, last: Option<&ReportedSource>) -> Option<Vec<Change>> {
+fn of_head(scan: &Scan<'_>, source: &str, head: &Head, last: Option<&ReportedSource>) -> Option<Vec<Change>> {
     let last = last.filter(|last| last.commit == head.commit);
     let at_unix_millis = head.at_unix_millis;
     if let Some(last) = last.filter(|last| last.defects == head.defects) {
@@ -43,7 +43,7 @@ fn of_head<S>(scan: &Scan<'_, S>, source: &str, head: &Head, last: Option<&Repor
 }
 
 /// One message for each receiver, about the errors that its notifications select.
-fn messages<S>(scan: &Scan<'_, S>, source: &str, commit: &str, errors: &[Defect]) -> Vec<Change> {
+fn messages(scan: &Scan<'_>, source: &str, commit: &str, errors: &[Defect]) -> Vec<Change> {
     let mut by_receiver: BTreeMap<&String, Vec<&NotificationSpec>> = BTreeMap::new();
     for spec in scan.subscriptions.selecting(source, EventType::Defects) {
         by_receiver.entry(&spec.receiver).or_default().push(spec);

@@ -13,7 +13,7 @@ use crate::status::coverage::Review;
 use crate::status::rollout_cause::{
     Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause, with_rollback_notes,
 };
-use crate::status::{StatusSource, rollout_records};
+use crate::status::rollout_records;
 
 /// Rollouts of one bundle that one scan reports. It keeps their messages within one log entry.
 const ROLLOUTS_PER_SCAN_MAX: usize = 4;
@@ -21,7 +21,7 @@ const ROLLOUTS_PER_SCAN_MAX: usize = 4;
 const RECENT_MILLIS: u64 = 60_000;
 
 /// One group of changes for each bundle.
-pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
+pub(super) fn changes<'a>(scan: &'a Scan<'a>) -> impl Iterator<Item = Vec<Change>> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let reported = &fleet.notifications().bundles;
     let gone = reported.keys().filter(|name| !fleet.bundles().contains_key(*name));
@@ -87,14 +87,14 @@ fn changes_content(bundle: &Bundle) -> bool {
     updated.chain(&bundle.proven).any(|(cluster, pair)| bundle.goal.get(cluster).is_some_and(|goal| goal != pair))
 }
 
-struct BundleEvents<'a, S> {
-    scan: &'a Scan<'a, S>,
+struct BundleEvents<'a> {
+    scan: &'a Scan<'a>,
     source: &'a str,
     name: &'a str,
     changes: Vec<Change>,
 }
 
-impl<S: StatusSource> BundleEvents<'_, S> {
+impl BundleEvents<'_> {
     fn push(&mut self, event: EventType, number: u64, commit: &str, text: &str) {
         let selecting = self.scan.subscriptions.selecting(self.source, event);
         let receivers = selecting.filter(|spec| spec.selects_bundle(self.name)).map(|spec| spec.receiver.clone());

@@ -22,7 +22,7 @@ pub enum ConnectionState {
 
 impl ConnectionState {
     pub(super) fn of(
-        replica: &impl StatusSource,
+        replica: &dyn StatusSource,
         name: &str,
         record: &Cluster,
         connection: Option<&Connection>,
@@ -36,7 +36,7 @@ impl ConnectionState {
         }
     }
 
-    pub(super) fn read(replica: &impl StatusSource, name: &str, record: &Cluster) -> Self {
+    pub(super) fn read(replica: &dyn StatusSource, name: &str, record: &Cluster) -> Self {
         Self::of(replica, name, record, replica.connection(name).as_ref())
     }
 }

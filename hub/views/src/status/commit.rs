@@ -80,7 +80,7 @@ pub struct HeadDefects {
 /// The commit id is malformed or ambiguous, or a bundle does not exist in the commit's source.
 pub fn commit_status(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
 ) -> Result<CommitStatus, CommitQueryError> {
@@ -90,7 +90,7 @@ pub fn commit_status(
 /// `partial` has the clusters to consider for each bundle that the caller may see only in part.
 pub(super) fn commit_status_of_parts(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
     partial: &BTreeMap<String, RoaringBitmap>,
@@ -185,7 +185,7 @@ fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source
     fleet.sources().iter().filter_map(with_position).collect()
 }
 
-fn describe_unknown(fleet: &Fleet, replica: &impl StatusSource) -> String {
+fn describe_unknown(fleet: &Fleet, replica: &dyn StatusSource) -> String {
     let error = |name: &String| Some(format!("; source {name} reports: {}", replica.source_error(name)?));
     let error = fleet.sources().keys().find_map(error).unwrap_or_default();
     format!("the hub has not seen this commit as the head of a source{error}")
@@ -201,7 +201,7 @@ fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> String {
 }
 
 /// Uses the replica's own view of connections: the leader's sample is older, and is missing after a restart.
-fn availability(fleet: &Fleet, replica: &impl StatusSource) -> Availability {
+fn availability(fleet: &Fleet, replica: &dyn StatusSource) -> Availability {
     let is_connected = |name: &str| replica.connection(name).is_some_and(|connection| connection.connected);
     let disconnected = fleet.names().iter().filter(|(_, name)| !is_connected(name));
     Availability::new(fleet, disconnected.map(|(number, _)| *number).collect())
@@ -281,7 +281,7 @@ impl<'a> Findings<'a> {
         }
     }
 
-    fn conclude<S: StatusSource>(&self, fleet: &Fleet, scope: &Scope<'a, S>, max_offline: u64) -> CommitStatus {
+    fn conclude(&self, fleet: &Fleet, scope: &Scope<'a>, max_offline: u64) -> CommitStatus {
         let deployments = self.bundles.iter().map(|bundle| bundle.deployments).sum();
         let deployments_ready = self.bundles.iter().map(|bundle| bundle.ready).sum();
         let offline = self.bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.offline);

@@ -145,9 +145,9 @@ pub(super) struct BundleOutcome<'a> {
 }
 
 /// The selected clusters, and the state that all bundles are judged against.
-pub(super) struct Scope<'a, S> {
+pub(super) struct Scope<'a> {
     fleet: &'a Fleet,
-    replica: &'a S,
+    replica: &'a dyn StatusSource,
     availability: Availability,
     selected: RoaringBitmap,
     /// The disconnected clusters that are not known to be offline.
@@ -156,8 +156,13 @@ pub(super) struct Scope<'a, S> {
     now_millis: u64,
 }
 
-impl<'a, S: StatusSource> Scope<'a, S> {
-    pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
+impl<'a> Scope<'a> {
+    pub(super) fn new(
+        fleet: &'a Fleet,
+        replica: &'a dyn StatusSource,
+        availability: Availability,
+        selected: RoaringBitmap,
+    ) -> Self {
         let now_millis = fleet_time(fleet, replica);
         let is_unknown = |number: &u32| {
             fleet

@@ -54,7 +54,7 @@ impl<'a> Change<'a> {
 /// Examines the `ready` clusters. While others are pending, the commit cannot succeed, so a sample is enough.
 pub(super) fn find(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     position: &Position<'_>,
     bundle: &Bundle,
     ready: &RoaringBitmap,

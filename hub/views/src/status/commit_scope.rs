@@ -13,7 +13,7 @@ use super::{CommitQuery, CommitQueryError, CommitStatus, HeadDefects, StatusSour
 /// Like [`commit_status`](super::commit_status). A commit of another source is unknown.
 pub fn commit_status_within(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
     visible: &Visible,

@@ -86,7 +86,7 @@ impl Deployment {
     /// Without its hold, which depends on the rest.
     pub(super) fn new(
         fleet: &Fleet,
-        replica: &impl StatusSource,
+        replica: &dyn StatusSource,
         target: &ClusterBundle<'_>,
         is_up_to_date: bool,
         report: Option<&Report>,

@@ -104,12 +104,12 @@ impl Failing {
 
 /// The current fleet time. A replica that has just started has not received the leader's yet.
 #[must_use]
-pub fn fleet_time(fleet: &Fleet, replica: &impl StatusSource) -> u64 {
+pub fn fleet_time(fleet: &Fleet, replica: &dyn StatusSource) -> u64 {
     replica.planner_inputs().now_millis.max(fleet.clock_millis())
 }
 
 /// Why a bundle is failing in a cluster.
-pub(super) fn cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
+pub(super) fn cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
     match bundle.harmed_dependent(number).and_then(|other| fleet.bundles().get_key_value(other)) {
         Some((other, dependent)) => {
             own_cause(fleet, replica, other, dependent, number).after(&format!("dependent {other}: "))
@@ -118,7 +118,7 @@ pub(super) fn cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bund
     }
 }
 
-fn own_cause(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
+fn own_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
     let report = fleet.names().get(&number).and_then(|cluster| replica.report(cluster, name));
     let report = report.filter(|report| !bundle.is_stale_report(number, report.generation));
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
@@ -193,7 +193,7 @@ impl<'a> FailingClusters<'a> {
         Some(Self { fleet, name, bundle, outlooks })
     }
 
-    pub(super) fn in_cluster(&self, replica: &impl StatusSource, number: u32) -> Option<Failing> {
+    pub(super) fn in_cluster(&self, replica: &dyn StatusSource, number: u32) -> Option<Failing> {
         let outlook = *self.outlooks.get(&number)?;
         Some(Failing {
             bundle: self.name.to_owned(),
@@ -204,7 +204,7 @@ impl<'a> FailingClusters<'a> {
         })
     }
 
-    pub(super) fn among(&self, replica: &impl StatusSource, selected: &RoaringBitmap) -> Option<Failing> {
+    pub(super) fn among(&self, replica: &dyn StatusSource, selected: &RoaringBitmap) -> Option<Failing> {
         let rollout = self.bundle.rollout.as_deref()?;
         let found = self.outlooks.iter().filter(|(cluster, _)| selected.contains(**cluster));
         let own_time = |cluster: u32| rollout.fails_at(cluster).unwrap_or(u64::MAX);
@@ -223,7 +223,7 @@ fn budget_groups(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Vec<Roari
 
 /// The failing clusters of a bundle that are in a caller's scope.
 #[must_use]
-pub fn failing_within(fleet: &Fleet, replica: &impl StatusSource, name: &str, visible: &Visible) -> Option<Failing> {
+pub fn failing_within(fleet: &Fleet, replica: &dyn StatusSource, name: &str, visible: &Visible) -> Option<Failing> {
     let all = FailingClusters::of(fleet, name, fleet.bundles().get(name)?, &replica.planner_inputs().connectivity)?;
     Some(all.among(replica, &visible.clusters_of(name))?.masked(fleet, visible))
 }

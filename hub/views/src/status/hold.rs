@@ -255,7 +255,7 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
 
 pub(super) fn of_bundle(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
@@ -286,7 +286,7 @@ pub(super) const FORBIDDEN_POLICY: &str = "this release began under a rollout po
 /// `None` if a later reason says more.
 fn describe(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     decision: &Decision,
     target: &ClusterBundle<'_>,
@@ -383,7 +383,7 @@ fn failed_here_message(target: &ClusterBundle<'_>) -> String {
 /// A cluster that its own bundle admits can still wait for a free slot, or for the other side of a transfer.
 fn when_admitted(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
@@ -401,7 +401,7 @@ fn when_admitted(
 /// The cluster is assigned the goal in force or a head start, so it can wait only for its spoke or for a newer goal.
 fn at_goal(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
@@ -497,7 +497,7 @@ fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
 
 fn of_withheld(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
@@ -559,7 +559,7 @@ pub(super) fn unpromoted_since_recovery(name: &str, from: &str) -> String {
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
-fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_old_spoke(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
     let number = target.record.number;
     let is_connected = target.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
@@ -666,7 +666,7 @@ fn of_report(view: &BundleView) -> Option<Hold> {
 /// The hold for objects that move to a bundle that is not updated yet.
 fn of_outgoing_transfer(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
 ) -> Option<Hold> {
@@ -703,7 +703,7 @@ fn of_outgoing_transfer(
 /// The hold for objects that another bundle has not released yet.
 fn of_incoming_transfer(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
 ) -> Option<Hold> {
@@ -720,7 +720,7 @@ fn of_incoming_transfer(
     Some(Hold { bundle: Some(old_owner.to_owned()), ..hold(HoldKind::Owner, None, message) })
 }
 
-fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
+fn of_guard(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
     let (bundle, number) = (target.bundle, target.record.number);
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica).unwrap_or_default();
     let total = removals.objects.len() as u64;

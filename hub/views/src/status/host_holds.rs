@@ -10,7 +10,7 @@ use super::hold::{Hold, HoldKind, hold};
 use super::{ClusterBundle, StatusSource};
 
 /// Also for content that is assigned already, which happens if the spoke had not connected yet.
-pub(super) fn of_backend(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+pub(super) fn of_backend(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
     target.record.reported_backend()?;
     let number = target.record.number;
     let message = match guard::missing_backend(fleet, replica, number, &fleet.goal(target.bundle, number)?.variant)? {

@@ -127,7 +127,7 @@ impl StatusIndex {
     }
 
     /// Brings clusters and deployments up to date, and returns the number of deployments that it had to derive.
-    pub fn update(&mut self, fleet: &Fleet, replica: &impl StatusSource, changes: &ReplicaChanges) -> u64 {
+    pub fn update(&mut self, fleet: &Fleet, replica: &dyn StatusSource, changes: &ReplicaChanges) -> u64 {
         let before = mem::replace(&mut self.fleet, fleet.clone());
         let inputs_before = mem::replace(&mut self.inputs, replica.planner_inputs());
         self.waves.update(fleet);
@@ -190,7 +190,7 @@ impl StatusIndex {
 
     /// Brings the rollouts up to date with the last [`Self::update`]. This is a separate step because a changed rollout
     /// costs a pass over its clusters, and few readers need it.
-    pub fn update_rollouts(&mut self, replica: &impl StatusSource) {
+    pub fn update_rollouts(&mut self, replica: &dyn StatusSource) {
         if !self.has_stale_rollouts() {
             return;
         }

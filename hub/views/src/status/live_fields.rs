@@ -60,11 +60,7 @@ pub struct LiveField {
 }
 
 /// `None` if the bundle declares no fields.
-pub(super) fn of(
-    fleet: &Fleet,
-    replica: &impl StatusSource,
-    target: &ClusterBundle<'_>,
-) -> Option<Arc<Vec<LiveField>>> {
+pub(super) fn of(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Arc<Vec<LiveField>>> {
     let definitions = fleet.live_fields().get(target.name)?;
     let is_connected = target.connection.is_some_and(|connection| connection.connected);
     let (received, missing) = if !target.bundle.assigned.contains_key(&target.record.number) {

@@ -9,7 +9,6 @@ use hub_desired::waves::{WaveGroup, by_wave, wave_label};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::changes::{self, Transition};
 use super::hold::is_ahead;
 use super::rollback_progress::{RollbackCheck, Unrestored};
@@ -41,7 +40,7 @@ pub struct Preview<'a> {
 }
 
 #[must_use]
-pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subject<'a>) -> Preview<'a> {
+pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'a> {
     let (fleet, bundle) = (check.fleet, check.bundle);
     let rollout = bundle.rollout.as_deref();
     let newest = (bundle.release, bundle.last_commit().unwrap_or_default());

@@ -241,16 +241,16 @@ impl Unrestored {
 }
 
 /// Lists the clusters of one bundle that a rollback or rollout does not reach.
-pub struct RollbackCheck<'a, S> {
+pub struct RollbackCheck<'a> {
     pub fleet: &'a Fleet,
-    pub replica: &'a S,
+    pub replica: &'a dyn StatusSource,
     pub name: &'a str,
     pub bundle: &'a Bundle,
     /// Limits the list to a caller's clusters.
     pub covered: Option<&'a RoaringBitmap>,
 }
 
-impl<'a, S: StatusSource> RollbackCheck<'a, S> {
+impl<'a> RollbackCheck<'a> {
     /// The clusters that the last rollback has not restored.
     #[must_use]
     pub fn remaining(&self) -> Unrestored {
@@ -342,7 +342,7 @@ impl<'a, S: StatusSource> RollbackCheck<'a, S> {
     }
 
     /// Looks up what holds each of `clusters`. An unavailable one cannot even apply what it has been assigned.
-    fn obstacles(&self, clusters: &RoaringBitmap) -> impl Fn(u32) -> Option<Obstacle> + use<'a, S> {
+    fn obstacles(&self, clusters: &RoaringBitmap) -> impl Fn(u32) -> Option<Obstacle> + use<'a> {
         let Self { fleet, replica, name, bundle, .. } = *self;
         let connectivity = replica.planner_inputs().connectivity;
         let holds = Decider::new(fleet, QueuedTransfers::default())

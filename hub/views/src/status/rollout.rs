@@ -96,7 +96,7 @@ pub struct ClusterProblem {
 
 /// The rollouts of the bundles in `only`, or of all bundles if it is empty.
 #[must_use]
-pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> Vec<RolloutView> {
+pub fn rollouts(fleet: &Fleet, replica: &dyn StatusSource, only: &[String]) -> Vec<RolloutView> {
     let holds = RolloutHolds::new(fleet, replica.planner_inputs());
     let availability = &Availability::sampled(fleet, replica, &holds.inputs().connectivity);
     let wanted = fleet.bundles().iter().filter(|(name, _)| only.is_empty() || only.contains(name));
@@ -124,7 +124,7 @@ pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> 
 #[must_use]
 pub fn rollout_within(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     covered: &RoaringBitmap,
 ) -> Option<RolloutView> {
@@ -141,11 +141,11 @@ pub fn rollout_within(
     Some(RolloutView { rollout: Arc::clone(rollout), history: Vec::new(), ..view })
 }
 
-struct ViewBuilder<'a, M> {
+struct ViewBuilder<'a> {
     /// Limits the counts and problems of each wave.
     covered: Option<&'a RoaringBitmap>,
     fleet: &'a Fleet,
-    memory: &'a M,
+    memory: &'a dyn StatusSource,
     turns: &'a RolloutHolds<'a>,
     availability: &'a Availability,
     name: &'a str,
@@ -162,7 +162,7 @@ struct Counted {
     offline: RoaringBitmap,
 }
 
-impl<M: StatusSource> ViewBuilder<'_, M> {
+impl ViewBuilder<'_> {
     fn view(&self) -> RolloutView {
         let (bundle, rollout) = (self.bundle, self.rollout);
         let groups = self.turns.groups(self.name, bundle, rollout);

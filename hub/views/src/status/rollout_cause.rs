@@ -22,7 +22,7 @@ pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], a
 /// current rollout. `None` while it has restored no cluster.
 pub(crate) fn rollback_outcome(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     (name, current): (&str, Option<&Bundle>),
     records: &[RolloutRecord],
 ) -> Option<String> {
@@ -48,7 +48,7 @@ pub(crate) fn rollback_outcome(
 }
 
 /// Appends the spokes' notes to the outcome of a rollback. A long outcome makes room for them.
-pub(crate) fn with_rollback_notes(fleet: &Fleet, replica: &impl StatusSource, name: &str, outcome: String) -> String {
+pub(crate) fn with_rollback_notes(fleet: &Fleet, replica: &dyn StatusSource, name: &str, outcome: String) -> String {
     let Some(bundle) = fleet.bundles().get(name) else { return outcome };
     let notes = rollback_notes(fleet, replica, name, bundle);
     if notes.is_empty() {
@@ -80,7 +80,7 @@ pub(crate) fn recorded_outcome(record: &RolloutRecord) -> Outcome {
 /// The outcome of a bundle that has no wave left. `None` while clusters are updating, or if none has the content yet.
 pub(crate) fn current_outcome(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     bundle: &Bundle,
 ) -> Option<Outcome> {

@@ -90,7 +90,7 @@ impl<'a> RolloutHolds<'a> {
         self.decisions.borrow_mut().clear();
     }
 
-    pub(super) fn decision(&self, replica: &impl StatusSource, name: &str, bundle: &Bundle) -> Rc<Decision> {
+    pub(super) fn decision(&self, replica: &dyn StatusSource, name: &str, bundle: &Bundle) -> Rc<Decision> {
         if let Some(known) = self.decisions.borrow().get(name) {
             return Rc::clone(known);
         }
@@ -145,7 +145,7 @@ impl<'a> RolloutHolds<'a> {
     /// Words a reason that the bundle's rollout gives.
     pub(super) fn gate_hold(
         &self,
-        replica: &impl StatusSource,
+        replica: &dyn StatusSource,
         target: &ClusterBundle<'_>,
         reason: Reason,
     ) -> Option<Hold> {
@@ -216,7 +216,7 @@ impl<'a> RolloutHolds<'a> {
     /// Also says what the current wave is doing.
     fn wave_hold(
         &self,
-        replica: &impl StatusSource,
+        replica: &dyn StatusSource,
         target: &ClusterBundle<'_>,
         rollout: &Rollout,
         own: &WaveGroup,
@@ -303,7 +303,7 @@ impl<'a> RolloutHolds<'a> {
         }
     }
 
-    fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Message> {
+    fn describe_awaited(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Message> {
         let find =
             || describe_awaited(self.fleet, replica, target.name, target.bundle, &self.inputs.connectivity.offline);
         self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
@@ -358,7 +358,7 @@ impl<'a> RolloutHolds<'a> {
     }
 
     /// The hold of a new cluster in which two bundles wait for each other, because they exchange objects in its peers.
-    pub(super) fn first_install_hold(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    pub(super) fn first_install_hold(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
         let links = || {
             self.links.get_or_init(|| {
                 self.transfers
@@ -386,7 +386,7 @@ impl<'a> RolloutHolds<'a> {
     }
 
     /// The next step for an operator when this bundle waits for `other`.
-    pub(super) fn next_step(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>, other: &str) -> String {
+    pub(super) fn next_step(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>, other: &str) -> String {
         let mut missing = self.missing_approvals(replica, target.name, target.record.number).into_iter();
         match missing.find(|(unapproved, _)| self.is_deadlocked(replica, target.name, unapproved)) {
             Some((unapproved, wave)) => {
@@ -442,7 +442,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
     /// approval only on reaching the wave, which it never does.
-    fn is_deadlocked(&self, replica: &impl StatusSource, name: &str, other: &str) -> bool {
+    fn is_deadlocked(&self, replica: &dyn StatusSource, name: &str, other: &str) -> bool {
         let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
         while let Some(waiting) = open.pop() {
             let awaited = self.awaited(replica, waiting);
@@ -456,7 +456,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
     /// dependencies that are not updated yet.
-    fn awaited(&self, replica: &impl StatusSource, name: &str) -> BTreeSet<&'a str> {
+    fn awaited(&self, replica: &dyn StatusSource, name: &str) -> BTreeSet<&'a str> {
         let bundle = self.fleet.bundles().get(name);
         let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
             return BTreeSet::new();
@@ -482,7 +482,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
     /// approval.
-    fn missing_approvals(&self, replica: &impl StatusSource, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+    fn missing_approvals(&self, replica: &dyn StatusSource, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
         let others = self.fleet.bundles().keys().filter(|other| *other != name);
         let mut missing: Vec<_> =
             others.filter_map(|other| Some((other.as_str(), self.unapproved_wave(other, cluster)?))).collect();

@@ -27,7 +27,7 @@ pub(super) struct Availability {
 
 impl Availability {
     /// From the leader's sample, without the clusters that are back or have yet to return after a restart or failover.
-    pub(super) fn sampled(fleet: &Fleet, replica: &impl StatusSource, connectivity: &Connectivity) -> Self {
+    pub(super) fn sampled(fleet: &Fleet, replica: &dyn StatusSource, connectivity: &Connectivity) -> Self {
         let is_away = |number: &u32| {
             let state = fleet.by_number(*number).map(|(name, record)| ConnectionState::read(replica, name, record));
             !matches!(state, Some(ConnectionState::Connected | ConnectionState::Unknown))
@@ -168,7 +168,7 @@ pub(super) fn compare<'a>(
 /// The cause or state of the first of `clusters`; `None` if there is none.
 pub(super) fn describe_clusters(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     (name, bundle): (&str, &Bundle),
     clusters: &RoaringBitmap,
 ) -> Option<Message> {
@@ -187,7 +187,7 @@ pub(super) fn describe_clusters(
 }
 
 /// Names a cluster and what keeps a bundle's update from it; `None` if nothing does.
-pub(super) fn describe_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, number: u32) -> Option<Message> {
+pub(super) fn describe_hold(fleet: &Fleet, replica: &dyn StatusSource, name: &str, number: u32) -> Option<Message> {
     let cluster = fleet.names().get(&number)?;
     let view = super::clusters(fleet, replica, std::slice::from_ref(cluster), &[name.to_owned()]).pop()?;
     let view = view.bundles.into_iter().next()?;
@@ -245,7 +245,7 @@ pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> Roar
 /// Continues "wave NAME" with a cluster that keeps the wave from ending, its hold, and how to go on.
 pub(super) fn describe_awaited(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     bundle: &Bundle,
     offline: &RoaringBitmap,

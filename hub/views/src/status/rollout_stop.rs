@@ -55,7 +55,7 @@ impl Stop {
 /// Like [`stop`], and names the clusters that a rollback has not restored.
 pub(super) fn stop_with_clusters(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     bundle: &Bundle,
 ) -> Option<Stop> {

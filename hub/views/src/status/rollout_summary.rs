@@ -127,7 +127,7 @@ impl RolloutSummary {
 
 /// One summary per bundle, sorted by name.
 #[must_use]
-pub fn rollout_summaries(fleet: &Fleet, replica: &impl StatusSource) -> Vec<RolloutSummary> {
+pub fn rollout_summaries(fleet: &Fleet, replica: &dyn StatusSource) -> Vec<RolloutSummary> {
     rollout_summaries_where(fleet, replica, |_, _| true)
 }
 
@@ -135,7 +135,7 @@ pub fn rollout_summaries(fleet: &Fleet, replica: &impl StatusSource) -> Vec<Roll
 #[must_use]
 pub fn rollout_summaries_where(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     is_wanted: impl Fn(&str, &Bundle) -> bool,
 ) -> Vec<RolloutSummary> {
     let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
@@ -150,9 +150,9 @@ pub fn rollout_summaries_where(
         .collect()
 }
 
-struct Summarizer<'a, S> {
+struct Summarizer<'a> {
     fleet: &'a Fleet,
-    replica: &'a S,
+    replica: &'a dyn StatusSource,
     inputs: &'a PlannerInputs,
     availability: &'a Availability,
     name: &'a str,
@@ -161,7 +161,7 @@ struct Summarizer<'a, S> {
     progress: Progress,
 }
 
-impl<S: StatusSource> Summarizer<'_, S> {
+impl Summarizer<'_> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
         let (rollout, release) = (self.rollout, self.bundle.releases.back());
         let unrendered = self.fleet.delivery().pending_clusters(self.bundle).intersection_len(&self.progress.all);
@@ -395,7 +395,7 @@ fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: Messag
 /// What a running rollout is doing; `None` if the bundle has none.
 fn wave_activity(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     inputs: &PlannerInputs,
     name: &str,
     bundle: &Bundle,

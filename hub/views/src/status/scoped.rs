@@ -89,7 +89,7 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
 
 /// Like [`super::bundles`], counting only the clusters in the scope.
 #[must_use]
-pub fn bundles(fleet: &Fleet, replica: &impl StatusSource, visible: &Visible) -> Vec<BundleSummary> {
+pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, visible: &Visible) -> Vec<BundleSummary> {
     let restrict = |summary: BundleSummary| match visible.coverage(fleet, &summary.bundle) {
         Coverage::None => None,
         Coverage::Full => Some(summary),

@@ -34,7 +34,7 @@ pub struct BundleSummary {
 
 /// Summarizes all bundles. Settled clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
-pub fn bundles(fleet: &Fleet, replica: &impl StatusSource) -> Vec<BundleSummary> {
+pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource) -> Vec<BundleSummary> {
     let connections = Connections::of(fleet, replica);
     let defects = defects(fleet, replica);
     let summary = |(name, bundle)| summary(fleet, replica, &connections, (name, bundle), defects.get(name));
@@ -48,7 +48,7 @@ struct Connections {
 }
 
 impl Connections {
-    fn of(fleet: &Fleet, replica: &impl StatusSource) -> Self {
+    fn of(fleet: &Fleet, replica: &dyn StatusSource) -> Self {
         let mut all: Vec<(u32, Option<Connection>)> =
             fleet.clusters().iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
         all.sort_by_key(|(number, _)| *number);
@@ -65,7 +65,7 @@ impl Connections {
 
 fn summary(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     connections: &Connections,
     (name, bundle): (&String, &Bundle),
     defect: Option<&Defect>,
@@ -111,7 +111,7 @@ fn summary(
 }
 
 /// Whether an unsettled cluster has a hold.
-fn is_held(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> bool {
+fn is_held(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> bool {
     // Counting a guard hold does not require computing its deletions.
     if target.defect.is_some() || target.bundle.held.contains_key(&target.record.number) {
         return true;

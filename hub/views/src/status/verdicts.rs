@@ -18,7 +18,7 @@ pub(super) fn no_evidence(report: Option<&proto_model::Report>) -> String {
 /// Names the first of some clusters without evidence.
 pub(super) fn describe_without_evidence(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     clusters: &RoaringBitmap,
 ) -> Option<String> {
@@ -50,7 +50,7 @@ pub(super) fn undecided(fleet: &Fleet, bundle: &Bundle, offline: &RoaringBitmap)
 /// Continues "wave NAME" with one of those clusters.
 pub(super) fn describe_undecided(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     bundle: &Bundle,
     offline: &RoaringBitmap,
@@ -115,7 +115,7 @@ const NOTED_CLUSTERS_MAX: usize = 20;
 /// `unjudged` are the clusters whose spoke is too old for verdicts.
 pub(super) fn notes(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     bundle: &Bundle,
     unjudged: &RoaringBitmap,
@@ -143,7 +143,7 @@ pub(super) fn notes(
 }
 
 /// The notes of the clusters that the last rollback has reached.
-pub(super) fn rollback_notes(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle) -> Vec<String> {
+pub(super) fn rollback_notes(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle) -> Vec<String> {
     let noted = rolled_back_clusters(bundle) & &bundle.verdicts.with_notes.0;
     reported_notes(fleet, replica, name, noted.iter())
 }
@@ -166,7 +166,7 @@ fn rolled_back_clusters(bundle: &Bundle) -> RoaringBitmap {
 /// Each distinct note of the first of these clusters, with a cluster that has it.
 fn reported_notes(
     fleet: &Fleet,
-    replica: &impl StatusSource,
+    replica: &dyn StatusSource,
     name: &str,
     noted: impl Iterator<Item = u32>,
 ) -> Vec<String> {

@@ -39,7 +39,7 @@ pub enum PossibleTransfer<'a> {
 /// Clusters whose move may delete a transferred object and has not been approved.
 pub(crate) fn possible_transfers(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
     all_removals: &BTreeMap<u32, Arc<Removals>>,
 ) -> RoaringBitmap {
@@ -53,7 +53,7 @@ pub(crate) fn possible_transfers(
 /// The other bundle whose generated values must be rendered before the cluster can move.
 pub fn awaited_rendering<'a>(
     fleet: &'a Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
     cluster: u32,
     removals: &'a Removals,
@@ -66,7 +66,7 @@ pub fn awaited_rendering<'a>(
 
 pub fn find_possible_transfer<'a>(
     fleet: &'a Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
     cluster: u32,
     removals: &'a Removals,
@@ -119,7 +119,7 @@ pub(super) fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a Unrendere
 /// A cluster that has not joined has supplied nothing yet, and has no objects to lose.
 fn withheld_sibling<'a>(
     fleet: &'a Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     name: &str,
     cluster: u32,
     dropped: &[&Identity],
@@ -139,7 +139,7 @@ fn withheld_sibling<'a>(
 
 /// A pending goal will have the objects of its template, because names are never generated. `None` if a body is missing
 /// or a name depends on the cluster's variables.
-fn promised_objects(facts: &impl Facts, pending: Pair) -> Option<Arc<Identities>> {
+fn promised_objects(facts: &dyn Facts, pending: Pair) -> Option<Arc<Identities>> {
     let variant = facts.pending_template(&pending.variables)?;
     facts.object_set(&variant)?;
     facts.identities(&Pair { variant, ..pending })

@@ -39,7 +39,7 @@ pub struct QueuedTransfers {
 }
 
 impl QueuedTransfers {
-    pub(crate) fn update(&mut self, fleet: &Fleet, facts: &impl Facts) {
+    pub(crate) fn update(&mut self, fleet: &Fleet, facts: &dyn Facts) {
         let is_behind = |bundle: &Arc<Bundle>| {
             bundle.queued.is_some() || bundle.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some())
         };
@@ -66,7 +66,7 @@ impl QueuedTransfers {
     pub(crate) fn awaited(
         &mut self,
         fleet: &Fleet,
-        facts: &impl Facts,
+        facts: &dyn Facts,
         name: &str,
         bundle: &Bundle,
     ) -> Vec<(String, RoaringBitmap)> {
@@ -93,7 +93,7 @@ impl QueuedTransfers {
     pub(crate) fn claims(
         &mut self,
         fleet: &Fleet,
-        facts: &impl Facts,
+        facts: &dyn Facts,
         name: &str,
         bundle: &Bundle,
         clusters: &RoaringBitmap,
@@ -142,7 +142,7 @@ impl QueuedTransfers {
     pub(crate) fn releasing<'a>(
         &'a self,
         fleet: &'a Fleet,
-        facts: &'a impl Facts,
+        facts: &'a dyn Facts,
         (name, bundle): (&'a str, &'a Bundle),
         clusters: &'a RoaringBitmap,
     ) -> impl Iterator<Item = &'a str> {
@@ -179,7 +179,7 @@ struct ObjectChanges {
 }
 
 impl ObjectChanges {
-    fn new(fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) -> Self {
+    fn new(fleet: &Fleet, facts: &dyn Facts, from: &Pairs, to: &Pairs) -> Self {
         let mut new = Self { from: from.clone(), to: to.clone(), ..Self::default() };
         let nothing = Arc::<Identities>::default();
         let named = |pair: Option<&u32>| match pair {
@@ -210,7 +210,7 @@ impl ObjectChanges {
     }
 
     /// Updates incrementally in the common case, in which clusters merely reached their target. Otherwise recomputes.
-    fn update(&mut self, fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) {
+    fn update(&mut self, fleet: &Fleet, facts: &dyn Facts, from: &Pairs, to: &Pairs) {
         let moved: RoaringBitmap = self.from.changed_keys(from).collect();
         let have_arrived = moved.iter().all(|cluster| from.get(&cluster) == to.get(&cluster));
         if have_arrived && self.to.ptr_eq(to) && self.missing_body.is_empty() {
@@ -226,7 +226,7 @@ impl ObjectChanges {
     }
 
     /// The clusters in which this adds an object that the bundle `owner` is assigned.
-    fn taken_from(&mut self, fleet: &Fleet, facts: &impl Facts, owner: &str) -> RoaringBitmap {
+    fn taken_from(&mut self, fleet: &Fleet, facts: &dyn Facts, owner: &str) -> RoaringBitmap {
         let Some(bundle) = fleet.bundles().get(owner).filter(|_| !self.added.is_empty()) else {
             return RoaringBitmap::new();
         };

@@ -16,9 +16,9 @@ use crate::state::{Bundle, Fleet};
 
 /// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
 /// results.
-pub struct RemovalCache<'a, F> {
+pub struct RemovalCache<'a> {
     fleet: &'a Fleet,
-    facts: &'a F,
+    facts: &'a dyn Facts,
     /// Limited in size: with per-cluster variables, no two clusters or bundles have the same transition.
     by_pairs: BTreeMap<Transition, MaybeRemovals>,
     /// The objects of a bundle that is absent. `by_sets` needs one address for them.
@@ -45,12 +45,12 @@ type Takeover = (usize, u32, Option<u32>);
 /// Bundles whose goals declare some of the removed objects.
 struct NewOwners<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, TakenObjects>)>);
 
-impl<'a, F: Facts> RemovalCache<'a, F> {
+impl<'a> RemovalCache<'a> {
     pub fn fleet(&self) -> &'a Fleet {
         self.fleet
     }
 
-    pub fn facts(&self) -> &'a F {
+    pub fn facts(&self) -> &'a dyn Facts {
         self.facts
     }
 
@@ -61,7 +61,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
         self.without_transfers(transition).map(|removals| !removals.is_empty())
     }
 
-    pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
+    pub fn new(fleet: &'a Fleet, facts: &'a dyn Facts) -> Self {
         Self {
             fleet,
             facts,
@@ -250,7 +250,7 @@ impl NewOwners<'_> {
 /// still have it in another bundle than its goal says.
 pub(crate) fn have_new_owners(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     cluster: u32,
     removals: &Removals,
     content: impl Fn(&Bundle) -> Option<Pair>,

@@ -22,7 +22,7 @@ use crate::state::{Bundle, Fleet};
 /// Spares the protected objects or, if the guard would hold the others too, all.
 pub(crate) fn spare_in_rollback(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
     hub: &Guard,
     all: &mut BTreeMap<u32, Arc<Removals>>,
@@ -53,7 +53,7 @@ pub(crate) fn spare_in_rollback(
 /// The clusters that the fleet's daily limit would hold, or that may have the objects from another bundle.
 fn otherwise_held(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
     hub: &Guard,
     all: &BTreeMap<u32, Arc<Removals>>,
@@ -78,7 +78,7 @@ fn otherwise_held(
 /// The objects that earlier rollbacks have left in `clusters`, and that their goal does not take back.
 pub(crate) fn still_kept(
     fleet: &Fleet,
-    facts: &impl Facts,
+    facts: &dyn Facts,
     bundle: &Bundle,
     clusters: &RoaringBitmap,
 ) -> BTreeMap<u32, BTreeSet<Identity>> {

@@ -16,7 +16,7 @@ use crate::api::invalid::invalid_field;
 /// The action applies only to the rollout that the operator was shown.
 pub(super) fn action(
     fleet: &Fleet,
-    status: &impl StatusSource,
+    status: &dyn StatusSource,
     request_id: &str,
     request: SteerRollout,
 ) -> Result<OperatorAction, Status> {

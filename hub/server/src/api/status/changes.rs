@@ -218,11 +218,7 @@ fn subject<'a>(
 }
 
 /// The canaries of `cover` and the kinds that are still untested, within the caller's scope.
-pub(super) fn coverage_notes(
-    caller: &Caller,
-    status: &impl hub_views::status::StatusSource,
-    name: &str,
-) -> Vec<String> {
+pub(super) fn coverage_notes(caller: &Caller, status: &dyn hub_views::status::StatusSource, name: &str) -> Vec<String> {
     let fleet = caller.state.fleet();
     let Some(bundle) = fleet.bundles().get(name) else { return Vec::new() };
     let scope = caller.visible().map(|visible| visible.clusters_of(name));
@@ -231,7 +227,7 @@ pub(super) fn coverage_notes(
 
 fn notes(
     caller: &Caller,
-    status: &impl hub_views::status::StatusSource,
+    status: &dyn hub_views::status::StatusSource,
     name: &str,
     bundle: &Bundle,
     subject: Subject<'_>,

@@ -112,7 +112,7 @@ impl VersionQueries {
     }
 }
 
-fn cell(cell: Cell<'_>, pattern: Option<&ImagePattern>, status: &impl StatusSource) -> wire::VersionCell {
+fn cell(cell: Cell<'_>, pattern: Option<&ImagePattern>, status: &dyn StatusSource) -> wire::VersionCell {
     let version = |found: VersionCount<'_>| {
         let images = found.version.images.iter().filter(|image| pattern.is_none_or(|pattern| pattern.matches(image)));
         let report = found.not_running_example.and_then(|cluster| status.report(cluster, cell.bundle));

@@ -25,7 +25,7 @@ use self::messages::Messages;
 use super::fleet_wire;
 use crate::limits;
 use crate::replicas::Replicas;
-use crate::runtime::{StopSignal, panicked, stopping};
+use crate::runtime::{StopSignal, panicked, spawn, stopping};
 use crate::status::Indexer;
 
 /// Threads that build messages at the same time, however many watches are open.
@@ -90,7 +90,7 @@ impl Watches {
         // With a slot reserved for the final error, a stalled client cannot keep this task alive.
         let last_slot = out.clone().try_reserve_owned();
         let this = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let watcher = Messages::new(filter, admitted.kinds.clone(), admitted.resume_from);
             let mut stop = this.stop.clone();
             let error = tokio::select! {

@@ -39,7 +39,7 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::rate_limit::RateLimiter;
 use crate::replicas::Replicas;
-use crate::runtime::StopSignal;
+use crate::runtime::{StopSignal, spawn};
 use crate::sources::Triggers;
 
 use decide::{Outcome, Reply};
@@ -78,7 +78,7 @@ impl WebhookServer {
             None => None,
         };
         info!(address = %bound, tls = self.tls.is_some(), "serving webhooks");
-        tokio::spawn(accept(Arc::new(self), listener));
+        spawn(accept(Arc::new(self), listener));
         Ok(bound)
     }
 }
@@ -93,7 +93,7 @@ async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
             _ = stop.wait_for(|stop| *stop) => return,
         };
         let server = Arc::clone(&server);
-        tokio::spawn(async move {
+        spawn(async move {
             let limit = Duration::from_secs(limits::WEBHOOK_SECS_MAX);
             match slot.run(timeout(limit, Box::pin(connection(Arc::clone(&server), slot.origin(), socket)))).await {
                 Some(Ok(())) => {}

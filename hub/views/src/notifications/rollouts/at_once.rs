@@ -8,7 +8,6 @@ use hub_desired::source::catalog::spec::EventType;
 use proto_model::Digest;
 
 use super::BundleEvents;
-use crate::status::StatusSource;
 use crate::status::rollout_cause::{Outcome, current_outcome, wait_cause};
 
 /// The digest of the distinct content for the clusters with a number below `end`.
@@ -20,7 +19,7 @@ fn content(fleet: &Fleet, bundle: &Bundle, end: u32) -> Digest {
     Digest::of_parts(pairs.iter().flat_map(|pair| [&pair.variant.0[..], &pair.variables.0[..]]))
 }
 
-impl<S: StatusSource> BundleEvents<'_, S> {
+impl BundleEvents<'_> {
     /// Adds the events since `last`, and returns what has then been reported.
     pub(super) fn advance_at_once(
         &mut self,

@@ -70,19 +70,19 @@ impl SharedValues {
 type ClusterState<'a> = (&'a str, &'a Cluster, Option<Connection>);
 
 /// Derives the rows of one update.
-pub(super) struct Deriver<'a, 'f, R> {
+pub(super) struct Deriver<'a, 'f> {
     fleet: &'f Fleet,
-    replica: &'a R,
+    replica: &'a dyn StatusSource,
     holds: &'a RolloutHolds<'f>,
     shared: &'a mut SharedValues,
     /// Read once, so that all rows of a cluster show the same connection.
     clusters: BTreeMap<u32, Option<Arc<ClusterState<'f>>>>,
 }
 
-impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
+impl<'a, 'f> Deriver<'a, 'f> {
     pub(super) fn new(
         fleet: &'f Fleet,
-        replica: &'a R,
+        replica: &'a dyn StatusSource,
         holds: &'a RolloutHolds<'f>,
         shared: &'a mut SharedValues,
     ) -> Self {

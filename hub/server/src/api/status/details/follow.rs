@@ -13,7 +13,7 @@ use crate::api::auth::{Action, Caller, Guarded};
 use crate::api::read::respond;
 use crate::api::status::Reply;
 use crate::limits;
-use crate::runtime::stopping;
+use crate::runtime::{spawn, stopping};
 
 impl DetailQueries {
     /// Streams the messages of `compute` now and after each change, at most once per `limits::WATCH_MILLIS_MIN`, until
@@ -30,7 +30,7 @@ impl DetailQueries {
         })?;
         let (out, responses) = mpsc::channel(1);
         let (this, mut stop) = (self.clone(), self.stop.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let result = tokio::select! {
                 result = this.repeat(&request, min_applied_index, compute, &out) => result,
                 // An isolated replica would look like a fleet in which nothing changes.
