@@ -74,8 +74,7 @@ pub const LEDGER_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// references. Above what the API server accepts, so that it stops only objects that could not be applied anyway.
 pub const BINDING_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const HEALTH_EXPRESSION_BYTES_MAX: usize = 2_048;
-/// Nesting depth of a health check expression. Each level uses about 64 KiB of stack during evaluation, and threads
-/// have 2 MiB.
+/// Nesting depth of a health check expression. Each level uses about 64 KiB of stack in a release build.
 pub const HEALTH_EXPRESSION_DEPTH_MAX: usize = 16;
 /// Loop steps in one evaluation of a health check expression.
 pub const HEALTH_STEPS_MAX: usize = 5_000;

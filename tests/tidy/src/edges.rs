@@ -78,6 +78,8 @@ const PURE_USES: &[&str] = &[
     "serde-saphyr",
     "serde_json",
     "sha2",
+    // Only to run CEL on a larger stack.
+    "stacker",
     "strsim",
     "thiserror",
     "zeroize",

@@ -26,6 +26,8 @@ const FUNCTIONS: [&str; 11] =
     ["bool", "contains", "double", "dyn", "endsWith", "int", "size", "startsWith", "string", "type", "uint"];
 /// Types that may be named.
 const TYPES: [&str; 10] = ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
+/// CEL runs on a stack of its own. In a debug build, it would overflow a thread's stack within the nesting limit.
+const STACK_BYTES: usize = 32 * 1024 * 1024;
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
@@ -103,7 +105,9 @@ impl Expression {
         check_nesting(text)?;
         // The parser is third-party code and its input is untrusted.
         let parsed = std::panic::catch_unwind(|| {
-            Parser::default().max_recursion_depth(limits::HEALTH_EXPRESSION_DEPTH_MAX as u16).parse(text)
+            stacker::grow(STACK_BYTES, || {
+                Parser::default().max_recursion_depth(limits::HEALTH_EXPRESSION_DEPTH_MAX as u16).parse(text)
+            })
         });
         let mut root = match parsed {
             Ok(Ok(root)) => root,
@@ -182,7 +186,7 @@ impl Expression {
         let _ = context.add_function(STEP, step);
         let _ = context.add_function(ADD, add);
         context.add_variable_as_val(OBJECT, value::of(object));
-        let result = Value::resolve_val(&self.root, &context);
+        let result = stacker::grow(STACK_BYTES, || Value::resolve_val(&self.root, &context));
         // `||` and `&&` can swallow errors, so check the budgets directly.
         if bytes_left.load(Ordering::Relaxed) == 0 {
             return Err(EvaluationError::AllocationLimit);
