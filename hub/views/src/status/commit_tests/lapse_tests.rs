@@ -130,7 +130,7 @@ fn operators_are_warned_of_an_unready_stage_and_of_a_lapsed_rollback_target() {
 
 #[test]
 fn stage_is_not_shown_as_proven_while_its_proof_has_lapsed() {
-    let is_proven = |hub: &Hub| crate::status::stage(&hub.fleet, STAGING).unwrap().is_proven;
+    let is_proven = |hub: &Hub| stage(&hub.fleet, STAGING).unwrap().is_proven;
     let hub = &mut Hub::new();
     assert!(!is_proven(approve_while_staging_fails(hub)));
     assert!(is_proven(hub.staging_is(Health::Healthy)));
