@@ -37,3 +37,5 @@ pub const CONSOLE_LIVE_KEEPALIVE_SECS: u64 = 5;
 pub const CONSOLE_LIVE_IDLE_SECS: u64 = 60;
 /// How long a live page keeps the objects that a spoke has read, unless their deployment changes.
 pub const CONSOLE_TREE_SECS: u64 = 15;
+/// How long a disconnected cluster does not count as offline yet. Keep it equal to `SILENCE_GRACE_SECS` of `hub-core`.
+pub const CONSOLE_SILENCE_GRACE_SECS: u64 = 60;

@@ -98,7 +98,7 @@ async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Res
         }
     };
     let content = html! {
-        @if found.deployments.is_empty() { (view::empty("No cluster matches", "")) }
+        @if found.deployments.is_empty() { (view::empty("No cluster matches", "Check the filters and the bundle's `targets`.")) }
         @else { (view::table(&["Cluster", "State", "Commit", "Details"], rows)) }
         (view::pager(at, &found.next_page_token))
     };
@@ -146,7 +146,7 @@ fn history(overview: &Overview) -> Markup {
         }
     };
     let content = html! {
-        @if rollout.record.is_none() && rollout.history.is_empty() { (view::empty("No releases yet", "")) } @else {
+        @if rollout.record.is_none() && rollout.history.is_empty() { (view::empty("No releases yet", "Commit a change to the bundle to start one.")) } @else {
             ol.entries {
                 @let started = rollout.history.iter().chain(&rollout.record).rev().filter(|past| !past.refused);
                 @for (at, past) in started.enumerate() { (entry(past, at == 0)) }

@@ -86,7 +86,7 @@ impl Overview {
         let tabs = [
             ("Rollout", link("rollouts"), is_rollout),
             ("Clusters and history", link("bundles"), !is_rollout && !is_fields),
-            ("Fields", link("bundles").with("tab", live_fields::TAB), is_fields),
+            ("Live fields", link("bundles").with("tab", live_fields::TAB), is_fields),
         ];
         let section = if is_rollout { "Rollouts" } else { "Bundles" };
         html! {

@@ -33,7 +33,7 @@ pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, cluste
         }
     };
     let content = html! {
-        @if steps.assignments.is_empty() { (view::empty("No assignments recorded", "")) }
+        @if steps.assignments.is_empty() { (view::empty("No assignments recorded", "Select this cluster in a bundle's `targets`, and commit it.")) }
         @else { (view::table(&["Assigned", "Bundle", "Commit"], rows)) }
         (view::pager(at, &steps.next))
     };

@@ -18,7 +18,15 @@ use crate::view::{self, Tone, changes, count};
 /// Without the parameter `bundle`, it shows the worst deployment.
 pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, all: &[BundleDeployment]) -> Result<()> {
     let Some(shown) = all.iter().find(|one| [&*one.bundle, ""].contains(&at.get("bundle"))) else {
-        page.add(Slot::Main, "objects", view::card("Objects", "", view::empty("No such bundle in this cluster", "")));
+        page.add(
+            Slot::Main,
+            "objects",
+            view::card(
+                "Objects",
+                "",
+                view::empty("No such bundle in this cluster", "A bundle's `targets` select clusters by their labels."),
+            ),
+        );
         return Ok(());
     };
     let (cluster, bundle) = (shown.cluster.clone(), shown.bundle.clone());
@@ -85,7 +93,7 @@ fn objects(listed: &Listed, deployment: &BundleDeployment, at: &Location) -> Mar
     let BundleDeployment { cluster, bundle, .. } = deployment;
     let tree = Tree { cluster, bundle, has_details: listed.is_tree && !listed.has_hosts };
     html! {
-        @if listed.tree.nodes.is_empty() { (view::empty("No objects", "")) } @else { (tree.table(&listed.tree.nodes)) }
+        @if listed.tree.nodes.is_empty() { (view::empty("No objects", "Objects appear once the spoke has applied the bundle's manifests.")) } @else { (tree.table(&listed.tree.nodes)) }
         p.more {
             (object_tree::read_time(listed.unix_millis, at))
             @if listed.has_hosts { " · " a href=(logs::link(cluster, bundle, "", "")) { "Playbook output" } }

@@ -111,7 +111,7 @@ fn approvals(rollouts: &[Rollout], bundles: &[Bundle], sources: &[SourceDetails]
         }
     };
     let content = html! {
-        @if total == 0 { (view::empty("Nothing to approve", "")) } @else {
+        @if total == 0 { (view::empty("Nothing to approve", "A wave with `approval: required` waits here.")) } @else {
             ul.entries {
                 @for one in waves {
                     (entry(&one.bundle, Location::of("rollouts", &one.bundle).to_string(), html! {
@@ -169,7 +169,7 @@ fn unfinished(rollouts: &[Rollout]) -> Markup {
     let is_unfinished = |one: &&Rollout| !matches!(one.state(), RolloutState::Succeeded | RolloutState::Incomplete);
     let shown: Vec<_> = rollouts.iter().filter(is_unfinished).take(ENTRIES_SHOWN).collect();
     let content = html! {
-        @if shown.is_empty() { (view::empty("No rollout in progress", "")) } @else {
+        @if shown.is_empty() { (view::empty("No rollout in progress", "Commit a change to a bundle to start one.")) } @else {
             ul.entries {
                 @for one in shown {
                     li data-key=(one.bundle) { div {

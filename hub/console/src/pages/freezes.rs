@@ -54,7 +54,7 @@ pub(super) async fn card(client: &Client, at: &Location) -> Result<Markup> {
         }
     };
     let content = html! {
-        @if freezes.is_empty() { p.more { "No freeze is active or scheduled." } }
+        @if freezes.is_empty() { (view::empty("No freeze is active or scheduled", "To hold changes, commit a `Freeze` or run `drover freeze`.")) }
         @else { (view::table(&["Freeze", "State", "Ends", "Clusters", "Reason", "Set by"], rows)) }
     };
     let start = Location::of("actions", "freeze").keeping(at, &["selector"]);

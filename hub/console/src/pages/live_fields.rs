@@ -16,7 +16,7 @@ pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     let any = ListBundleDeploymentsRequest { filter: Some(of_bundle(bundle)), page_size: 1, ..<_>::default() };
     let any = client.list_bundle_deployments(any).await?.deployments.pop().unwrap_or_default();
     let Some(first) = any.fields.first() else {
-        let hint = "A bundle's `report` names values that each of its clusters reads from its objects.";
+        let hint = "Add `report` to the Bundle, and each cluster reports those values from its live objects.";
         page.add(Slot::Main, "fields", view::card("Live fields", "", view::empty("No live fields", hint)));
         return Ok(());
     };

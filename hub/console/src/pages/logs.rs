@@ -133,7 +133,7 @@ fn lines(tail: &LogTail, follow: bool) -> Markup {
             }
         },
         Some(Err(error)) => view::empty("No log to show", error.message()),
-        Some(Ok(())) => view::empty("The log is empty", ""),
+        Some(Ok(())) => view::empty("The log is empty", "It shows what the container writes to stdout and stderr."),
         None if follow => view::empty("Waiting for lines", ""),
         None => view::empty("No line has arrived", "Reload the page to try again."),
     }

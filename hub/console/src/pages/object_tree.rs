@@ -28,7 +28,7 @@ pub(super) fn gaps(gaps: &[String]) -> Markup {
 }
 
 pub(super) fn read_time(unix_millis: u64, at: &Location) -> Markup {
-    html! { "Read " (view::time(unix_millis)) ". " a href=(at) { "Read again" } }
+    html! { "Read from the cluster " (view::time(unix_millis.min(view::now_millis()))) ". " a href=(at) { "Read again" } }
 }
 
 /// Such as "1/2 ready".

@@ -28,7 +28,7 @@ pub(super) fn waves(overview: &Overview, next_window: Option<&Timestamp>) -> Mar
     }
     let stages = rollout.waves.chunk_by(|one, other| one.index == other.index);
     let content = html! {
-        @if rollout.waves.is_empty() { (view::empty("The bundle targets no cluster", "")) }
+        @if rollout.waves.is_empty() { (view::empty("The bundle targets no cluster", "Give its `targets` a selector that matches a cluster's labels.")) }
         @else { ol.pipeline { @for groups in stages { (stage(overview, groups, next_window)) } } }
     };
     let total = html! {

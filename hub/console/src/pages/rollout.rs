@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    ClusterIssue, Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListEventsRequest, RolloutDetails, RolloutState,
+    ClusterIssue, Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListClustersRequest, ListEventsRequest,
+    RolloutDetails, RolloutState,
 };
-use proto_wire::unix_millis;
+use proto_wire::{millis, unix_millis};
 
 use super::bundle_header::Overview;
 use super::pipeline;
@@ -29,8 +30,10 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
         client.list_events(ListEventsRequest { bundles: names(bundle), page_size: 8, ..<_>::default() }),
     )?;
     let window = waiting.iter().map(|one| &one.example.1).find(|hold| hold.kind() == HoldKind::Window);
-    page.has_countdown = overview.rollout.failing.is_some();
+    let grace = offline_grace(client, &overview.rollout, &waiting).await?;
+    page.has_countdown = overview.rollout.failing.is_some() || grace.is_some();
     page.add(Slot::Top, "notices", notices(&overview));
+    page.add(Slot::Top, "grace", grace.unwrap_or_default());
     if let Some(frozen) = waiting.iter().find(|one| one.example.1.kind() == HoldKind::Frozen) {
         let notice = super::freezes::of_rollout(client, &overview.rollout, frozen.clusters, &frozen.example.1).await?;
         page.add(Slot::Top, "frozen", notice);
@@ -45,6 +48,21 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     let all = Location::of("audit", "").with("bundle", bundle).with("kind", "all");
     page.add(Slot::Side, "events", events::activity("Activity", &events.events, &all));
     Ok(())
+}
+
+/// Counts down the time that a cluster has to reconnect.
+async fn offline_grace(client: &Client, rollout: &RolloutDetails, waiting: &[Waiting]) -> Result<Option<Markup>> {
+    if rollout.state() != RolloutState::Running || waiting.iter().all(|one| one.example.1.kind() != HoldKind::Offline) {
+        return Ok(None);
+    }
+    let filter = Filter { holds: vec![HoldKind::Offline.into()], ..of_bundle(&rollout.bundle) };
+    let found =
+        client.list_clusters(ListClustersRequest { filter: Some(filter), page_size: ALL, ..<_>::default() }).await?;
+    let last_seen = found.clusters.iter().map(|cluster| (millis(cluster.last_seen_time), &cluster.name));
+    let Some((seen, cluster)) = last_seen.max() else { return Ok(None) };
+    let end = seen + crate::limits::CONSOLE_SILENCE_GRACE_SECS * 1_000;
+    let text = html! { "The rollout treats it as offline " (view::time(end)) ", unless it reconnects." };
+    Ok((end > view::now_millis()).then(|| view::notice(Tone::Wait, &format!("{cluster} has disconnected"), text)))
 }
 
 fn hints(overview: &Overview) -> Markup {
@@ -219,8 +237,9 @@ fn waiting_card(rollout: &RolloutDetails, waiting: &[Waiting]) -> Markup {
                         }
                     }
                     @if shown.as_ref().is_none_or(|cause| !hold.message.starts_with(cause)) {
-                            p.muted { (view::cluster_link(cluster)) ": " (view::message(&hold.message)) }
-                        }
+                        p.muted { (view::cluster_link(cluster)) ": " (view::message(&hold.message)) }
+                    }
+                    @if hold.end_time.is_some() { p.muted { "Ends " (view::timestamp(hold.end_time.as_ref())) } }
                 } }
             }
         }

@@ -56,7 +56,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         stages.versions =
             client.list_versions(ListVersionsRequest { filter, page_size: ROWS, ..<_>::default() }).await?.cells;
     }
-    let hint = "With `promotedFrom`, a bundle deploys only the commits that another bundle has proven.";
+    let hint = "Add `promotedFrom` to a Bundle, and it deploys only the commits that another bundle has proven.";
     let content = html! {
         div.promotions {
             @for pipeline in found.stages.chunk_by(|one, other| one.pipeline == other.pipeline) { (stages.pipeline(pipeline)) }

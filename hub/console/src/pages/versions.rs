@@ -81,7 +81,9 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
             format!("The hub does not know every image of {}", count(found.incomplete_deployments, "deployment"));
         page.add(Slot::Top, "incomplete", view::notice(Tone::Wait, &title, html! { "Clear the image to see which." }));
     }
-    let content = if found.cells.is_empty() {
+    let content = if found.cells.is_empty() && at.parameters().next().is_none() {
+        view::empty("No versions yet", "Commit a Bundle that targets a cluster. Its images and chart appear here.")
+    } else if found.cells.is_empty() {
         view::empty("Nothing matches", "An image pattern matches whole names and tags; `*` stands for any text.")
     } else if is_list {
         list(&found.cells)

@@ -43,7 +43,7 @@ pub(crate) fn commits(event: &Event) -> Markup {
 /// A short list of events. `all` is the Timeline page with the same filter.
 pub(crate) fn activity(title: &str, events: &[Event], all: &Location) -> Markup {
     let content = html! {
-        @if events.is_empty() { (empty("Nothing recorded", "")) } @else {
+        @if events.is_empty() { (empty("Nothing recorded", "Commits, actions and rollouts appear here.")) } @else {
             ol.timeline {
                 @for event in events {
                     li data-key=(event.id) {
