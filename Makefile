@@ -52,7 +52,7 @@ UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 .PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
-	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
+	@echo 'make demo                 run a hub and eleven in-memory clusters on this machine'
 	@echo 'make demo CLUSTERS=kube   run a hub and three real Kubernetes clusters (needs Go 1.26)'
 	@echo 'make demo DIR=fleet       run the in-memory demo and keep its state in a folder'
 	@echo 'make build                build drover, drover-hub and drover-spoke in target/debug'
@@ -223,7 +223,7 @@ lint: build-tests
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --features drover/programs -- -D warnings
 	$(TESTKUBE) lint-scripts
-	$(DROVER) lint examples/retail
+	helm=$$($(TESTKUBE) build helm) && $(DROVER) lint examples/retail --helm "$$helm"
 	$(DROVER) lint examples/promotion
 	$(TESTKUBE) lint-dependencies
 	mdbook=$$($(TESTKUBE) build mdbook) && "$$mdbook" build docs

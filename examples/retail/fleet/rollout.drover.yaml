@@ -2,11 +2,11 @@
 # for an hour or a day, and `windows: cluster` would limit updates to the nightly maintenance windows.
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
-metadata: {name: shops-by-region}
+metadata: {name: canary-first}
 spec:
   waves:
   - {name: canary, selector: {matchLabels: {canary: "true"}}, maxConcurrent: 1, soak: 5s}
-  - {name: shops, selector: {matchLabels: {tier: store}}, groupBy: region, maxConcurrent: 50%}
+  - {name: shops, selector: {matchLabels: {tier: store}}, maxConcurrent: 100%}
   - {name: online, selector: {matchLabels: {tier: dc}}, maxConcurrent: 1}
   deadline: 15m
   failureBudget: 0

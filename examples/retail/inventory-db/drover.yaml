@@ -1,8 +1,9 @@
-# The stock database. It runs only in the data centres, and the shops query it there.
+# The stock database. It runs only in the data centre, and the shops query it there.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: inventory-db}
 spec:
+  rollout: half-at-a-time
   namespace: shop
   dependsOn:
   - {bundle: platform, until: installed}
@@ -13,4 +14,3 @@ spec:
   - {name: online, selector: {matchLabels: {tier: dc}}}
   overrides:
   - {selector: {matchLabels: {region: eu}}, variables: {region: eu-central}}
-  - {selector: {matchLabels: {region: amer}}, variables: {region: us-east}}

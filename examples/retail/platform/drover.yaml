@@ -3,6 +3,7 @@ apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: platform}
 spec:
+  rollout: half-at-a-time
   variables:
     cluster: {}
     storeId: {}

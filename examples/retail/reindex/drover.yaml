@@ -1,8 +1,9 @@
-# Builds the search index whenever this bundle changes, and refreshes it every night.
+# Builds the search index whenever this bundle changes.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: reindex}
 spec:
+  rollout: half-at-a-time
   namespace: shop
   dependsOn:
   - {bundle: storefront, until: installed}

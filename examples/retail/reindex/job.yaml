@@ -24,7 +24,7 @@ spec:
       restartPolicy: Never
       containers:
       - name: reindex
-        image: registry.k8s.io/pause:3.10
+        image: docker.io/library/busybox:1.37.0
         command: [/scripts/reindex.sh]
         env:
         - {name: CURRENCY, value: "${currency}"}
@@ -33,25 +33,3 @@ spec:
       volumes:
       - name: scripts
         configMap: {name: reindex, defaultMode: 0555}
----
-apiVersion: batch/v1
-kind: CronJob
-metadata:
-  name: reindex-nightly
-spec:
-  schedule: "30 1 * * *"
-  concurrencyPolicy: Forbid
-  jobTemplate:
-    spec:
-      template:
-        spec:
-          restartPolicy: Never
-          containers:
-          - name: reindex
-            image: registry.k8s.io/pause:3.10
-            command: [/scripts/reindex.sh]
-            volumeMounts:
-            - {name: scripts, mountPath: /scripts, readOnly: true}
-          volumes:
-          - name: scripts
-            configMap: {name: reindex, defaultMode: 0555}

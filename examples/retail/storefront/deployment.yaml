@@ -24,7 +24,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: web
-        image: registry.k8s.io/pause:3.10
+        image: ${registry}/nginx-unprivileged:1.27.0
         ports:
         - {name: http, containerPort: 8080}
         env:

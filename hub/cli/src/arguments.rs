@@ -60,8 +60,8 @@ enum Command {
     Up(up::Arguments),
     /// Make a change to the example fleet of `drover up`, and follow it
     ///
-    /// Commits to the example's repository, and sets its policy to roll back failures and to require an approval for
-    /// the data centres. Needs the context that `drover up` prints.
+    /// Commits to the example's repository, sets how its policy handles failures, and requires an approval for the
+    /// data centre. Replaces a release that is unfinished. Needs the context that `drover up` prints.
     Demo(up::demo::Arguments),
     /// Open the web console, signed in with your context
     ///
@@ -246,7 +246,7 @@ impl Arguments {
     fn run(self, settings: &Settings) -> Result<ExitCode> {
         let client = || settings.client();
         match self.command {
-            Command::Up(arguments) => block_on(up::run(arguments)),
+            Command::Up(arguments) => block_on(up::run(arguments, settings)),
             Command::Demo(arguments) => block_on(up::demo::run(arguments, settings)),
             Command::Ui(arguments) => block_on(sign_in::ui::run(client()?, arguments)),
             Command::Login(arguments) => block_on(sign_in::login::run(arguments, settings)),

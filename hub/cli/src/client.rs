@@ -121,6 +121,11 @@ impl Client {
         }
     }
 
+    #[must_use]
+    pub fn with_request_timeout(self, request_timeout: Duration) -> Self {
+        Self { request_timeout, ..self }
+    }
+
     /// Executes a command. Retries reuse the request id, so the command takes effect at most once.
     pub async fn execute(&mut self, command: Command, reason: &str) -> Result<ExecuteResponse, Error> {
         let request_id = request_id();

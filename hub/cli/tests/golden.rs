@@ -489,6 +489,11 @@ fn starts_spokes_for_declared_clusters_or_generates_local_ones() {
     );
     let three = [kubeconfig("1"), kubeconfig("2"), kubeconfig("3")];
     assert!(clusters::wanted(&healthy_fleet(), |_| false, None, &three).is_err(), "more kubeconfigs than clusters");
+    let mut disabled = healthy_fleet();
+    for cluster in &mut disabled.clusters {
+        cluster.labels.insert("drover.dev/local".into(), "off".into());
+    }
+    assert_eq!(names(&disabled, None, &[]), Some(Vec::new()), "clusters are declared, so none is generated");
     let mut emptied = healthy_fleet();
     emptied.clusters.iter_mut().for_each(|cluster| cluster.declared = false);
     emptied.clusters.push(ClusterDetails { declared: false, ..cluster("local-1", Vec::new()) });

@@ -39,6 +39,7 @@
 //! Text before the first section is a comment. The output is the same on every machine.
 
 mod case;
+pub mod example;
 mod faults;
 mod fleet;
 mod print;

@@ -65,9 +65,13 @@ impl Workspace {
 
     /// Runs `drover` against the hub of the work folder, and returns its output.
     pub fn text(&self, args: &[&str]) -> Result<String> {
+        tests_tools::fleet::run(self.command(args)?)
+    }
+
+    pub fn command(&self, args: &[&str]) -> Result<Command> {
         let mut command = Command::new(program("drover")?);
         command.args(args).env("DROVER_CONTEXT", self.work().join("context.json"));
-        tests_tools::fleet::run(command)
+        Ok(command)
     }
 }
 

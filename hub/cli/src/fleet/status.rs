@@ -115,7 +115,9 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
     if matches!(output.format, Format::Table | Format::Wide) && !arguments.no_headers {
         // Scripts read every line below the heading as a row, and do not need the hints.
         let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
-        summary::error_list(&errors).lines().for_each(output::write_stderr);
+        output::wrap::wrap(&summary::error_list(&errors), DisplayOptions::for_stdout().width)
+            .lines()
+            .for_each(output::write_stderr);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -138,7 +138,8 @@ pub fn text(
     }
     warnings.extend(sources.iter().map(source_warnings));
     let groups = group_by.filter(|_| !summary.groups.is_empty()).map(|by| groups_table(summary, by).text(display));
-    let sections = [warnings, totals(&summary.total), errors(summary), groups.unwrap_or_default()];
+    let errors = output::wrap::wrap(&errors(summary), display.width);
+    let sections = [warnings, totals(&summary.total), errors, groups.unwrap_or_default()];
     sections.into_iter().filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n")
 }
 

@@ -4,7 +4,9 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use hub_core::limits::SILENCE_GRACE_SECS;
 use proto_model::time::format_duration;
+use proto_wire::millis;
 use proto_wire::status::{GetRolloutRequest, ListRolloutDetailsRequest, RolloutDetails};
 
 use crate::client::Client;
@@ -55,10 +57,27 @@ pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCo
     let mut rollout = rollout(&mut client, &arguments.bundle).await?;
     let filter = proto_wire::status::Filter { bundles: vec![rollout.bundle.clone()], ..Default::default() };
     rollout.errors_with_hints = summary::errors_with_hints(&mut client, &filter).await?;
-    let errors = summary::error_list(&rollout.errors_with_hints);
-    let gap = if errors.is_empty() { "" } else { "\n" };
-    arguments.output.show(&rollout, |display| text(&rollout, display) + gap + &errors)?;
+    let mut footer = summary::error_list(&rollout.errors_with_hints);
+    let held = rollout.waves.iter().flat_map(|wave| &wave.issues).filter(|issue| issue.held);
+    let held = Vec::from_iter(held.map(|issue| issue.cluster.clone()));
+    // The description is complete without it.
+    if !held.is_empty()
+        && let Ok(Some(countdown)) = reconnect_countdown(&mut client, &held).await
+    {
+        output::push_line(&mut footer, &countdown);
+    }
+    let gap = if footer.is_empty() { "" } else { "\n" };
+    arguments.output.show(&rollout, |display| text(&rollout, display) + gap + &wrap(&footer, display.width))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// The time that the last of these clusters to disconnect has left; `None` if all are connected or long gone.
+pub(crate) async fn reconnect_countdown(client: &mut Client, clusters: &[String]) -> Result<Option<String>, Error> {
+    let disconnected = client.status_of(clusters).await?.clusters.into_iter().filter(|cluster| !cluster.connected);
+    let Some(last) = disconnected.max_by_key(|cluster| millis(cluster.last_seen_time)) else { return Ok(None) };
+    let silent_secs = output::time::now_unix_millis().saturating_sub(millis(last.last_seen_time)) / 1_000;
+    let secs = SILENCE_GRACE_SECS.saturating_sub(silent_secs);
+    Ok((secs > 0).then(|| format!("Rollouts treat {} as offline in {secs}s, unless it reconnects.", last.name)))
 }
 
 fn tone(state: &str) -> Tone {

@@ -81,8 +81,7 @@ pub fn wanted(
         .filter(|cluster| !is_host(cluster))
         .map(|cluster| cluster.name.as_str())
         .collect();
-    let is_declared =
-        !declared.is_empty() || status.clusters.iter().any(|cluster| cluster.declared && is_host(cluster));
+    let is_declared = !declared.is_empty() || status.clusters.iter().any(|cluster| cluster.declared);
     let names: Vec<String> = if is_declared {
         declared.into_iter().map(str::to_owned).collect()
     } else {

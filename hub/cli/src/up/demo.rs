@@ -1,45 +1,44 @@
-//! `drover demo`: makes one of three changes to the example fleet of a running `drover up`, and follows its rollout.
+//! `drover demo`: makes one of four changes to the example fleet of a running `drover up`, and follows its rollout.
 
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
+use proto_wire::control::SteerRollout;
+use proto_wire::control::execute_request::Command;
+use proto_wire::control::steer_rollout::Order;
+use proto_wire::status::Filter;
 
 use super::example::Example;
 use super::work_dir::{Outage, RunningFleet};
 use crate::client::{Client, Settings};
 use crate::context::Context;
-use crate::fleet::short;
+use crate::error::Error;
+use crate::fleet::{short, summary};
 use crate::output::rollout::Rollout;
+use crate::output::screen::Screen;
 use crate::output::table::DisplayOptions;
+use crate::output::wrap::wrap;
 use crate::output::{self, shell_quote};
 use crate::rollout::poll::Poller;
 use crate::rollout::show;
 
 const BUNDLE: &str = "storefront";
+const STAGING: &str = "storefront-staging";
 const POLICY_FILE: &str = "fleet/rollout.drover.yaml";
 const DEPLOYMENT_FILE: &str = "storefront/deployment.yaml";
 const CONFIG_FILE: &str = "storefront/config.yaml";
-const GOOD: Content = Content { image: "registry.k8s.io/pause:3.10", deadline: "15m" };
+const BUNDLE_FILE: &str = "storefront/drover.yaml";
 /// The domain is reserved, so no node can pull from it.
-const BAD: Content = Content { image: "registry.invalid/pause:3.10", deadline: "20s" };
-/// The example starts without these, because its first install would wait for the approval too.
-const POLICY_CHANGES: [(&str, &str); 2] = [
-    ("{tier: dc}}, maxConcurrent: 1}", "{tier: dc}}, maxConcurrent: 1, approval: required}"),
-    ("onFailure: pause", "onFailure: rollback"),
-];
+const BAD_REGISTRY: &str = "registry.invalid";
+/// The example starts without the approval, because its first install would wait for it too.
+const APPROVAL: (&str, &str) = ("{tier: dc}}, maxConcurrent: 1}", "{tier: dc}}, maxConcurrent: 1, approval: required}");
+const MINOR_VERSION: &str = "1.27";
 const OFFLINE_STORE: &str = "store-lisbon";
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
-
-#[derive(Clone, Copy)]
-struct Content {
-    image: &'static str,
-    /// How long the policy lets a cluster take to become healthy.
-    deadline: &'static str,
-}
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -48,30 +47,33 @@ pub struct Arguments {
     story: Story,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Story {
-    /// A good release moves through the waves, and waits for an approval
+    /// A good release passes staging and the waves, and waits for an approval
     Release,
     /// A bad release stops at the canary, and is rolled back
     Break,
     /// A store is offline during a release, and catches up
     Outage,
+    /// A release breaks one kind of store, and Drover says what they share
+    Hardware,
 }
 
 /// The lines that offer the stories; `None` if the repository is not the example.
 pub(super) fn hint(repository: &Path, program: &Path, context: &Path) -> Option<Vec<String>> {
     let mut lines = vec![
-        "Try a change in another terminal. Each is a real commit.".to_owned(),
+        "Try a change in another terminal, and watch it with `drover ui`. Each is a real commit.".to_owned(),
+        format!("  export PATH={}:$PATH", shell_quote(program.parent()?)),
         format!("  export DROVER_CONTEXT={}", shell_quote(context)),
     ];
     for story in Story::value_variants().iter().filter_map(ValueEnum::to_possible_value) {
         let help = story.get_help().map(ToString::to_string).unwrap_or_default();
-        lines.push(format!("  {} demo {:<8} # {help}", shell_quote(program), story.get_name()));
+        lines.push(format!("  drover demo {:<8} # {help}", story.get_name()));
     }
     is_example(repository).then_some(lines)
 }
 
-fn is_example(repository: &Path) -> bool {
+pub(super) fn is_example(repository: &Path) -> bool {
     [POLICY_FILE, DEPLOYMENT_FILE, CONFIG_FILE].iter().all(|file| repository.join(file).is_file())
 }
 
@@ -84,7 +86,9 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
             context.display()
         )
     })?;
-    let mut demo = Demo { client: settings.client()?, example: Example::create(&fleet.source(), None)?, fleet };
+    let example = Example::open(&fleet.source());
+    let has_staging = fs::read_to_string(fleet.source().join(BUNDLE_FILE)).is_ok_and(|text| text.contains(STAGING));
+    let mut demo = Demo { client: settings.client()?, fleet, example, has_staging };
     ensure!(
         demo.fleet.is_simulated(OFFLINE_STORE),
         "{OFFLINE_STORE} is not running as a simulated cluster\nwait until it has joined, or start the fleet without \
@@ -95,92 +99,177 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
         Story::Release => demo.release().await?,
         Story::Break => demo.break_canary().await?,
         Story::Outage => demo.outage().await?,
+        Story::Hardware => demo.break_hardware().await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn say(text: &str) -> Result<()> {
-    output::write(&format!("{text}\n"))
+    output::write(&wrap(&format!("{text}\n"), DisplayOptions::for_stdout().width))
 }
 
 struct Demo {
     client: Client,
     fleet: RunningFleet,
     example: Example,
+    /// False in a `--dir` that has the example of 0.3.0.
+    has_staging: bool,
 }
 
 impl Demo {
     async fn release(&mut self) -> Result<()> {
-        let commit = self.commit(GOOD, "Change the banner")?;
-        self.follow(|rollout| awaits_approval(rollout, &commit)).await?;
-        say(
-            "\nThe stores run the release. The data centres keep the old one until `drover rollout approve storefront`.",
-        )
+        let commit = self.ship(Story::Release).await?;
+        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        say("The stores run the release. The wave \"online\" waits for `drover rollout approve storefront`.")?;
+        say("`drover get versions` shows what runs where.")
     }
 
     async fn break_canary(&mut self) -> Result<()> {
-        let before = show::rollout(&mut self.client, BUNDLE).await?.number;
-        self.commit(BAD, "Use an image that does not exist")?;
-        say(&format!("The canary has {} to become healthy.", BAD.deadline))?;
-        self.follow(|rollout| rollout.number > before && rollout.status_or_state() == "rolled_back").await?;
-        say("\nOnly the canary got the bad release. Git still has it; `drover demo release` commits a fix.")
+        let commit = self.ship(Story::Break).await?;
+        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "rolled_back")).await?;
+        say("Only the canary got this release. Git still has it; `drover demo release` commits a fix.")
+    }
+
+    async fn break_hardware(&mut self) -> Result<()> {
+        ensure!(self.has_staging, "this example is from an older Drover\nrun `drover up` with a new --dir");
+        let commit = self.ship(Story::Hardware).await?;
+        // The hint compares the failed stores with the healthy ones, so all must have reported.
+        let has_ended = |rollout: &Rollout| {
+            has_status(rollout, &commit, "failed") && rollout.waves.iter().all(|wave| wave.updating == 0)
+        };
+        let rollout = self.follow(BUNDLE, &commit, has_ended).await?;
+        let filter = Filter { bundles: vec![rollout.bundle], ..Filter::default() };
+        for hint in
+            summary::errors_with_hints(&mut self.client, &filter).await?.into_iter().filter_map(|error| error.hint)
+        {
+            say(&format!("What the failed stores share: {}.", hint.message))?;
+        }
+        say("They stay broken, so that you can look: `drover status --summary`. `drover demo release` fixes them.")
     }
 
     async fn outage(&mut self) -> Result<()> {
         let outage = Outage::begin(&self.fleet, OFFLINE_STORE)?;
         say(&format!("Stopping the spoke of {OFFLINE_STORE}. A rollout waits a minute for it, and then goes on."))?;
         self.await_connection(false).await?;
-        let commit = self.commit(GOOD, "Change the banner during an outage")?;
-        self.follow(|rollout| awaits_approval(rollout, &commit)).await?;
-        say(&format!("\nStarting the spoke of {OFFLINE_STORE} again."))?;
+        let commit = self.ship(Story::Outage).await?;
+        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        say(&format!("Starting the spoke of {OFFLINE_STORE} again.\n"))?;
         drop(outage);
         self.await_connection(true).await?;
         let has_caught_up = |rollout: &Rollout| {
             rollout.waves.iter().filter(|wave| wave.title != "online").all(|wave| wave.healthy == wave.clusters)
         };
-        self.follow(|rollout| awaits_approval(rollout, &commit) && has_caught_up(rollout)).await?;
-        say(&format!("\n{OFFLINE_STORE} has caught up."))
+        self.follow(BUNDLE, &commit, has_caught_up).await?;
+        say(&format!("{OFFLINE_STORE} has caught up."))
     }
 
-    /// Commits a new banner with this content. Returns the commit's id.
-    fn commit(&self, content: Content, message: &str) -> Result<String> {
+    /// Commits the story's release, and follows it through staging. Returns the commit's id.
+    async fn ship(&mut self, story: Story) -> Result<String> {
         let changes = self.example.git(&["status", "--porcelain", "--untracked-files=no"])?;
         let source = self.fleet.source();
         ensure!(changes.is_empty(), "{} has uncommitted changes\ncommit or undo them first", source.display());
         let number = self.example.git(&["rev-list", "--count", "HEAD"])?;
-        let read = |file: &str| fs::read_to_string(source.join(file)).with_context(|| format!("cannot read {file}"));
-        let policy = POLICY_CHANGES.iter().fold(read(POLICY_FILE)?, |text, (old, new)| text.replace(old, new));
-        if let Some((old, _)) = POLICY_CHANGES.iter().find(|(_, new)| !policy.contains(new)) {
-            bail!("{POLICY_FILE} no longer has `{old}`\nundo your change to it, or start a new demo");
-        }
-        let files = [
-            (POLICY_FILE, with_value(&policy, "deadline", content.deadline)),
-            (DEPLOYMENT_FILE, with_value(&read(DEPLOYMENT_FILE)?, "image", content.image)),
-            (CONFIG_FILE, with_value(&read(CONFIG_FILE)?, "banner", &format!("Offer {number} in all our shops!"))),
-        ];
-        for (file, text) in files {
-            fs::write(source.join(file), text).with_context(|| format!("cannot write {file}"))?;
-        }
-        self.example.git(&["commit", "--quiet", "--all", "--message", message])?;
+        self.edit(story, &number)?;
+        let detail = match story {
+            Story::Release => "",
+            Story::Break => " with a wrong registry for the stores",
+            Story::Outage => " during an outage",
+            Story::Hardware => " with a wrong registry for some stores",
+        };
+        let message = format!("Release {MINOR_VERSION}.{number}{detail}");
+        self.example.git(&["commit", "--quiet", "--all", "--message", &message])?;
         let commit = self.example.git(&["rev-parse", "HEAD"])?;
-        say(&format!("Committed {}: {message}. To see it: git -C {} show\n", short(&commit), shell_quote(&source)))?;
+        say(&format!(
+            "Committed {}: {message}\nSee it with `git -C {} show`.\n",
+            short(&commit),
+            shell_quote(&source)
+        ))?;
+        if self.has_staging {
+            self.follow(STAGING, &commit, |rollout| has_status(rollout, &commit, "succeeded")).await?;
+        }
         Ok(commit)
     }
 
-    /// Prints the rollout's progress until it is as expected, and then its description.
-    async fn follow(&mut self, is_expected: impl Fn(&Rollout) -> bool) -> Result<()> {
+    /// Writes a new version and banner, and replaces the fault of an earlier story with that of this one.
+    fn edit(&self, story: Story, number: &str) -> Result<()> {
+        let source = self.fleet.source();
+        let read = |file: &str| fs::read_to_string(source.join(file)).with_context(|| format!("cannot read {file}"));
+        let registry = match story {
+            _ if self.has_staging => "${registry}",
+            Story::Break => BAD_REGISTRY,
+            _ => "docker.io/nginxinc",
+        };
+        let image = format!("{registry}/nginx-unprivileged:{MINOR_VERSION}.{number}");
+        let mut files = vec![
+            (POLICY_FILE, policy(&read(POLICY_FILE)?, story)?),
+            (DEPLOYMENT_FILE, with_value(&read(DEPLOYMENT_FILE)?, "image", &image)),
+            (CONFIG_FILE, with_value(&read(CONFIG_FILE)?, "banner", &format!("Offer {number} in all our shops!"))),
+        ];
+        if self.has_staging {
+            files.push((BUNDLE_FILE, with_fault(&read(BUNDLE_FILE)?, story)));
+        }
+        for (file, text) in files {
+            fs::write(source.join(file), text).with_context(|| format!("cannot write {file}"))?;
+        }
+        Ok(())
+    }
+
+    /// Shows the progress of the commit's rollout until it is as expected, and then its description.
+    async fn follow(&mut self, bundle: &str, commit: &str, is_expected: impl Fn(&Rollout) -> bool) -> Result<Rollout> {
         let mut poller = Poller::new(Some(STEP_TIMEOUT));
+        let mut screen = Screen::for_stdout();
         loop {
-            if let Some(rollout) = poller.ask(show::rollout(&mut self.client, BUNDLE)).await? {
+            if let Some(rollout) = poller.ask(show::rollout(&mut self.client, bundle)).await? {
+                let display = DisplayOptions::for_stdout();
+                let description = show::text(&rollout, display) + "\n";
                 if is_expected(&rollout) {
-                    return output::write(&format!("\n{}", show::text(&rollout, DisplayOptions::for_stdout())));
+                    screen.print(&description)?;
+                    return Ok(rollout);
                 }
-                if let Some(message) = rollout.message.as_ref().filter(|_| rollout.status_or_state() == "running") {
-                    poller.progress(message);
+                if poller.ask(self.supersede(&rollout, commit)).await? == Some(true) {
+                    screen.print(&format!(
+                        "Replaced the unfinished release, as `drover rollout supersede {bundle}` does.\n\n"
+                    ))?;
+                } else if matches!(rollout.status_or_state(), "running" | "rolling_back") {
+                    let wait = poller.ask(self.countdown(&rollout)).await?.flatten();
+                    if screen.is_live() {
+                        screen.draw(&(description + &wrap(&wait.unwrap_or_default(), display.width)))?;
+                    } else if let Some(line) = wait.or(rollout.message) {
+                        poller.progress(&line);
+                    }
                 }
             }
-            ensure!(poller.pause().await, "the rollout took another course\nsee `drover rollout describe {BUNDLE}`");
+            ensure!(poller.pause().await, "the rollout took another course\nsee `drover rollout describe {bundle}`");
         }
+    }
+
+    /// Starts the commit in place of an unfinished release, which a stage never does by itself. Returns
+    /// whether it did.
+    async fn supersede(&mut self, rollout: &Rollout, commit: &str) -> Result<bool, Error> {
+        let stages = self.client.stages().await?.stages;
+        let is_next = stages.iter().any(|stage| stage.bundle == rollout.bundle && stage.next_commit == commit);
+        if !is_next || !matches!(rollout.status_or_state(), "awaiting_approval" | "running") {
+            return Ok(false);
+        }
+        let request = SteerRollout {
+            bundle: rollout.bundle.clone(),
+            goal: rollout.goal.clone().into(),
+            order: Order::Supersede.into(),
+            ..SteerRollout::default()
+        };
+        match self.client.execute(Command::SteerRollout(request), "drover demo").await {
+            // The rollout has moved on since it was read.
+            Err(Error::Refused(_)) => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    /// The rest of a soak, or of the wait for the disconnected store. The hub's own message counts down to a failure.
+    async fn countdown(&mut self, rollout: &Rollout) -> Result<Option<String>, Error> {
+        if let Some(wave) = rollout.waves.iter().find(|wave| wave.status == "soaking") {
+            return Ok(Some(format!("The soak of wave {:?} ends in {}s.", wave.title, wave.soak_remaining_secs)));
+        }
+        show::reconnect_countdown(&mut self.client, &[OFFLINE_STORE.to_owned()]).await
     }
 
     async fn await_connection(&mut self, is_connected: bool) -> Result<()> {
@@ -195,8 +284,31 @@ impl Demo {
     }
 }
 
-fn awaits_approval(rollout: &Rollout, commit: &str) -> bool {
-    rollout.commit.as_deref() == Some(commit) && rollout.status_or_state() == "awaiting_approval"
+fn has_status(rollout: &Rollout, commit: &str, status: &str) -> bool {
+    rollout.commit.as_deref() == Some(commit) && rollout.status_or_state() == status
+}
+
+fn policy(text: &str, story: Story) -> Result<String> {
+    let (old, new) = APPROVAL;
+    let mut text = text.replace(old, new);
+    ensure!(text.contains(new), "{POLICY_FILE} no longer has `{old}`\nundo your change to it, or start a new demo");
+    if !text.contains("crashGrace") {
+        text = text.replace("  onFailure:", "  crashGrace: 15s\n  onFailure:");
+    }
+    // A rollback would end the failures that the hint is about.
+    Ok(with_value(&text, "onFailure", if story == Story::Hardware { "pause" } else { "rollback" }))
+}
+
+/// The fault is an override for production, so staging cannot catch it. The file ends with those overrides.
+fn with_fault(bundles: &str, story: Story) -> String {
+    let text: String =
+        bundles.lines().filter(|line| !line.contains(BAD_REGISTRY)).flat_map(|line| [line, "\n"]).collect();
+    let label = match story {
+        Story::Release | Story::Outage => return text,
+        Story::Break => "tier: store",
+        Story::Hardware => "hardware: pi",
+    };
+    format!("{text}  - {{selector: {{matchLabels: {{{label}}}}}, variables: {{registry: {BAD_REGISTRY}}}}}\n")
 }
 
 /// Replaces the value on each line of YAML that has this key.

@@ -7,13 +7,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::output::shell_quote;
+use super::demo;
+use crate::output::{self, shell_quote};
 
 /// The path and content of each file in `examples/retail`.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/example.rs"));
 pub const BRANCH: &str = "main";
 /// The file that `drover up` suggests editing, because a change to it deploys quickly.
 const FILE_TO_EDIT: &str = "storefront/config.yaml";
+/// The only bundle of the example that needs Helm.
+const CHART_BUNDLE: &str = "checkout";
 /// Git settings for the generated repository, so that commits work without the user's identity or signing key.
 const AUTHOR: &[(&str, &str)] =
     &[("user.name", "Drover example"), ("user.email", "example@drover.invalid"), ("commit.gpgsign", "false")];
@@ -30,10 +33,14 @@ pub struct Example {
 }
 
 impl Example {
+    pub(super) fn open(repository: &Path) -> Self {
+        Self { repository: repository.to_path_buf() }
+    }
+
     /// Creates a repository and commits `files`, or the built-in example. An existing repository is left unchanged,
     /// because it may contain the user's commits.
-    pub fn create(repository: &Path, files: Option<&Path>) -> Result<Self> {
-        let example = Self { repository: repository.to_path_buf() };
+    pub fn create(repository: &Path, files: Option<&Path>, has_helm: impl FnOnce() -> bool) -> Result<Self> {
+        let example = Self::open(repository);
         if repository.join(".git").exists() {
             return Ok(example);
         }
@@ -45,6 +52,13 @@ impl Example {
                     write(&repository.join(name), content)?;
                 }
             }
+        }
+        let chart = repository.join(CHART_BUNDLE);
+        if demo::is_example(repository) && chart.join("chart/Chart.yaml").is_file() && !has_helm() {
+            fs::remove_dir_all(&chart).with_context(|| format!("cannot remove {}", chart.display()))?;
+            output::write_stderr(&format!(
+                "The chart {CHART_BUNDLE:?} is left out. To get it, install Helm (https://helm.sh) and start a new demo."
+            ));
         }
         // Build the repository in `.git.new` and rename it last, so that an interrupted run leaves no partial `.git`.
         let git_dir = format!("--separate-git-dir={}", repository.join(".git.new").display());
@@ -146,7 +160,7 @@ mod tests {
     fn commits_example_and_keeps_later_commits() {
         let folder = tempfile::tempdir().unwrap();
         let repository = folder.path().join("source");
-        let (file, _) = Example::create(&repository, None).unwrap().hint();
+        let (file, _) = Example::create(&repository, None, || true).unwrap().hint();
         assert_eq!(git(&repository, &["status", "--porcelain"]), "");
         assert_eq!(git(&repository, &["log", "--format=%an", "main"]), "Drover example");
         assert_eq!(git(&repository, &["ls-files"]).lines().count(), FILES.len());
@@ -154,7 +168,7 @@ mod tests {
         assert!(text.contains("banner: "), "the suggested commit message mentions a banner");
         fs::write(&file, text.replace("Welcome", "Hello")).unwrap();
         git(&repository, &["commit", "-qam", "Change the banner"]);
-        Example::create(&repository, None).unwrap();
+        Example::create(&repository, None, || true).unwrap();
         assert_eq!(git(&repository, &["rev-list", "--count", "main"]), "2");
     }
 
@@ -164,7 +178,7 @@ mod tests {
         let files = folder.path().join("files");
         write(&files.join("a/b.yaml"), b"x: 1\n").unwrap();
         let repository = folder.path().join("source");
-        Example::create(&repository, Some(&files)).unwrap();
+        Example::create(&repository, Some(&files), || false).unwrap();
         assert_eq!(git(&repository, &["ls-files"]), "a/b.yaml");
     }
 }

@@ -23,6 +23,7 @@ use super::work_dir::{WorkDir, last_error};
 use super::{Arguments, absent, demo, hosts, replicas};
 use crate::client::Client;
 use crate::context::Context;
+use crate::error::Error;
 use crate::output::{self, time};
 use crate::programs::Program;
 use crate::sign_in::ui;
@@ -55,6 +56,7 @@ struct HubState {
 
 pub struct Fleet {
     arguments: Arguments,
+    request_timeout: Duration,
     work_dir: WorkDir,
     example: Option<Example>,
     source: String,
@@ -74,20 +76,22 @@ pub struct Fleet {
 
 impl Fleet {
     /// Creates the work directory and, if needed, the Git repository.
-    pub fn prepare(arguments: Arguments) -> Result<Self> {
+    pub fn prepare(arguments: Arguments, request_timeout: Duration) -> Result<Self> {
         Program::Hub.path()?;
         Program::Spoke.path()?;
         let work_dir = WorkDir::open(arguments.dir.as_deref())?;
         let (source, example) = match &arguments.source {
             Some(source) if !example::is_plain(Path::new(source)) => (absolute(source)?, None),
             files => {
-                let example = Example::create(&work_dir.source(), files.as_deref().map(Path::new))?;
+                let has_helm = || arguments.render_options.renderer().programs.helm_version().is_some();
+                let example = Example::create(&work_dir.source(), files.as_deref().map(Path::new), has_helm)?;
                 (work_dir.source().display().to_string(), Some(example))
             }
         };
         Ok(Self {
             reporter: Reporter::new(arguments.output.format),
             arguments,
+            request_timeout,
             work_dir,
             example,
             source,
@@ -109,11 +113,12 @@ impl Fleet {
         let started = Event::new(Kind::Started, time::now_unix_millis());
         self.reporter.event(&started.with_message(self.work_dir.path().display().to_string()))?;
         let context = self.start_hub().await?;
-        let mut client = Client::new(context.clone());
+        let mut client = Client::new(context.clone()).with_request_timeout(self.request_timeout);
         let console = self.console_hint(&mut client).await;
         self.print_intro(&console)?;
         let (sender, mut hub_state) = watch::channel(HubState::default());
-        let watcher = tokio::spawn(watch_status(Client::new(context), sender));
+        let watcher =
+            tokio::spawn(watch_status(Client::new(context).with_request_timeout(self.request_timeout), sender));
         let outcome = self.supervise(&mut client, &mut hub_state, deadline).await;
         watcher.abort();
         outcome
@@ -135,9 +140,8 @@ impl Fleet {
             let latest = hub_state.borrow_and_update().clone();
             self.update(latest)?;
             self.stop_spokes_with_outage().await;
-            self.start_spokes(client).await?;
-            self.start_host_spokes(client).await?;
-            let reasons = self.reasons();
+            let delay = self.start_all_spokes(client).await?;
+            let reasons = Vec::from_iter(delay.into_iter().chain(self.reasons()));
             self.report_settled(reasons.is_empty())?;
             self.reporter.state(&self.hub_state.status, &self.clusters)?;
             match deadline {
@@ -170,7 +174,7 @@ impl Fleet {
             if number == 1 && !self.work_dir.context().exists() {
                 replicas::init(&dir, &self.work_dir).await?;
             } else if is_new {
-                replicas::join(&dir, &self.work_dir).await?;
+                replicas::join(&dir, &self.work_dir, self.request_timeout).await?;
             }
             let (child, address) = replicas::start(number, self.hub_command(&dir)?, &self.work_dir).await?;
             self.hubs.push(child);
@@ -297,6 +301,23 @@ impl Fleet {
         for name in self.stopped.extract_if(.., |name| !self.work_dir.has_outage(name)) {
             self.clusters.remove(&name);
         }
+    }
+
+    /// If the hub does not answer, returns that as a reason, and leaves the remaining spokes to the next call.
+    async fn start_all_spokes(&mut self, client: &mut Client) -> Result<Option<Reason>> {
+        let started = async {
+            self.start_spokes(client).await?;
+            self.start_host_spokes(client).await
+        };
+        let Err(error) = started.await else { return Ok(None) };
+        let Some(Error::TimedOut { .. } | Error::Unreachable { .. } | Error::Unavailable(_) | Error::NoQuorum(_)) =
+            error.downcast_ref::<Error>()
+        else {
+            return Err(error);
+        };
+        let message = error.to_string().lines().next().unwrap_or_default().to_owned();
+        self.reporter.message(&format!("warning: {message}; retrying"))?;
+        Ok(Some(Reason { cluster: None, message }))
     }
 
     /// Starts a spoke for each cluster that has none, including clusters that later commits add.

@@ -22,6 +22,7 @@ use anyhow::{Context as _, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::checkout::RenderOptions;
+use crate::client::{REQUEST_TIMEOUT_DEFAULT, Settings};
 use crate::output::Output;
 use crate::output::time::parse_duration;
 use clusters::Kubeconfig;
@@ -65,9 +66,9 @@ pub struct Arguments {
     output: Output,
 }
 
-pub async fn run(arguments: Arguments) -> Result<ExitCode> {
+pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> {
     let mut signals = Signals::listen()?;
-    let mut fleet = Fleet::prepare(arguments)?;
+    let mut fleet = Fleet::prepare(arguments, settings.request_timeout.unwrap_or(REQUEST_TIMEOUT_DEFAULT))?;
     let outcome = tokio::select! {
         outcome = fleet.run() => outcome,
         () = signals.next() => Ok(Outcome::Interrupted),

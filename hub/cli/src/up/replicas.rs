@@ -15,12 +15,14 @@ use super::fleet::die_with_parent_flag;
 use super::work_dir::{WorkDir, tail};
 use crate::client::Client;
 use crate::context::Context;
+use crate::error::Error;
 use crate::programs::Program;
 
 /// Generous, because a replica may have to replay a long log.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Short, because the replica joins right after its token is created.
 const TOKEN_TTL_SECS: u64 = 300;
+const TOKEN_ATTEMPTS_MAX: u32 = 5;
 
 /// Creates the hub and its first replica.
 pub async fn init(dir: &Path, work_dir: &WorkDir) -> Result<()> {
@@ -30,10 +32,15 @@ pub async fn init(dir: &Path, work_dir: &WorkDir) -> Result<()> {
 }
 
 /// Adds a replica to the running hub.
-pub async fn join(dir: &Path, work_dir: &WorkDir) -> Result<()> {
-    let mut client = Client::new(Context::load(Some(&work_dir.context()))?);
-    let token =
-        client.execute(HubCommand::AddReplica(AddReplica { ttl_secs: TOKEN_TTL_SECS }), "drover up").await?.token;
+pub async fn join(dir: &Path, work_dir: &WorkDir, request_timeout: Duration) -> Result<()> {
+    let mut client = Client::new(Context::load(Some(&work_dir.context()))?).with_request_timeout(request_timeout);
+    let mut attempts = 1;
+    let token = loop {
+        match client.execute(HubCommand::AddReplica(AddReplica { ttl_secs: TOKEN_TTL_SECS }), "drover up").await {
+            Err(Error::TimedOut { .. }) if attempts < TOKEN_ATTEMPTS_MAX => attempts += 1,
+            result => break result?.token,
+        }
+    };
     let mut command = Command::new(Program::Hub.path()?);
     command.arg("join").arg("--dir").arg(dir);
     // Passed in the environment, because every local process can read command-line arguments.

@@ -17,7 +17,7 @@ const PAGE: &str = include_str!("../../../../docs/guides/by-hand.md");
 /// The URL and port used on the page.
 const SERVER: &str = "https://git.example.com/acme/fleet.git";
 const PORT: &str = "7443";
-const CLUSTERS: [&str; 3] = ["dc-frankfurt", "store-berlin", "store-lisbon"];
+const CLUSTERS: [&str; 3] = ["dc-frankfurt", "store-berlin", "staging"];
 
 fn drover(home: &Path, args: &[&str]) -> Result<Json> {
     let mut command = Command::new(program("drover")?);
@@ -85,7 +85,7 @@ fn by_hand_guide_works() -> Result<()> {
     next("the spokes")?;
     wait_settled(home.path())?;
     let shown = next("the status")?;
-    ensure!(shown.contains("store-lisbon") && shown.contains("Healthy"), "{shown}");
+    ensure!(shown.contains("staging") && shown.contains("Healthy"), "{shown}");
 
     next("the change")?;
     wait_for("three replicas in the cluster", || {

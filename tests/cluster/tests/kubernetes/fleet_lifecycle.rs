@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options};
 
-/// Two real clusters that run `examples/retail`.
+/// Two real clusters that run `examples/retail`, behind a simulated staging cluster.
 struct Run {
     fleet: Fleet,
     clusters: BTreeMap<&'static str, Cluster>,
@@ -17,6 +17,9 @@ struct Run {
 }
 
 const NAMES: [&str; 2] = ["dc-frankfurt", "store-berlin"];
+/// A kind with many server defaults, which the example lacks.
+const CRON_JOB: &str = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: nightly}, spec: {schedule: '30 1 * * *', \
+    jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: reindex, image: busybox}]}}}}}}";
 
 impl Run {
     fn start() -> Result<Self> {
@@ -24,8 +27,11 @@ impl Run {
         let clusters: BTreeMap<_, _> = NAMES.into_iter().zip(Cluster::start_all(options)?).collect();
         let mut fleet = Fleet::new()?;
         fleet.repo.copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/retail"))?;
+        fleet.repo.write("reindex/nightly.yaml", CRON_JOB)?;
         let commit = fleet.repo.commit("the retail example")?;
+        fleet.use_renderers()?;
         fleet.start_hub()?;
+        fleet.join("staging", Backend::Memory)?;
         for (name, cluster) in &clusters {
             fleet.join(name, Backend::Kube(cluster.kubeconfig()))?;
         }
@@ -35,9 +41,9 @@ impl Run {
     }
 
     fn settle(&mut self) -> Result<()> {
-        self.fleet.wait("both clusters connected", |status| {
+        self.fleet.wait("all clusters connected", |status| {
             let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-            all.iter().filter(|item| item["connected"] == true).count() == NAMES.len()
+            all.iter().filter(|item| item["connected"] == true).count() == NAMES.len() + 1
         })?;
         self.fleet.wait_settled(&self.commit).map(drop)
     }
@@ -267,7 +273,7 @@ fn removing_a_file_prunes_its_object(run: &mut Run) -> Result<()> {
 }
 
 fn an_empty_repository_is_held(run: &mut Run) -> Result<()> {
-    for name in ["inventory-db", "monitoring", "platform", "policies", "reindex", "storefront"] {
+    for name in ["checkout", "inventory-db", "monitoring", "platform", "policies", "reindex", "storefront"] {
         std::fs::remove_dir_all(run.fleet.repo.dir().join(name))?;
     }
     let commit = run.fleet.repo.commit("empty")?;

@@ -151,7 +151,9 @@ fn deploy_manifests_are_valid_and_grant_enough_permissions() -> Result<()> {
     site::kubeconfig_of(&cluster, "drover-spoke", &kubeconfig)?;
     fleet.repo.copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/retail"))?;
     let commit = fleet.repo.commit("the retail example")?;
+    fleet.use_renderers()?;
     fleet.start_hub()?;
+    fleet.join("staging", Backend::Memory)?;
     fleet.join(NAME, Backend::Kube(kubeconfig))?;
     fleet.wait("the spoke is connected", |status| {
         let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();

@@ -102,9 +102,9 @@ fn fleet_settles_stops_and_resumes() -> Result<()> {
     let named = |event: &Json| event["commit"].as_str().is_some_and(|commit| commit.len() == 40);
     ensure!(events.iter().filter(changed).all(|event| named(event) || event["sync"] == "Pending"), "{events:#?}");
     let connected = events.iter().filter(|event| event["kind"] == "cluster_connected").count();
-    ensure!(connected == 6, "{connected} clusters connected");
+    ensure!(connected == 11, "{connected} clusters connected");
     let children = run.child_pids()?;
-    ensure!(children.len() == 7, "a hub and six spokes: {children:?}");
+    ensure!(children.len() == 12, "a hub and eleven spokes: {children:?}");
     let second = fleet::run(up(&arguments)?);
     ensure!(second.is_err_and(|error| error.to_string().contains("another `drover up`")), "two runs share a folder");
     ensure!(run.end(SIGINT)? == Some(0));

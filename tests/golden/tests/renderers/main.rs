@@ -95,7 +95,7 @@ fn main() -> ExitCode {
             explains_refusals_without_values, binds_the_output_of_early_values_again,
             binds_hooks_and_leaves_booleans_early, checks_every_store, checks_large_bundles_on_request;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;
-        repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
+        repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize, retail_example_has_no_defects;
         sandbox:
             program_can_access_only_its_input, killing_the_hub_kills_helm, reports_missing_program,
             reports_unsupported_version, detects_replaced_program, removes_work_directories,

@@ -133,3 +133,7 @@ pub(crate) fn helm_charts_equal_kustomize() -> Result<()> {
     ensure!(found == expected, "{found:?}\n{output:?}");
     Ok(())
 }
+
+pub(crate) fn retail_example_has_no_defects() -> Result<()> {
+    tests_golden::example::check_example("retail", 8, &renderer()?)
+}

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
+use tests_tools::fleet::wait_for;
+use tests_tools::sys;
 use tests_tools::web_client::WebClient;
 use tests_wire::hub::config_map;
 use tests_wire::up::{Up, Workspace, wait_all_exited};
@@ -203,4 +205,37 @@ fn starts_local_clusters_when_none_are_declared() -> Result<()> {
         ensure!(cluster["bundles"][0]["sync"] == "Applied", "{cluster}");
     }
     Ok(())
+}
+
+#[test]
+fn survives_a_request_that_exceeds_the_request_timeout() -> Result<()> {
+    let mut workspace = workspace(NONE_DECLARED)?;
+    let mut up = workspace.up(&["--clusters", "1", "--request-timeout", "2s"])?;
+    settled(&mut up)?;
+    let is_hub = |pid: &u32| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"drover-hub\n");
+    let hub = up.processes()?.iter().map(|process| process.pid).find(is_hub).context("no hub")?;
+
+    // After an outage, `drover up` requests a token for a spoke that has no enrolment.
+    let spokes = workspace.work().join("spokes");
+    let outage = std::fs::File::create(spokes.join("local-1.outage"))?;
+    outage.lock()?;
+    up.wait("the outage", |event| event["kind"] == "cluster_disconnected")?;
+    let enrolment = spokes.join("local-1/enrolment.json");
+    std::fs::rename(&enrolment, spokes.join("hidden"))?;
+    let timeouts = || up.stderr().matches("did not answer within 2s; retrying").count();
+    let before = timeouts();
+    sys::send_signal(hub, libc::SIGSTOP)?;
+    drop(outage);
+    let warned = wait_for("the warning", || Ok(timeouts() > before));
+    let restored = std::fs::rename(spokes.join("hidden"), &enrolment);
+    sys::send_signal(hub, libc::SIGCONT)?;
+    warned.with_context(|| up.stderr())?;
+    restored?;
+
+    workspace.repo.write("web/web.yaml", &config_map("web", "after-the-timeout"))?;
+    workspace.repo.commit("a change")?;
+    wait_for("the change in the cluster", || {
+        let live = workspace.text(&["get", "objects", "local-1", "web", "cm/web", "--manifest"]);
+        Ok(live.is_ok_and(|text| text.contains("after-the-timeout")))
+    })
 }

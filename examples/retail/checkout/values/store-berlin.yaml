@@ -1,0 +1,2 @@
+# Berlin tries the next version.
+image: {tag: 6.7.1}
