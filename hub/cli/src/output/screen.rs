@@ -84,8 +84,10 @@ fn frame(lines: &[String], drawn_before: usize) -> String {
         frame.push_str(&format!("\r\x1b[{drawn_before}A"));
     }
     for line in lines {
+        // Erasing afterwards would remove the last character of a line that fills the row.
+        frame.push_str("\x1b[K");
         frame.push_str(line);
-        frame.push_str("\x1b[K\n");
+        frame.push('\n');
     }
     frame.push_str("\x1b[J\x1b[?7h\x1b[?2026l");
     frame
@@ -98,8 +100,8 @@ mod tests {
     #[test]
     fn frame_overwrites_previous_frame() {
         let lines = ["a".to_owned(), "b".to_owned()];
-        assert_eq!(frame(&lines, 0), "\x1b[?2026h\x1b[?7la\x1b[K\nb\x1b[K\n\x1b[J\x1b[?7h\x1b[?2026l");
-        assert!(frame(&lines, 3).starts_with("\x1b[?2026h\x1b[?7l\r\x1b[3Aa"));
+        assert_eq!(frame(&lines, 0), "\x1b[?2026h\x1b[?7l\x1b[Ka\n\x1b[Kb\n\x1b[J\x1b[?7h\x1b[?2026l");
+        assert!(frame(&lines, 3).starts_with("\x1b[?2026h\x1b[?7l\r\x1b[3A\x1b[Ka"));
     }
 
     #[test]
