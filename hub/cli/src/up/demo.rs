@@ -10,14 +10,14 @@ use clap::ValueEnum;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
-use proto_wire::status::Filter;
+use proto_wire::status::{Filter, Health};
 
 use super::example::Example;
 use super::work_dir::{Outage, RunningFleet};
 use crate::client::{Client, Settings};
 use crate::context::Context;
 use crate::error::Error;
-use crate::fleet::{short, summary};
+use crate::fleet::{qualify_bundle, short, summary};
 use crate::output::rollout::Rollout;
 use crate::output::screen::Screen;
 use crate::output::table::DisplayOptions;
@@ -101,6 +101,7 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
         Story::Outage => demo.outage().await?,
         Story::Hardware => demo.break_hardware().await?,
     }
+    demo.name_unhealthy().await?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -119,8 +120,11 @@ struct Demo {
 impl Demo {
     async fn release(&mut self) -> Result<()> {
         let commit = self.ship(Story::Release).await?;
-        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
-        say("The stores run the release. The wave \"online\" waits for `drover rollout approve storefront`.")?;
+        let rollout = self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        say(&format!(
+            "{} stores run the release. The wave \"online\" waits for `drover rollout approve storefront`.",
+            healthy(&rollout)
+        ))?;
         say("`drover get versions` shows what runs where.")
     }
 
@@ -152,15 +156,27 @@ impl Demo {
         say(&format!("Stopping the spoke of {OFFLINE_STORE}. A rollout waits a minute for it, and then goes on."))?;
         self.await_connection(false).await?;
         let commit = self.ship(Story::Outage).await?;
-        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        let before = self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
         say(&format!("Starting the spoke of {OFFLINE_STORE} again.\n"))?;
         drop(outage);
         self.await_connection(true).await?;
-        let has_caught_up = |rollout: &Rollout| {
-            rollout.waves.iter().filter(|wave| wave.title != "online").all(|wave| wave.healthy == wave.clusters)
-        };
-        self.follow(BUNDLE, &commit, has_caught_up).await?;
+        self.follow(BUNDLE, &commit, |rollout| healthy(rollout) > healthy(&before)).await?;
         say(&format!("{OFFLINE_STORE} has caught up."))
+    }
+
+    /// An earlier story, or a commit of the user, may have left clusters without a working storefront.
+    async fn name_unhealthy(&mut self) -> Result<()> {
+        let bundle = qualify_bundle(BUNDLE);
+        let mut clusters = self.client.status_of(&[]).await?.clusters;
+        clusters.retain(|cluster| {
+            cluster
+                .deployments
+                .iter()
+                .any(|deployment| deployment.bundle == bundle && deployment.health() != Health::Healthy)
+        });
+        let names: Vec<String> = clusters.into_iter().map(|cluster| cluster.name).collect();
+        let Some(first) = names.first() else { return Ok(()) };
+        say(&format!("Not healthy: {}. See `drover explain {first} {BUNDLE}`.", names.join(", ")))
     }
 
     /// Commits the story's release, and follows it through staging. Returns the commit's id.
@@ -226,11 +242,15 @@ impl Demo {
                     screen.print(&description)?;
                     return Ok(rollout);
                 }
-                if poller.ask(self.supersede(&rollout, commit)).await? == Some(true) {
+                if rollout.pinned.is_some() && poller.ask(self.steer(&rollout, Order::Unpin)).await? == Some(true) {
+                    screen.print(&format!(
+                        "Removed the pin of your rollback, as `drover rollback {bundle} --unpin` does.\n\n"
+                    ))?;
+                } else if poller.ask(self.supersede(&rollout, commit)).await? == Some(true) {
                     screen.print(&format!(
                         "Replaced the unfinished release, as `drover rollout supersede {bundle}` does.\n\n"
                     ))?;
-                } else if matches!(rollout.status_or_state(), "running" | "rolling_back") {
+                } else if matches!(rollout.status_or_state(), "running" | "rolling_back" | "paused" | "blocked") {
                     let wait = poller.ask(self.countdown(&rollout)).await?.flatten();
                     if screen.is_live() {
                         screen.draw(&(description + &wrap(&wait.unwrap_or_default(), display.width)))?;
@@ -251,10 +271,15 @@ impl Demo {
         if !is_next || !matches!(rollout.status_or_state(), "awaiting_approval" | "running") {
             return Ok(false);
         }
+        self.steer(rollout, Order::Supersede).await
+    }
+
+    /// Returns whether the hub accepted the order.
+    async fn steer(&mut self, rollout: &Rollout, order: Order) -> Result<bool, Error> {
         let request = SteerRollout {
             bundle: rollout.bundle.clone(),
             goal: rollout.goal.clone().into(),
-            order: Order::Supersede.into(),
+            order: order.into(),
             ..SteerRollout::default()
         };
         match self.client.execute(Command::SteerRollout(request), "drover demo").await {
@@ -282,6 +307,11 @@ impl Demo {
             ensure!(poller.pause().await, "nothing happened to {OFFLINE_STORE}\nsee `drover explain {OFFLINE_STORE}`");
         }
     }
+}
+
+/// The stores that are healthy on the rollout's release.
+fn healthy(rollout: &Rollout) -> u64 {
+    rollout.waves.iter().filter(|wave| wave.title != "online").map(|wave| wave.healthy).sum()
 }
 
 fn has_status(rollout: &Rollout, commit: &str, status: &str) -> bool {

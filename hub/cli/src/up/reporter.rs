@@ -131,7 +131,7 @@ fn summary(status: &FleetStatus, clusters: &BTreeSet<String>) -> String {
         started().flat_map(|cluster| cluster.deployments.iter().map(|bundle| bundle.severity())).collect();
     let healthy = ranks.iter().filter(|rank| **rank == Severity::Settled).count();
     format!(
-        "{connected} of {} clusters connected, {healthy} of {} bundles Applied and Healthy",
+        "{connected} of {} clusters connected, {healthy} of {} bundles up to date and Healthy",
         clusters.len(),
         ranks.len()
     )

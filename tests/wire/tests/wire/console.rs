@@ -67,3 +67,6 @@ fn supersede(fleet: &Fleet, bundle: &str, commit: &str) -> Result<()> {
         Ok(rollout(fleet, bundle)?["commit"].as_str().is_some_and(|id| id.starts_with(commit)))
     })
 }
+
+/// The console is a client of the API, so it cannot import the hub's limit.
+const _: () = assert!(hub_console::limits::CONSOLE_SILENCE_GRACE_SECS == hub_core::limits::SILENCE_GRACE_SECS);

@@ -70,10 +70,16 @@ fn one_kind_of_store_breaks_and_recovers_without_helm() -> Result<()> {
         runs("store-quito", &format!("registry.invalid/nginx-unprivileged:{version}"))?;
         runs("store-osaka", &format!("docker.io/nginxinc/nginx-unprivileged:{version}"))?;
     }
-    workspace.text(&["demo", "break"])?;
+    let output = workspace.text(&["demo", "break"])?;
+    ensure!(output.contains("Not healthy: store-denver, store-kyoto, store-lyon, store-quito."), "{output}");
     runs("store-berlin", "docker.io/nginxinc/")?;
 
     workspace.text(&["demo", "release"])?;
     runs("store-quito", "docker.io/nginxinc/nginx-unprivileged:1.27.4")?;
+
+    workspace.text(&["rollback", "storefront"])?;
+    let output = workspace.text(&["demo", "release"])?;
+    ensure!(output.contains("Removed the pin") && output.contains("9 stores run the release"), "{output}");
+    runs("store-quito", "docker.io/nginxinc/nginx-unprivileged:1.27.5")?;
     runs("dc-frankfurt", "docker.io/nginxinc/nginx-unprivileged:1.27.0")
 }
