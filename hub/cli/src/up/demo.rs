@@ -235,23 +235,25 @@ impl Demo {
         let mut poller = Poller::new(Some(STEP_TIMEOUT));
         let mut screen = Screen::for_stdout();
         loop {
-            if let Some(rollout) = poller.ask(show::rollout(&mut self.client, bundle)).await? {
+            if let Some(rollout) = poller.ask(Box::pin(show::rollout(&mut self.client, bundle))).await? {
                 let display = DisplayOptions::for_stdout();
                 let description = show::text(&rollout, display) + "\n";
                 if is_expected(&rollout) {
                     screen.print(&description)?;
                     return Ok(rollout);
                 }
-                if rollout.pinned.is_some() && poller.ask(self.steer(&rollout, Order::Unpin)).await? == Some(true) {
+                if rollout.pinned.is_some()
+                    && poller.ask(Box::pin(self.steer(&rollout, Order::Unpin))).await? == Some(true)
+                {
                     screen.print(&format!(
                         "Removed the pin of your rollback, as `drover rollback {bundle} --unpin` does.\n\n"
                     ))?;
-                } else if poller.ask(self.supersede(&rollout, commit)).await? == Some(true) {
+                } else if poller.ask(Box::pin(self.supersede(&rollout, commit))).await? == Some(true) {
                     screen.print(&format!(
                         "Replaced the unfinished release, as `drover rollout supersede {bundle}` does.\n\n"
                     ))?;
                 } else if matches!(rollout.status_or_state(), "running" | "rolling_back" | "paused" | "blocked") {
-                    let wait = poller.ask(self.countdown(&rollout)).await?.flatten();
+                    let wait = poller.ask(Box::pin(self.countdown(&rollout))).await?.flatten();
                     if screen.is_live() {
                         screen.draw(&(description + &wrap(&wait.unwrap_or_default(), display.width)))?;
                     } else if let Some(line) = wait.or(rollout.message) {
