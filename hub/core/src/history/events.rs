@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::feature::Feature;
 use proto_model::suspend::CLUSTER;
 
 use super::{Event, EventKind, source_of};
@@ -21,6 +22,7 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
         // A head is published again when a cluster joins, which is no event, and when a slow rendering finishes.
         let release = |fleet: &Fleet, name: &str| fleet.bundles().get(name).map(|bundle| bundle.release);
         bundles.retain(|name| is_new || release(before, name) != release(after, name));
+        bundles.retain(|name| !only_gains_built_in_soak(before, after, name));
         if is_new || !bundles.is_empty() {
             let verb = if is_new { "Accepted" } else { "Rendered" };
             let event = commit_event(verb, &publish.source, &publish.commit, bundles);
@@ -28,6 +30,18 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
         }
     }
     events
+}
+
+/// A first deployment skips the built-in soak times. The next publish restores them, whatever its commit changes.
+fn only_gains_built_in_soak(before: &Fleet, after: &Fleet, name: &str) -> bool {
+    let (Some(old), Some(new)) = (before.bundles().get(name), after.bundles().get(name)) else { return false };
+    let (goal, guard, Some(policy)) = new.wanted() else { return false };
+    // Replicas of different versions must derive the same events.
+    after.supports(Feature::Applications)
+        && new.promoted_from().is_none()
+        && policy.has_built_in_waves()
+        && (old.release, &old.path, &old.site_dependencies) == (new.release, &new.path, &new.site_dependencies)
+        && old.wanted() == (goal, guard, Some(&(**policy).clone().without_soak().into()))
 }
 
 /// The bundles whose goal a publish changes, including those in its staged parts.

@@ -70,6 +70,30 @@ fn history_is_filtered_and_survives_a_crash() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn commit_after_a_first_deployment_names_only_the_bundles_that_it_changes() -> Result<()> {
+    let hub = start()?;
+    let fleet = &hub.fleet;
+    // Without this file, the built-in policy applies.
+    fs::remove_file(fleet.repo.dir().join("rollout.drover.yaml"))?;
+    for name in ["edited", "untouched"] {
+        let bundle = serde_json::json!({"apiVersion": "drover.dev/v1alpha1", "kind": "Bundle",
+            "metadata": {"name": name}, "spec": {"namespace": "default", "targets": [{"selector": {}}]}});
+        fleet.repo.write(&format!("{name}/drover.yaml"), &bundle.to_string())?;
+        fleet.repo.write(&format!("{name}/map.yaml"), &config_map(name, "one"))?;
+    }
+    fleet.wait_settled(&fleet.repo.commit("Add two bundles")?)?;
+
+    fleet.repo.write("edited/map.yaml", &config_map("edited", "two"))?;
+    let commit = fleet.repo.commit("Edit one")?;
+    let names = |bundle: &str| -> Result<bool> {
+        Ok(events(fleet, &["--kind", "commit", "--bundle", bundle])?.iter().any(|event| event["commit"] == *commit))
+    };
+    wait_for("the commit's event", || names("edited"))?;
+    assert!(!names("untouched")?);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn api_pages_and_rejects_bad_requests() -> Result<()> {
     let hub = start()?;
