@@ -4,13 +4,14 @@ pub mod join;
 pub mod join_token;
 pub mod membership;
 pub mod remove;
+mod replace;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proto_wire::control::RevokeCluster;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::{ReplaceCluster, RevokeCluster};
 
 use crate::client::Client;
 use crate::fleet::get;
@@ -53,9 +54,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::RevokeToken(arguments) => join_token::revoke(client, arguments).await,
         Action::List(arguments) => get::run(client, get::Resource::Clusters(arguments)).await,
         Action::Remove(arguments) => remove::run(client, arguments).await,
-        Action::Replace(arguments) => {
-            membership::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await
-        }
+        Action::Replace(arguments) => replace::run(client, arguments).await,
         Action::Revoke(arguments) => {
             membership::run(client, arguments, |cluster| Command::RevokeCluster(RevokeCluster { cluster })).await
         }

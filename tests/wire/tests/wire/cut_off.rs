@@ -54,5 +54,14 @@ fn host_undoes_a_variable_that_cuts_it_off_until_a_retry_or_a_fix() -> Result<()
 
     let fix = commit(&fleet, &out, "fixed", Some("20s"))?;
     fleet.drover(&["wait", "--commit", &fix, "--timeout=3m"])?;
-    wait_runs("open shut open shut open fixed").map(drop)
+    wait_runs("open shut open shut open fixed")?;
+
+    let again = commit(&fleet, &out, "half-shut", Some("4s"))?;
+    fleet.drover(&["wait", "--commit", &again, "--timeout=3m"]).err().context("the commit succeeded")?;
+    let mut replace = fleet.command("drover");
+    replace.args(["cluster", "replace", "store"]).env("DROVER_CONTEXT", fleet.context());
+    let output = tests_tools::process::output(replace)?;
+    let warning = String::from_utf8(output.stderr)?;
+    ensure!(output.status.success() && warning.contains("a release of main/firewall cut store off"), "{warning}");
+    Ok(())
 }
