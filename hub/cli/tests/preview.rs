@@ -84,4 +84,6 @@ fn history_has_the_states_of_rollout_list_and_no_row_for_a_blocked_retry() {
     let stopped_by = Some(wire::Attribution { actor: "drover-hub".into(), reason: String::new() });
     let retry = wire::PastRollout { stopped_by, ..past(4, "b", RolloutPhase::Aborted) };
     assert_eq!(shown(RolloutState::RolledBack, &[&good, &bad, &back, &retry]), "rolled back, rolled back, succeeded");
+    let fix = past(5, "c", RolloutPhase::Done);
+    assert_eq!(shown(RolloutState::Succeeded, &[&bad, &back, &retry, &fix]), "succeeded, rolled back, rolled back");
 }

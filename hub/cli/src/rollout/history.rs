@@ -34,7 +34,7 @@ pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
         }
         rollouts.push(past);
     }
-    let first = rollouts.len() - without_blocked_retry(&rollouts).len();
+    let first = usize::from(starts_with_blocked_retry(&rollouts));
     // A stopped rollout keeps its state after Git has reverted it, when the bundle's status is "succeeded".
     if let Some(shown) = rollouts.get_mut(first).filter(|past| matches!(&*past.state, "running" | "done")) {
         shown.status = status;
@@ -43,13 +43,9 @@ pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
 }
 
 /// After a rollback, the hub records that it does not deploy the undone commit again. That is no rollout to an operator.
-fn without_blocked_retry(rollouts: &[PastRollout]) -> &[PastRollout] {
-    match rollouts {
-        [retry, rollback, undone, ..] if is_blocked(retry) && rollback.is_rollback && retry.commit == undone.commit => {
-            &rollouts[1..]
-        }
-        _ => rollouts,
-    }
+fn starts_with_blocked_retry(rollouts: &[PastRollout]) -> bool {
+    let [retry, rollback, undone, ..] = rollouts else { return false };
+    is_blocked(retry) && rollback.is_rollback && retry.commit == undone.commit
 }
 
 fn is_blocked(past: &PastRollout) -> bool {
@@ -98,7 +94,10 @@ pub fn text(rollouts: &[PastRollout], display: DisplayOptions) -> String {
 #[must_use]
 pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
-    for past in without_blocked_retry(rollouts) {
+    for (index, past) in rollouts.iter().enumerate() {
+        if starts_with_blocked_retry(&rollouts[index..]) {
+            continue;
+        }
         let failed = past.failed.len() as u64 + past.failed_more;
         table.push(vec![
             number(past),
@@ -144,7 +143,7 @@ fn reason(past: &PastRollout) -> String {
         (Some(action), _) if action.actor == HUB_OPERATOR => "blocked: this release is withdrawn".into(),
         (Some(action), _) => format!("{} by {}{}", past.state, action.actor, reason_suffix(action.reason.as_deref())),
         (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
-        (None, None) if past.is_rollback => "rollback".into(),
+        (None, None) if past.is_rollback => "rollback to this release".into(),
         (None, None) => String::new(),
     }
 }
