@@ -68,7 +68,7 @@ impl Context {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
                 "context file {} does not exist\nselect one with --context FILE or ${ENV_VAR}, create a hub \
-                 with `drover hub init`, or start a local fleet with `drover up`",
+                 with `drover hub init`, or start a local fleet with `drover up` and run the `export` line that it prints",
                 path.display()
             ),
             Err(error) => {

@@ -289,7 +289,8 @@ pub(super) fn describe_reconnect_wait(fleet: &Fleet, bundle: &Bundle, connectivi
     let updating = rollout.unhealthy.keys().copied().collect::<RoaringBitmap>() & wave.due();
     let left = (updating | wave.unassigned().collect::<RoaringBitmap>()) - &rollout.failed.0 - &connectivity.offline;
     let first = fleet.names().get(&left.min()?).filter(|_| left.is_subset(&connectivity.disconnected))?;
-    Some(with_more(format!("is waiting for {first} to reconnect"), left.len() - 1).into())
+    let grace = time::format_duration(hub_core::limits::SILENCE_GRACE_SECS);
+    Some(with_more(format!("is waiting for {first} to reconnect within {grace}"), left.len() - 1).into())
 }
 
 /// Continues "wave NAME" if all that is left of the wave waits for maintenance windows.

@@ -279,7 +279,7 @@ fn wave_names_a_cluster_that_has_only_just_disconnected() {
     let connectivity = Connectivity { disconnected, ..Connectivity::default() };
     hub.queue.update_inputs(&hub.fleet, connectivity, Arc::default(), Some(hub.unix_millis / 60_000));
     let message = summary(hub.waves("", "", "").commit(2, "two")).message;
-    assert!(message.contains("is waiting for a to reconnect"), "{message}");
+    assert!(message.contains("is waiting for a to reconnect within 1m"), "{message}");
 }
 
 #[test]
