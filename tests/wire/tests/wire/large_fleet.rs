@@ -200,6 +200,9 @@ impl LargeFleet {
     /// All canaries disconnect right after receiving a release. The release is blamed, not the hub.
     fn check_stops_at_canary(&mut self) -> Result<()> {
         self.hub.fleet.repo.write("web/server.yaml", SERVER)?;
+        // By default, the wave would wait for them without a deadline.
+        let strict = declarations().replace("  deadline:", "  offline: fail\n  deadline:");
+        self.hub.fleet.repo.write("drover.yaml", &strict)?;
         let (real, fourth) = (WAVES[0].1, self.commit("four")?);
         let canaries: Vec<String> = (0..CANARIES).map(|number| format!("canary-{number:03}")).collect();
         let has_release = |status: &Json, cluster: &str| {
