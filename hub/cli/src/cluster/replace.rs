@@ -21,7 +21,8 @@ pub(super) async fn run(mut client: Client, arguments: membership::Arguments) ->
             let (cluster, bundle) = (&arguments.cluster, &deployment.bundle);
             output::write_stderr(&format!(
                 "warning: a release of {bundle} cut {cluster} off from the hub, and the replacement gets it again; \
-                 before it joins, run `drover rollback {bundle}` or push a fix"
+                 to avoid that, roll back or push a fix, run `drover cluster remove {cluster} --now`, and add the site \
+                 as a new cluster"
             ));
         }
     }
