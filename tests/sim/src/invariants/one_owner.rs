@@ -6,14 +6,12 @@
 //!
 //! - Another bundle applies or patches the object only after recording the transfer in its durable inventory, and only
 //!   if the owner no longer declares it.
-//! - An object of another client is adopted only if the adoption is recorded and the bundle's settings allow it. The
-//!   one exception is in `races`.
+//! - An object of another client is adopted only if the adoption is recorded and the bundle's settings allow it.
 //! - Only the owner removes the owner labels, and only from an object that it no longer declares.
 //! - After a write, the object's owner annotation names the owner alone.
 //! - Once the fleet has settled, the object is in the inventory of no other assigned bundle.
 //! - An inventory lists only objects that its bundle has written, or is about to take over.
 
-mod races;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +26,6 @@ use spoke_core::port::{OWNER_LABEL, Op, Outcome};
 
 use super::{Context, Invariant, Occurrence, bundle_of, owners, written};
 use crate::history::{self, History, Root};
-use races::Races;
 
 /// Objects are identified by uid, which is unique across clusters.
 #[derive(Debug, Default)]
@@ -43,7 +40,6 @@ pub struct OneOwner {
     first_read: BTreeMap<(String, String), usize>,
     /// The clusters of the fleet. Those that left need not settle.
     members: Vec<String>,
-    races: Races,
 }
 
 /// An existing object that a request is about to change.
@@ -85,17 +81,12 @@ impl OneOwner {
         self.writers.get(uid)?.last().map(String::as_str)
     }
 
-    fn check_request(
-        &self,
-        (cluster, op, live): (&str, &Op, &Json),
-        foreign_since: Option<u64>,
-        context: &Context<'_>,
-    ) -> Result<(), String> {
+    fn check_request(&self, (cluster, op, live): (&str, &Op, &Json), context: &Context<'_>) -> Result<(), String> {
         let Some(identity) = written(op).filter(|identity| !identity.kind.is_shared()) else { return Ok(()) };
         let (uid, ledger) = (metadata(live, "uid"), context.ledger(cluster)?);
         let target = Target { cluster, identity: &identity, uid, live, ledger, context };
         let result = match op {
-            Op::Apply { .. } if self.owner(uid).is_none() && self.races.excuses(&target, foreign_since) => Ok(()),
+            Op::Apply { manifest, .. } if fails_precondition(manifest, live) => Ok(()),
             Op::Apply { manager, .. } => self.check_write(bundle_of(manager), &target),
             // A patch has no effect if a precondition fails.
             Op::Patch { uid: expected, resource_version, patch, .. }
@@ -227,13 +218,12 @@ impl Invariant for OneOwner {
     }
 
     fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
-        self.races.observe(seen, context);
         match seen {
             Occurrence::RequestArrived { op: Op::Apply { dry_run: true, .. }, live, .. } => {
                 self.dry_run_of = live.cloned();
             }
-            Occurrence::RequestArrived { cluster, op, live: Some(live), foreign_since } => {
-                return self.check_request((cluster, op, live), *foreign_since, context);
+            Occurrence::RequestArrived { cluster, op, live: Some(live), .. } => {
+                return self.check_request((cluster, op, live), context);
             }
             Occurrence::RequestCompleted { cluster, op, outcome } => return self.record_outcome(cluster, op, outcome),
             Occurrence::ResponseReceived { cluster, outcome: Outcome::Got(Some(live)) } => {
@@ -263,6 +253,11 @@ fn listed<'a>(ledger: &'a History, bundle: &str) -> impl Iterator<Item = (&'a Id
 
 fn metadata<'a>(object: &'a Json, field: &str) -> &'a str {
     object["metadata"][field].as_str().unwrap_or_default()
+}
+
+/// Whether the API server refuses the apply, because it was meant for another object or version.
+fn fails_precondition(manifest: &Json, live: &Json) -> bool {
+    ["uid", "resourceVersion"].iter().any(|field| !["", metadata(live, field)].contains(&metadata(manifest, field)))
 }
 
 /// The fields that an adoption compares.

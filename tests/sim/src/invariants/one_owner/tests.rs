@@ -4,7 +4,6 @@
 use proto_model::assign::{Assignment, RULES};
 use proto_model::{Permit, Settings, Variables, object};
 use serde_json::json;
-use spoke_core::limits;
 use spoke_core::object::owner;
 use spoke_core::port::OWNER_ANNOTATION;
 use spoke_memory::State;
@@ -193,21 +192,9 @@ fn adoption_needs_current_settings_and_the_bundles_own_dry_run() {
 }
 
 #[test]
-fn race_excuses_only_what_the_spoke_cannot_know() {
-    let raced = || {
-        let mut script = Script::new(Adopt::Never);
-        script.send(&get()).unwrap();
-        script.create_by_hand(&manifest("theirs"));
-        script
-    };
-    // Another bundle's read has found the object, but its response is still on the way.
-    let mut script = raced();
-    script.execute(&get()).unwrap();
-    script.send(&apply("one", false)).unwrap();
-    let mut script = raced();
+fn object_created_just_after_a_read_must_not_be_overwritten() {
+    let mut script = Script::new(Adopt::Never);
     script.send(&get()).unwrap();
-    assert_violation(script.send(&apply("one", false)), "without owning it");
-    let mut script = raced();
-    script.now_millis = 2 * limits::ABSENT_MILLIS;
+    script.create_by_hand(&manifest("theirs"));
     assert_violation(script.send(&apply("one", false)), "without owning it");
 }
