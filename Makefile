@@ -103,6 +103,7 @@ TOOLS = $(CARGO) run --locked --quiet -p tests-tools --bin testkube -- build
 
 # cargo-auditable records the crates in each program, for the SBOMs and for scanners.
 dist:
+	$(REQUIRE) dist
 	auditable=$$($(TOOLS) cargo-auditable) && for target in $(TARGETS); do \
 	  $(MAKE) release spoke TARGET=$$target BUILD="$$auditable auditable build" || exit; \
 	done
@@ -192,7 +193,9 @@ test-arm64:
 NODE_TOOLS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node check &&) $(TESTKUBE) build busybox chromium crane helm kubectl node >/dev/null
 NODE_TESTS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node run) $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
-test-node: build-tests
+test-node:
+	$(REQUIRE) dist
+	$(MAKE) build-tests
 	$(NODE_TOOLS)
 	$(MAKE) dist
 	DROVER_DIST='$(abspath $(DIST))' $(NODE_TESTS)
@@ -216,6 +219,7 @@ test-node-short: build-tests
 
 test-full:
 	$(REQUIRE) system
+	$(REQUIRE) dist
 	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test test-system
 	$(MAKE) test-upgrade test-dist test-arm64
 

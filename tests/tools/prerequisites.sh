@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Names everything that this machine lacks for a tier of tests, with the remedy. It runs before anything is built.
+# Names everything that this machine lacks for a tier of tests or for `make dist`, with the remedy. It runs before anything is built.
 # --some is for a selection of tests: a prerequisite that few tests have then only causes a warning.
 # --lint adds the prerequisites of `make lint`.
 set -uo pipefail
 case "$*" in
-  quick | system | 'quick --lint' | 'system --lint') is_complete=true ;;
+  quick | system | dist | 'quick --lint' | 'system --lint') is_complete=true ;;
   'quick --some' | 'system --some') is_complete=false ;;
-  *) echo 'usage: prerequisites.sh quick|system [--some|--lint]' >&2; exit 2 ;;
+  *) echo 'usage: prerequisites.sh quick|system [--some|--lint], or prerequisites.sh dist' >&2; exit 2 ;;
 esac
 cache=${DROVER_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/drover}
 go_min=$(sed -n 's/^go //p' "$(dirname "$0")"/go/*/go.mod | cut -d. -f1,2 | sort -V | tail -1)
@@ -85,6 +85,11 @@ on_path cargo || missing cargo 'install Rust with rustup'
 on_path cc || missing cc 'install a C compiler (Debian: apt install gcc libc6-dev)'
 on_path git || missing git 'install Git (Debian: apt install git)'
 on_path make || missing make 'install GNU Make (Debian: apt install make)'
+if [ "$1" = dist ]; then
+  on_path mmdebstrap || missing mmdebstrap 'install it (Debian: apt install mmdebstrap debian-archive-keyring)'
+  can_install_with go || missing "Go $go_min+" 'put it on PATH; it builds Helm and Kustomize for the hub image'
+  exit "$status"
+fi
 tools 'micromamba go' buf helm kubectl kustomize sops
 tools 'micromamba apt-get' age-keygen
 tools 'micromamba cargo' cargo-nextest

@@ -57,6 +57,18 @@ fn everything_missing_is_named_before_the_build() -> Result<()> {
 }
 
 #[test]
+fn packaging_tools_are_named_before_the_release_build() -> Result<()> {
+    let machine = Machine::new(&["cc", "git"])?;
+    machine.stub("cargo", "echo cargo ran >&2")?;
+    for line in ["make -j4 dist", "make -j4 test-node"] {
+        let (is_ok, printed) = machine.run(line)?;
+        assert!(!is_ok && !printed.contains("cargo ran"), "{line}: {printed}");
+        assert!(printed.contains("missing mmdebstrap") && printed.contains("missing Go 1."), "{line}: {printed}");
+    }
+    Ok(())
+}
+
+#[test]
 fn quick_tests_need_an_installer_or_a_filled_cache() -> Result<()> {
     let basics = ["apt-get", "cargo", "cc", "git"];
     let line = "tests/tools/prerequisites.sh quick";
