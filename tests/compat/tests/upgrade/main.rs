@@ -63,7 +63,7 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout(from: Baseline) -> Result<()> 
     let first = upgrade.release_to_canary("one")?;
     upgrade.approve(&first, "first release")?;
     let second = upgrade.release_to_canary("two")?;
-    upgrade.hub.fleet.drover(&["hub", "backup", &upgrade.hub.fleet.dir().join("backup").to_string_lossy()])?;
+    upgrade.back_up()?;
     upgrade.hub.fleet.kill_spoke("dark");
     let (workloads, requests) = (upgrade.workloads()?, upgrade.kube.audit()?.len());
     let (audit, history) = (upgrade.json(&["get", "audit"])?, upgrade.json(&["history", "web"])?);
@@ -365,6 +365,15 @@ impl Upgrade {
             fleet::wait_for("the spoke to reconnect", || Ok(fleet.cluster(cluster)?["connected"] == true))?;
         }
         Ok(())
+    }
+
+    /// An old replica refuses the backup while it is still fetching content.
+    fn back_up(&self) -> Result<()> {
+        let path = self.hub.fleet.dir().join("backup");
+        fleet::wait_for("a backup", || match self.hub.fleet.drover(&["hub", "backup", &path.to_string_lossy()]) {
+            Err(error) if error.to_string().contains("this replica lacks") => Ok(false),
+            result => result.map(|_| true),
+        })
     }
 
     /// Replaces all replicas with one new hub, restored from the backup that the old release wrote.
