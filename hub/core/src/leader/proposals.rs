@@ -8,6 +8,7 @@
 
 pub(crate) mod clock;
 mod entry_size;
+mod failure_reports;
 mod report_queue;
 mod turns;
 
@@ -32,6 +33,7 @@ use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
 use crate::leader::proposals::entry_size::{encoded_bytes, moves_bytes, shrink};
+use crate::leader::proposals::failure_reports::FailureReports;
 use crate::leader::proposals::report_queue::ReportQueue;
 use crate::leader::proposals::turns::Turns;
 use crate::leader::suspension_expiry::SuspensionTimers;
@@ -40,6 +42,7 @@ use crate::leader::wall_clock::{Reading, Trust, is_log_ahead};
 #[derive(Debug, Default)]
 pub struct ProposalQueue {
     reports: ReportQueue,
+    failures: FailureReports,
     commands: VecDeque<Command>,
     /// They go before `commands`, so that a rollback or freeze waits for no large publish and no reconnecting fleet.
     requests: VecDeque<OperatorRequest>,
@@ -376,7 +379,8 @@ impl ProposalQueue {
             let Some(item) = observe(fleet, &cluster, session, &report) else {
                 continue;
             };
-            let name = report.bundle;
+            let name = report.bundle.clone();
+            self.failures.record(cluster, report);
             let next = u32::try_from(index.len()).unwrap_or(u32::MAX);
             let bundle = *index.entry(name.clone()).or_insert(next);
             let has_rollout = fleet.bundles().get(&name).is_some_and(|bundle| bundle.rollout.is_some());
@@ -418,7 +422,9 @@ impl ProposalQueue {
                 continue;
             }
             let mut moves = moves.clone();
-            moves.iter_mut().for_each(|one| one.messages = failure_messages(fleet, facts, &self.inputs, one));
+            for one in &mut moves {
+                one.messages = failure_messages(fleet, facts, &self.failures, &self.inputs, one);
+            }
             let moves = shrink(moves);
             let clusters: u64 = moves.iter().map(|one| one.clusters.0.len()).sum();
             let clusters = usize::try_from(clusters).unwrap_or(usize::MAX);
@@ -562,6 +568,7 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<Str
 fn failure_messages(
     fleet: &Fleet,
     facts: &dyn Facts,
+    failures: &FailureReports,
     inputs: &PlannerInputs,
     moves: &BundleMoves,
 ) -> Vec<(u32, String)> {
@@ -573,9 +580,9 @@ fn failure_messages(
         // A site reports its revert as it reconnects, which is before the next sample of connections.
         let message = match inputs.connectivity.disconnected.contains(cluster) && !bundle.reverted.contains(cluster) {
             true => stored_text::SPOKE_DISCONNECTED.to_owned(),
-            false => fleet
-                .delivery()
-                .status_message(&moves.bundle, bundle, cluster, |bundle| facts.last_report(name, bundle)),
+            false => fleet.delivery().status_message(&moves.bundle, bundle, cluster, |bundle| {
+                failures.explaining(fleet, facts, name, bundle)
+            }),
         };
         // Leave room for the state and the object, which come before the cause.
         Some((cluster, message[..message.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX)].to_owned()))

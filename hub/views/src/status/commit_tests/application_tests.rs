@@ -288,6 +288,24 @@ fn failed_hook_fails_at_once_and_can_forbid_the_rollback() {
 }
 
 #[test]
+fn failure_keeps_its_cause_while_the_leaders_copy_of_the_reports_is_behind() {
+    for (sync, has_copy) in [(Sync::Applying, true), (Sync::Applying, false), (Sync::Failed, true)] {
+        let mut hub = linked();
+        hub.waves("", "", "").commit(3, "two").says(WEB, Verdict::Pending);
+        let key = ("a".to_owned(), WEB.to_owned());
+        let mut report = Report { sync, health: Health::Degraded, ..(*hub.replica.reports[&key]).clone() };
+        report.problems[0].message = "exited with code 3".into();
+        report.release.verdict = Some(Verdict::Failing);
+        report.release.has_failed_hook = sync != Sync::Failed;
+        if !has_copy {
+            hub.replica.reports.remove(&key);
+        }
+        hub.queue.report("a".into(), hub.fleet.clusters()["a"].session_id(), report);
+        hub.advance(0).shows(WEB, RolloutState::Failed, "exited with code 3");
+    }
+}
+
+#[test]
 fn power_cut_before_the_release_has_started_is_no_evidence() {
     for has_reported in [false, true] {
         let mut hub = linked();
