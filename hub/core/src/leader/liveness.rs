@@ -48,7 +48,7 @@ pub struct LivenessTracker {
 
 impl LivenessTracker {
     /// Takes a new sample. `explained` lists clusters that were just updated and are not healthy yet: if they
-    /// disconnect, the release is the suspect, not the hub.
+    /// disconnect, the release is the suspect, unless their replica was lost too.
     pub fn sample(
         &mut self,
         connections: impl IntoIterator<Item = (u32, ConnectionState)>,
@@ -98,9 +98,8 @@ impl LivenessTracker {
         let offline = if is_recent(&started_at) { RoaringBitmap::new() } else { &disconnected - &recent };
         self.replica_lost = is_replica_lost.then(|| self.replica_lost.unwrap_or(now_millis));
         let explained: RoaringBitmap = explained.into_iter().collect();
-        let recent = recent - &explained;
         let disconnected = disconnected | &just_gone | &long_gone;
-        let together = (just_gone - explained) | &recent;
+        let together = (just_gone | &recent) - explained;
         // A lost replica explains only disconnections within one grace period. Later ones were served by another
         // replica.
         if self.replica_lost.as_ref().is_some_and(is_recent) {
@@ -291,6 +290,16 @@ mod tests {
         fleet.disconnect(0..30);
         assert!(!fleet.after(1).is_impaired);
         assert_eq!(fleet.after(60).offline.len(), 30);
+    }
+
+    #[test]
+    fn lost_replica_stops_the_deadline_of_a_cluster_that_is_updating() {
+        for (connection, is_impaired) in
+            [(ConnectionState::Disconnected(Some(0)), true), (ConnectionState::Gone(0), false)]
+        {
+            let connectivity = LivenessTracker::default().sample_absent(5, [(0, connection)], [0], true, 0);
+            assert_eq!(connectivity.is_impaired, is_impaired, "{connection:?}");
+        }
     }
 
     #[test]
