@@ -187,6 +187,10 @@ fn check_concurrency(
         late - &rollout.skipped.0 - standing_still(fleet, name) - fleet.interrupted(bundle, &rollout.blocked.0);
     if rollout.is_rollback {
         late -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
+        // Nor does an offline cluster take a slot. The log shows that only for one that was replaced and has not joined again.
+        late -= RoaringBitmap::from_iter(
+            fleet.clusters().values().filter(|known| known.key.is_none()).map(|known| known.number),
+        );
     }
     for (place, members) in &places {
         // Clusters that match no wave are updated last, 25% at a time.
