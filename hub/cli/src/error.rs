@@ -28,11 +28,15 @@ pub enum Error {
     Unavailable(String),
     /// The replicas at these addresses answer, but know of no leader.
     #[error(
-        "no quorum: no majority of the hub's replicas is reachable from {0}, so the hub has no leader\nstart or \
+        "no quorum: no majority of the hub's replicas is reachable from {addresses}, so the hub has no leader\n{reasons}start or \
          reconnect the replicas that `drover hub status` names. If the command changes something, it may still take \
          effect then; check `drover get audit` before you repeat it"
     )]
-    NoQuorum(String),
+    NoQuorum {
+        addresses: String,
+        /// A line for each failed address. The majority may be among those that the CLI could not reach.
+        reasons: String,
+    },
     /// The URL given to `drover login` did not respond.
     #[error(
         "cannot reach the hub at {url}: {reason}\ncheck the URL and that drover-hub runs with --web; for a private \
@@ -90,7 +94,7 @@ impl Error {
     fn page(&self) -> Option<&'static str> {
         Some(match self {
             Self::Unreachable { .. } => "docs/guides/networking.md",
-            Self::Unavailable(_) | Self::NoQuorum(_) => "docs/guides/operating-the-hub.md#handle-failures",
+            Self::Unavailable(_) | Self::NoQuorum { .. } => "docs/guides/operating-the-hub.md#handle-failures",
             Self::ConsoleUnreachable { .. } => "docs/guides/single-sign-on.md#serve-it-on-a-network",
             Self::TimedOut { .. } => "docs/troubleshooting.md#the-cli-or-the-hub-does-not-work",
             Self::Unauthenticated(_) | Self::Forbidden(_) => "docs/guides/access.md",
@@ -108,7 +112,7 @@ impl Error {
             Self::Refused(_) | Self::Unsupported => 1,
             Self::Unreachable { .. }
             | Self::Unavailable(_)
-            | Self::NoQuorum(_)
+            | Self::NoQuorum { .. }
             | Self::ConsoleUnreachable { .. }
             | Self::TimedOut { .. } => 3,
             Self::Unauthenticated(_) | Self::Forbidden(_) | Self::JobDenied(_) => 4,

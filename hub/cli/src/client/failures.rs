@@ -33,7 +33,8 @@ impl Failures {
             };
         }
         if are_leaderless(&reached).await {
-            Error::NoQuorum(addresses(&reached))
+            let reasons = self.reasons.into_iter().map(|reason| reason + "\n").collect();
+            Error::NoQuorum { addresses: addresses(&reached), reasons }
         } else if self.slow.is_empty() {
             Error::Unavailable(self.reasons.join("; "))
         } else {

@@ -310,7 +310,7 @@ impl Fleet {
             self.start_host_spokes(client).await
         };
         let Err(error) = started.await else { return Ok(None) };
-        let Some(Error::TimedOut { .. } | Error::Unreachable { .. } | Error::Unavailable(_) | Error::NoQuorum(_)) =
+        let Some(Error::TimedOut { .. } | Error::Unreachable { .. } | Error::Unavailable(_) | Error::NoQuorum { .. }) =
             error.downcast_ref::<Error>()
         else {
             return Err(error);

@@ -36,7 +36,10 @@ fn write_without_a_majority_says_no_quorum() -> Result<()> {
     (1..=3).filter(|number| *number != leader).for_each(|number| hub.kill(number));
     let write = "cluster join-token --cluster a --request-timeout 2s";
     // The leader needs a moment to notice.
-    wait_for("the cause", || Ok(Cli::new(&hub.fleet, "context").expect(write, 3, "no quorum: ").is_ok()))
+    wait_for("the cause, and why the other replicas did not answer", || {
+        let output = Cli::new(&hub.fleet, "context").expect(write, 3, "no quorum: ");
+        Ok(output.is_ok_and(|(_, error)| error.lines().filter(|line| line.contains("refused")).count() == 2))
+    })
 }
 
 #[tokio::test]
