@@ -28,7 +28,7 @@ pub enum Error {
     Unavailable(String),
     /// The replicas at these addresses answer, but know of no leader.
     #[error(
-        "no quorum: no majority of the hub's replicas is reachable from {addresses}, so the hub has no leader\n{reasons}start or \
+        "no quorum: no majority of the hub's replicas is reachable from {addresses}, so no leader is known there\n{reasons}start or \
          reconnect the replicas that `drover hub status` names. If the command changes something, it may still take \
          effect then; check `drover get audit` before you repeat it"
     )]
