@@ -120,7 +120,7 @@ impl Stages {
         let start = stage.rollout.as_ref().and_then(|rollout| rollout.start_time.as_ref());
         html! {
             span.labels.images {
-                @for image in images.iter().take(IMAGES_SHOWN) { span.label title=(image) { (short_image(image)) } }
+                @for image in images.iter().take(IMAGES_SHOWN) { span.label title=(image) { (image_label(image, &images)) } }
                 @if images.len() > IMAGES_SHOWN {
                     a href=(Location::of("versions", "").with("bundle", &stage.bundle)) { "All images" }
                 }
@@ -166,5 +166,23 @@ fn eligibility(eligibility: Eligibility) -> Badge {
         Eligibility::Failed => badge(Tone::Bad, "failing", "Failed"),
         Eligibility::RolledBack => badge(Tone::Bad, "undo", "Rolled back"),
         Eligibility::Skipped => badge(Tone::Off, "absent", "Skipped"),
+    }
+}
+
+/// The short name of an image, unless another of `all` has the same.
+fn image_label<'a>(image: &'a str, all: &BTreeSet<&String>) -> &'a str {
+    let short = short_image(image);
+    if all.iter().any(|other| *other != image && short_image(other) == short) { image } else { short }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::image_label;
+
+    #[test]
+    fn images_that_differ_only_in_their_registry_show_it() {
+        let images = ["eu.example.com/pos:2", "us.example.com/pos:2", "eu.example.com/pos:3"].map(String::from);
+        let labels: Vec<&str> = images.iter().map(|image| image_label(image, &images.iter().collect())).collect();
+        assert_eq!(labels, ["eu.example.com/pos:2", "us.example.com/pos:2", "pos:3"]);
     }
 }
