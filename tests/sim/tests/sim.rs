@@ -87,6 +87,14 @@ fn spoke_returns_with_another_entry_for_a_parked_bundle() {
 }
 
 #[test]
+fn cluster_behind_a_postponed_transfer_shows_a_hold() {
+    for seed in [20_000_078, 82_000_022, 82_000_778] {
+        let outcome = run(Settings { seed, bug: None, is_traced: false });
+        assert_eq!(outcome.violation.map(|violation| violation.to_string()), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn rollback_replans_the_bundle_that_it_takes_objects_from() {
     let outcome = run(Settings { seed: 20_000_059, bug: None, is_traced: false });
     assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);

@@ -1,8 +1,10 @@
 //! The reasons to wait that lie outside one bundle's decision table: the goal from Git is not in force yet, or the other
 //! side of a transfer has not moved.
 
+use roaring::RoaringBitmap;
+
 use super::guard::{self, Facts};
-use super::handover::is_step_back;
+use super::handover::{PendingTransfers, connected, is_step_back};
 use crate::state::{Bundle, Fleet};
 
 /// Why a bundle's queued goal does not start.
@@ -89,4 +91,25 @@ pub fn to_take<'a>(
     } else {
         IncomingWait::OldOwner(owner)
     })
+}
+
+/// The bundle for which a group keeps the slots that `cluster` could otherwise have.
+///
+/// Slots go to a group's members in order. A member in which objects move keeps its slot while the other bundle is busy.
+#[must_use]
+pub fn slots_kept_for<'a>(
+    fleet: &Fleet,
+    transfers: &PendingTransfers<'a>,
+    name: &'a str,
+    members: &RoaringBitmap,
+    slots: u64,
+    cluster: u32,
+) -> Option<&'a str> {
+    let rollout_of = |bundle: &str| fleet.bundles().get(bundle)?.rollout.as_deref();
+    let rollout = rollout_of(name).filter(|rollout| !rollout.deferred.contains(cluster))?;
+    let free = usize::try_from(slots.checked_sub(rollout.in_flight())?).ok()?;
+    let is_busy = |other: &&str| *other != name && rollout_of(other).is_some_and(|other| other.in_flight() > 0);
+    let is_due = |earlier: u32| members.contains(earlier) && !rollout.deferred.contains(earlier);
+    let earlier = transfers.range(..cluster).filter(|(earlier, _)| is_due(**earlier));
+    earlier.filter_map(|(_, links)| connected(links, name).into_iter().find(is_busy)).nth(free.checked_sub(1)?)
 }

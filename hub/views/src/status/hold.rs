@@ -395,6 +395,7 @@ fn when_admitted(
     found
         .or_else(|| of_incoming_transfer(fleet, replica, holds, target))
         .or_else(|| holds.first_install_hold(replica, target))
+        .or_else(|| holds.kept_slot_hold(replica, target))
         .or_else(|| pinned_hold(target).filter(|_| !view.is_up_to_date))
 }
 

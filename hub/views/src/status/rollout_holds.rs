@@ -261,14 +261,37 @@ impl<'a> RolloutHolds<'a> {
 
     /// Set while all slots of the cluster's wave are in use.
     pub(super) fn slot_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        self.slot_hold_if(target, |rollout, _, slots| {
+            WaveProgress::of(target.bundle, rollout)
+                .lacks_slot(target.record.number, slots)
+                .then(|| slot_message(slots))
+        })
+    }
+
+    /// Set while the wave keeps its unused slots for clusters that wait for the other side of a transfer.
+    pub(super) fn kept_slot_hold(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+        self.slot_hold_if(target, |_, members, slots| {
+            let transfers = self.transfers.get_or_init(|| pending_transfers(self.fleet, replica));
+            let other =
+                waits::slots_kept_for(self.fleet, transfers, target.name, members, slots, target.record.number)?;
+            Some(format!("{}, and an earlier cluster waits to update together with {other}", slot_message(slots)))
+        })
+    }
+
+    /// `message` gets the members and the slots of the cluster's group.
+    fn slot_hold_if(
+        &self,
+        target: &ClusterBundle<'_>,
+        message: impl FnOnce(&Rollout, &RoaringBitmap, u64) -> Option<String>,
+    ) -> Option<Hold> {
         let rollout = target.bundle.rollout.as_ref().filter(|_| self.has_gates && !self.is_steady)?;
         let groups = self.groups(target.name, target.bundle, rollout);
         let (group, members) = groups.iter().find(|(_, members)| members.contains(target.record.number))?;
         let slots = rollout::slots(&rollout.policy, group, members.len());
-        WaveProgress::of(target.bundle, rollout).lacks_slot(target.record.number, slots).then(|| Hold {
+        message(rollout, members, slots).map(|message| Hold {
             slots: Some(slots),
             wave: Some(title(&rollout.policy, group)),
-            ..hold(HoldKind::Slot, None, slot_message(slots))
+            ..hold(HoldKind::Slot, None, message)
         })
     }
 
