@@ -4,8 +4,8 @@ use proto_model::variant::Settings;
 use serde_json::{Value as Json, json};
 
 use super::fake::{World, config, failure, manifest, permit};
-use crate::limits;
-use crate::port::Reason;
+use crate::port::{Observation, Reason};
+use crate::{Event, limits};
 
 fn in_shop() -> Settings {
     Settings { namespace: Some("shop".into()), ..Settings::default() }
@@ -53,6 +53,48 @@ fn preflight_rejection_changes_nothing() {
     world.advance(limits::RETRY_MILLIS_MAX * 2);
     assert_eq!(written(&mut world, "apply"), ["apply ConfigMap shop/a", "apply ConfigMap shop/c"]);
     assert_eq!(world.summary("main/web"), "Applied Healthy");
+}
+
+/// A bundle whose change of `a` and `c` has been rejected for `c` several times.
+fn rejected_update() -> World {
+    let mut world = World::new();
+    world.assign("main/web", in_shop(), &[config("a", "1"), config("c", "1")]);
+    world.log();
+    reject(&mut world, "dry-run ConfigMap shop/c", Reason::Invalid);
+    world.assign("main/web", in_shop(), &[config("a", "2"), config("c", "2")]);
+    world.advance(limits::RETRY_MILLIS_MAX * 3);
+    world
+}
+
+fn assert_unchanged_until_accepted(mut world: World, case: &str) {
+    world.advance(limits::RETRY_MILLIS_MAX * 6);
+    assert_eq!(written(&mut world, "apply"), [""; 0], "{case}");
+    world.failures.clear();
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
+    assert_eq!(written(&mut world, "apply"), ["apply ConfigMap shop/a", "apply ConfigMap shop/c"], "{case}");
+    assert_eq!(world.summary("main/web"), "Applied Healthy", "{case}");
+}
+
+#[test]
+fn rejection_stands_while_the_object_is_read_again() {
+    let mut world = rejected_update();
+    let kind = world.watched.keys().next().unwrap().clone();
+    world.step(Event::Observed(Observation::Restarted(kind.clone())));
+    world.step(Event::Observed(Observation::Listed(kind)));
+    assert_unchanged_until_accepted(world, "a list from before its creation");
+
+    let mut world = rejected_update();
+    world.destroy("c");
+    assert_unchanged_until_accepted(world, "deleted by hand");
+}
+
+#[test]
+fn rejection_stands_through_inconclusive_dry_runs() {
+    for reason in [Reason::Server, Reason::Webhook, Reason::Conflict] {
+        let mut world = rejected_update();
+        reject(&mut world, "dry-run ConfigMap shop/c", reason);
+        assert_unchanged_until_accepted(world, &format!("{reason:?}"));
+    }
 }
 
 #[test]

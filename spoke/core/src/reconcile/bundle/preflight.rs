@@ -120,6 +120,8 @@ fn progress(object: &ObjectState, now: u64, needs_dry_run: bool) -> Progress {
     }
     let when_due = |progress| object.requests.retry_pending_at(now).map_or(progress, Progress::RetryAt);
     match (action, &object.requests.retry) {
+        // A failed dry-run stands while the object is read again.
+        (SyncAction::Get, Some(retry)) if retry.operation == Operation::Preflight => when_due(Progress::NeedsGet),
         // A missing permission fails the bundle with nothing changed.
         (SyncAction::Get, Some(retry)) if retry.reason == Some(Reason::Forbidden) => when_due(Progress::NeedsGet),
         // These failures are reported for the object and do not block the others.

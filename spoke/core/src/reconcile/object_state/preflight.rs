@@ -8,6 +8,8 @@ use crate::object::leftover_fields::Rejection;
 pub(crate) struct Preflight {
     /// The dry-run succeeded or was inconclusive.
     pub(crate) has_passed: bool,
+    /// A dry-run has failed the bundle. A transient error in a later one does not lift that.
+    pub(crate) is_rejected: bool,
     /// An immutable field changed, so the object must be deleted and created again.
     pub(crate) recreate: bool,
     /// Whether an autoscaler outside all bundles targets it. `None` until checked.

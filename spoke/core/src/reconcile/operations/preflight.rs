@@ -163,6 +163,10 @@ fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut fai
                 format!("was rejected in the preflight dry-run: {}", with_remedy(bundle, identity, &failure));
             add_order_hint(bundle, identity, &mut failure);
             handler.fail(Operation::Preflight, &failure);
+            handler.update_object(|object| object.preflight.is_rejected = true);
+        }
+        Reason::Server | Reason::Webhook | Reason::Conflict if object.preflight.is_rejected => {
+            handler.fail(Operation::Preflight, &failure);
         }
         // All other objects in the namespace would get the same response.
         Reason::NoSuchNamespace => {
@@ -192,6 +196,7 @@ fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut fai
 
 fn pass(object: &mut ObjectState) {
     object.preflight.has_passed = true;
+    object.preflight.is_rejected = false;
     object.requests.retry.take_if(|retry| retry.operation == Operation::Preflight);
 }
 
