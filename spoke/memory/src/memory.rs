@@ -333,10 +333,10 @@ impl Cluster for Memory {
     }
 
     fn watch(&self, kinds: BTreeMap<Kind, Depth>, sink: Sink) {
+        // The sink comes first, or the background task could deliver the initial list to the previous one.
+        self.shared.world.lock().sink = Some(sink);
         self.shared.access(|state, _| state.watch(SUBSCRIBER, kinds));
-        let mut world = self.shared.world.lock();
-        world.sink = Some(sink);
-        self.start_background_task(&mut world);
+        self.start_background_task(&mut self.shared.world.lock());
     }
 
     fn lease(&self, holder: String, secs: u32) -> ClusterFuture<'_, Result<bool, Failure>> {
