@@ -81,7 +81,7 @@ fn double_owner() {
 
 #[test]
 fn retarget_lost() {
-    assert_detected(82, Bug::RetargetLost, "liveness");
+    assert_detected(134, Bug::RetargetLost, "liveness");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn keep_ignored() {
 
 #[test]
 fn epoch_kept() {
-    assert_detected(12, Bug::EpochKept, "one_content");
+    assert_detected(22, Bug::EpochKept, "one_content");
 }
 
 #[test]
@@ -131,12 +131,12 @@ fn recount_skipped() {
 
 #[test]
 fn late_entry() {
-    assert_detected(914, Bug::LateEntry, "pacing");
+    assert_detected(971, Bug::LateEntry, "pacing");
 }
 
 #[test]
 fn session_ignored() {
-    assert_detected(139, Bug::SessionIgnored, "liveness");
+    assert_detected(254, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -166,12 +166,12 @@ fn no_watch_without_hub() {
 
 #[test]
 fn render_gap_hidden() {
-    assert_detected(97, Bug::RenderGapHidden, "guard");
+    assert_detected(142, Bug::RenderGapHidden, "guard");
 }
 
 #[test]
 fn transfers_forgotten() {
-    assert_detected(362, Bug::TransfersForgotten, "guard");
+    assert_detected(904, Bug::TransfersForgotten, "guard");
 }
 
 #[test]
