@@ -141,7 +141,10 @@ impl Fleet {
             self.update(latest)?;
             self.stop_spokes_with_outage().await;
             let delay = self.start_all_spokes(client).await?;
-            let reasons = Vec::from_iter(delay.into_iter().chain(self.reasons()));
+            let mut reasons = Vec::from_iter(delay.into_iter().chain(self.reasons()));
+            if reasons.is_empty() && deadline.is_some() {
+                reasons.extend(settled::outdated_source(client, &self.hub_state.status).await);
+            }
             self.report_settled(reasons.is_empty())?;
             self.reporter.state(&self.hub_state.status, &self.clusters)?;
             match deadline {

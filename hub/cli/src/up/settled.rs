@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use proto_wire::control::{RefreshOutcome, RefreshSourceResponse};
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Severity, SourceDetails};
 
+use crate::client::Client;
 use crate::fleet::{is_healthy, short, short_or_none};
 use crate::output::{count, describe_defect};
 
@@ -52,6 +54,31 @@ pub fn unsettled_reasons(status: &FleetStatus, expected: &BTreeSet<String>, fetc
         reasons.extend(message.map(|message| Reason { cluster: Some(name.clone()), message }));
     }
     reasons
+}
+
+/// The first source whose head in `status` is not the one in Git. The hub reports a fetch before it accepts the commit,
+/// so a fleet can look settled on the previous one.
+pub async fn outdated_source(client: &mut Client, status: &FleetStatus) -> Option<Reason> {
+    for source in &status.sources {
+        let message = match client.refresh_source(&source.name).await {
+            Ok(found) => head_reason(&source.commit, &found),
+            Err(error) => Some(format!("cannot check for a new commit: {error}")),
+        };
+        if let Some(message) = message {
+            return Some(Reason { cluster: None, message: format!("source {}: {message}", source.name) });
+        }
+    }
+    None
+}
+
+fn head_reason(accepted: &str, found: &RefreshSourceResponse) -> Option<String> {
+    match found.outcome() {
+        RefreshOutcome::Failed => Some(format!("fetch failed: {}", found.error)),
+        RefreshOutcome::Pending | RefreshOutcome::Unspecified => Some("not fetched yet".to_owned()),
+        RefreshOutcome::Unchanged | RefreshOutcome::NewCommit | RefreshOutcome::AwaitingApproval => {
+            (found.commit != accepted).then(|| format!("commit {} has not been accepted yet", short(&found.commit)))
+        }
+    }
 }
 
 fn source_reason(source: &SourceDetails, fetched_after_millis: u64) -> Option<String> {
@@ -114,4 +141,24 @@ fn bundle_reason(bundle: &DeploymentDetails, sources: &[SourceDetails]) -> Optio
     let head = &sources.iter().find(|source| source.name == name)?.commit;
     (!head.is_empty() && bundle.newest_commit != *head)
         .then(|| format!("running commit {}, but the head is {}", short_or_none(&bundle.newest_commit), short(head)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_commit_in_git_counts_as_settled() {
+        let reason = |outcome: RefreshOutcome, commit: &str| {
+            let found = RefreshSourceResponse { outcome: outcome.into(), commit: commit.into(), error: "no".into() };
+            head_reason("aaaa", &found)
+        };
+        assert_eq!(reason(RefreshOutcome::Unchanged, "aaaa"), None);
+        // With `Unchanged`, the hub has accepted the commit since the status was read.
+        for outcome in [RefreshOutcome::NewCommit, RefreshOutcome::Unchanged] {
+            assert_eq!(reason(outcome, "bbbb").as_deref(), Some("commit bbbb has not been accepted yet"));
+        }
+        assert_eq!(reason(RefreshOutcome::Pending, "").as_deref(), Some("not fetched yet"));
+        assert_eq!(reason(RefreshOutcome::Failed, "").as_deref(), Some("fetch failed: no"));
+    }
 }
