@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use proto_model::variant::{APPLY_RULES, BASELINE_APPLY_RULES};
 
 /// The highest fleet level that this version supports.
-pub const LEVEL: u32 = 11;
+pub const LEVEL: u32 = 12;
 
 macro_rules! features {
     ($($name:ident { level: $level:literal, $(rules: $rules:expr,)? text: $text:literal $(, fields: $fields:expr)? })+) => {
@@ -216,7 +216,9 @@ mod tests {
     #[test]
     fn table_is_ordered_and_ends_at_the_supported_versions() {
         assert!(Feature::ALL.is_sorted_by_key(|feature| feature.level()));
-        assert_eq!(Feature::ALL.last().map(|feature| feature.level()), Some(LEVEL));
+        // A release's level is opened before its first feature is added.
+        let newest = Feature::ALL.last().map_or(0, |feature| feature.level());
+        assert!((LEVEL - 1..=LEVEL).contains(&newest), "{newest}");
         let rules = Feature::ALL.iter().map(|feature| feature.apply_rules()).max();
         assert_eq!(rules, Some(APPLY_RULES));
     }

@@ -38,7 +38,9 @@ pub const LEVEL_9: Baseline = Baseline { commit: "b72b2480", fixtures: "level-9"
 
 pub const LEVEL_10: Baseline = Baseline { commit: "6e50d282", fixtures: "level-10", ..LEVEL_8 };
 
-pub const ALL: [Baseline; 4] = [C34722B, LEVEL_8, LEVEL_9, LEVEL_10];
+pub const LEVEL_11: Baseline = Baseline { commit: "8944408a", fixtures: "level-11", ..LEVEL_8 };
+
+pub const ALL: [Baseline; 5] = [C34722B, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11];
 
 /// The folder with the baseline's `drover`, `drover-hub` and `drover-spoke`.
 ///

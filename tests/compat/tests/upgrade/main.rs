@@ -50,6 +50,7 @@ upgrades!(from_c34722b, tests_compat::baseline::C34722B);
 upgrades!(from_6432e659, tests_compat::baseline::LEVEL_8);
 upgrades!(from_b72b2480, tests_compat::baseline::LEVEL_9);
 upgrades!(from_6e50d282, tests_compat::baseline::LEVEL_10);
+upgrades!(from_8944408a, tests_compat::baseline::LEVEL_11);
 
 struct Upgrade {
     hub: Replicas,
