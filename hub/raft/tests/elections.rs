@@ -93,6 +93,31 @@ async fn a_silent_leader_that_still_answers_is_replaced_only_if_it_stays_silent(
     assert_ne!(leadership(&hub).await.0, leader);
 }
 
+/// The leader stalls twice, and a follower once. Nothing is written, so virtual time waits for no disk.
+#[tokio::test]
+async fn one_second_disk_stalls_do_not_cause_repeated_elections() {
+    let hub = Hub::of(3, Options::default()).await;
+    let (leader, term) = leadership(&hub).await;
+    hub.agreed().await;
+    tokio::time::pause();
+    let follower = followers(&hub, leader)[0];
+    for stalled in [leader, follower, leader] {
+        let pre_votes = hub.network().pre_votes.clone();
+        if stalled == leader {
+            hub.network().silent.insert(leader);
+        } else {
+            hub.network().cut.insert((leader, follower));
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_ne!(hub.network().pre_votes, pre_votes, "no replica noticed the stall");
+        hub.network().silent.clear();
+        hub.network().cut.clear();
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(*hub.replica(leader).leader().borrow(), Leader::This { term });
+        assert_eq!(*hub.replica(follower).leader().borrow(), Leader::Other(leader));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_that_take_longer_than_a_heartbeat_still_count() {
     let hub = Hub::of(3, Options::default()).await;

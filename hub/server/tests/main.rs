@@ -5,3 +5,4 @@
 mod acceptor;
 mod common;
 mod serve;
+mod webhooks;

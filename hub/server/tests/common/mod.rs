@@ -74,7 +74,12 @@ impl World {
     }
 
     pub async fn boot(&mut self) {
-        let run = Run {
+        self.boot_with(|_| {}).await;
+    }
+
+    /// Like [`Self::boot`], with changed arguments.
+    pub async fn boot_with(&mut self, change: impl FnOnce(&mut Run)) {
+        let mut run = Run {
             advertise: Vec::new(),
             websocket: Default::default(),
             timeouts: hub_server::args::Timeouts::default(),
@@ -106,8 +111,9 @@ impl World {
             peers: Default::default(),
             web: Default::default(),
         };
+        change(&mut run);
         let fetcher = Fetcher::new(env!("CARGO_BIN_EXE_drover-hub"), [CHILD_ARG]);
-        let hub = start_with(run, fetcher).await.unwrap();
+        let hub = Box::pin(start_with(run, fetcher)).await.unwrap();
         assert_eq!(self.context.addresses, [hub.address().to_string()], "the port is kept");
         self.hub = Some(hub);
     }

@@ -11,7 +11,7 @@ use spoke_core::limits;
 use tests_cluster::proxy::{Proxy, ProxyAction, ProxyPolicy, RequestHead, status};
 use tests_cluster::site::{Site, config_map};
 use tests_tools::Options;
-use tests_tools::fleet::wait_for_value;
+use tests_tools::fleet::{WAIT, wait_for_value};
 
 type Fault = Box<dyn Fn(&RequestHead) -> ProxyAction + Send + Sync>;
 
@@ -55,6 +55,7 @@ impl ProxiedSite {
 
 /// The proxy faults share one cluster and use separate bundles.
 #[test]
+#[ignore = "needs an API server"]
 fn tolerates_slow_throttling_and_lossy_server() -> Result<()> {
     let proxied = ProxiedSite::start("faults")?;
     slow_server_gets_bounded_concurrency(&proxied)?;
@@ -62,11 +63,14 @@ fn tolerates_slow_throttling_and_lossy_server() -> Result<()> {
     rejected_dry_run_does_not_block_apply(&proxied)?;
     lost_responses_create_no_duplicates(&proxied)?;
     rejected_write_blocks_later_stages(&proxied)?;
-    changes_during_watch_gap_are_detected(&proxied)
+    changes_during_watch_gap_are_detected(&proxied)?;
+    // Last, because its bundle stays throttled.
+    throttled_requests_block_no_other_bundle(&proxied)
 }
 
 /// An API server on an old etcd answers a streamed list with an ERROR event of code 500.
 #[test]
+#[ignore = "needs an API server"]
 fn a_failing_streamed_list_falls_back_to_pages() -> Result<()> {
     let proxied = ProxiedSite::start("paged")?;
     let site = &proxied.site;
@@ -127,54 +131,59 @@ fn slow_server_gets_bounded_concurrency(proxied: &ProxiedSite) -> Result<()> {
     Ok(())
 }
 
-/// Answers the first attempt of each write with 429 and Retry-After. No retry may come early, and throttled requests
-/// must not block other bundles even when they fill the concurrency limit.
-fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
-    // A busy machine can delay the other bundle for a round. A spoke that blocks it does so in every round.
-    let mut round = 0;
-    tests_tools::fleet::wait_for("another bundle to pass the throttled requests", || {
-        round += 1;
-        throttle_a_new_bundle(proxied, round)
-    })
-}
+/// The path and time of each write.
+type Writes = Arc<Mutex<Vec<(String, Instant)>>>;
 
-/// Returns whether another bundle was written before the last retry.
-fn throttle_a_new_bundle(proxied: &ProxiedSite, round: usize) -> Result<bool> {
-    const SECS: u64 = 6;
-    let tried: Arc<Mutex<Vec<(String, Instant)>>> = Arc::default();
-    let beside: Arc<Mutex<Option<Instant>>> = Arc::default();
-    let (log, other) = (tried.clone(), beside.clone());
+/// Declares a bundle that fills the concurrency limit, and answers the first attempt of each of its writes with 429.
+fn throttle_a_new_bundle(proxied: &ProxiedSite, name: &str, retry_after_secs: u64) -> Result<Writes> {
+    let writes = Writes::default();
+    let (log, prefix) = (writes.clone(), format!("/namespaces/{name}/configmaps/"));
     proxied.set_fault(move |request| {
-        if request.is_write() && request.path.contains(&format!("/namespaces/beside-{round}/configmaps/")) {
-            other.lock().get_or_insert_with(Instant::now);
-        }
-        if !(request.is_write() && request.path.contains(&format!("/namespaces/throttled-{round}/configmaps/"))) {
+        if !(request.is_write() && request.path.contains(&prefix)) {
             return ProxyAction::Forward;
         }
         let mut log = log.lock();
         let is_first = !log.iter().any(|(path, _)| *path == request.path);
         log.push((request.path.clone(), Instant::now()));
         if is_first {
-            let header = format!("Retry-After: {SECS}\r\n");
+            let header = format!("Retry-After: {retry_after_secs}\r\n");
             ProxyAction::Respond(status(429, "TooManyRequests", "the server is busy", &header))
         } else {
             ProxyAction::Forward
         }
     });
-    proxied.bundle(&format!("throttled-{round}"), limits::API_REQUESTS_MAX, "1")?;
-    proxied.bundle(&format!("beside-{round}"), 1, "1")?;
+    proxied.bundle(name, limits::API_REQUESTS_MAX, "1")?;
+    Ok(writes)
+}
+
+fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
+    const SECS: u64 = 6;
+    let writes = throttle_a_new_bundle(proxied, "throttled", SECS)?;
     proxied.site.settle("a throttling server")?;
     proxied.clear_fault();
-    let tried = tried.lock();
-    ensure!(tried.len() == 16, "{tried:?}");
-    for (path, first) in &tried[..] {
-        let later = tried.iter().filter(|(other, at)| other == path && at > first);
+    let writes = writes.lock();
+    ensure!(writes.len() == 2 * limits::API_REQUESTS_MAX, "{writes:?}");
+    for (path, first) in &writes[..] {
+        let later = writes.iter().filter(|(other, at)| other == path && at > first);
         let waited: Vec<Duration> = later.map(|(_, at)| at.duration_since(*first)).collect();
         ensure!(waited.iter().all(|waited| waited.as_secs() >= SECS), "{path}: {waited:?}");
     }
-    let beside = beside.lock().context("the other bundle was never written")?;
-    let again = tried.iter().map(|(_, at)| *at).max().context("no throttled write was attempted")?;
-    Ok(beside < again)
+    Ok(())
+}
+
+/// The retries are due later than a wait of the test may last, so the other bundle has to overtake them.
+fn throttled_requests_block_no_other_bundle(proxied: &ProxiedSite) -> Result<()> {
+    const SECS: u64 = limits::RETRY_AFTER_MILLIS_MAX / 1_000;
+    const _: () = assert!(SECS > WAIT.as_secs());
+    let writes = throttle_a_new_bundle(proxied, "waiting", SECS)?;
+    proxied.site.fleet.repo.commit("a server that throttles for minutes")?;
+    wait_for_value("the throttled writes", || Ok(writes.lock().len()), |count| *count == limits::API_REQUESTS_MAX)?;
+
+    proxied.bundle("beside", 1, "1")?;
+    proxied.site.fleet.repo.commit("another bundle")?;
+    proxied.site.wait_object("the other bundle", ("configmap", "c0", "beside"), |found| found.is_some())?;
+    ensure!(writes.lock().len() == limits::API_REQUESTS_MAX, "a write was retried early: {writes:?}");
+    Ok(())
 }
 
 fn rejected_dry_run_does_not_block_apply(proxied: &ProxiedSite) -> Result<()> {
@@ -298,6 +307,7 @@ fn changes_during_watch_gap_are_detected(proxied: &ProxiedSite) -> Result<()> {
 
 /// The spoke reports and retries rejected requests without blocking other bundles.
 #[test]
+#[ignore = "needs an API server"]
 fn recovers_from_quota_webhook_and_server_outages() -> Result<()> {
     let mut site = Site::joined(Options::full("refusing"))?;
     waits_for_exhausted_quota(&site)?;
@@ -436,6 +446,7 @@ fn restores_deleted_namespace_and_its_objects(site: &Site) -> Result<()> {
 
 /// Hanging requests use up only their own bundle's concurrency limit.
 #[test]
+#[ignore = "needs an API server"]
 fn hanging_webhook_delays_only_its_own_bundle() -> Result<()> {
     const OBJECTS: usize = 40;
     let site = Site::joined(Options::bare("hanging"))?;

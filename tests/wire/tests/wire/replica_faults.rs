@@ -1,5 +1,7 @@
 //! Tests replicas with failing, full or slow disks, and with clock jumps.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 use tests_tools::fleet::{self, Backend};
 use tests_wire::faults::FaultConfig;
@@ -39,16 +41,19 @@ fn check_exit_and_rejoin(fault: FaultConfig) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn disk_failure_stops_only_its_replica() -> Result<()> {
     check_exit_and_rejoin(FaultConfig { sync_errno: libc::EIO, ..FaultConfig::default() })
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn full_disk_stops_only_its_replica() -> Result<()> {
     check_exit_and_rejoin(FaultConfig { write_errno: libc::ENOSPC, ..FaultConfig::default() })
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn slow_disk_does_not_stop_a_replica() -> Result<()> {
     let hub = hub()?;
     for number in 1..=3 {
@@ -59,30 +64,42 @@ fn slow_disk_does_not_stop_a_replica() -> Result<()> {
     Ok(())
 }
 
-/// The leader's disk stalls twice, and a follower's once. A busy machine can stretch a stall beyond the two seconds
-/// after which a leader is replaced, so a run with an election is repeated.
+/// A slow machine only lengthens the time that this measures. `hub-raft` tests shorter stalls in virtual time.
 #[test]
-fn one_second_disk_stalls_do_not_cause_repeated_elections() -> Result<()> {
+#[ignore = "slow end-to-end test"]
+fn only_a_long_stall_of_the_leaders_disk_causes_an_election() -> Result<()> {
+    // Two seconds from the last heartbeat, which can be 200 ms before the stall.
+    const STALL_MIN: Duration = Duration::from_millis(1_800);
     let hub = Replicas::start_with_faults(
         3,
         &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))],
     )?;
     hub.wait_converged()?;
-    let mut written = Vec::new();
-    fleet::wait_for("three stalls in a row without an election", || {
-        let elections = hub.elections();
-        for round in 0..3 {
-            let stalled = if round == 1 { hub.leader()? % 3 + 1 } else { hub.leader()? };
-            hub.fault_injector()?.set(stalled, FaultConfig { sync_millis: 1_000, ..FaultConfig::default() })?;
-            let reason = format!("stall {:03}", written.len());
-            hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", &reason])?;
-            written.push(reason);
-            hub.wait_converged()?;
-            hub.fault_injector()?.set(stalled, FaultConfig::default())?;
-        }
-        Ok(hub.elections() == elections)
+    let (leader, elections, injector) = (hub.leader()?, hub.elections(), hub.fault_injector()?);
+    let write = |reason| hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", reason]);
+
+    let follower = leader % 3 + 1;
+    injector.set(follower, FaultConfig { sync_millis: 1_000, ..FaultConfig::default() })?;
+    write("a follower stalls")?;
+    hub.wait_converged()?;
+    injector.set(follower, FaultConfig::default())?;
+    ensure!(hub.elections() == elections, "a follower's stall caused an election");
+
+    let stalled_at = Instant::now();
+    injector.set(leader, FaultConfig { sync_millis: i64::MAX, ..FaultConfig::default() })?;
+    let stall = std::thread::scope(|scope| {
+        // It makes the leader wait for its disk. Either outcome is right.
+        scope.spawn(|| write("the leader stalls"));
+        let elected = fleet::wait_for("an election", || Ok(hub.elections() > elections));
+        let stall = stalled_at.elapsed();
+        injector.set(leader, FaultConfig::default())?;
+        elected.map(|()| stall)
     })?;
-    hub.check_consistency(&written, &[], &[])
+    ensure!(stall >= STALL_MIN, "the leader was replaced after {stall:?}");
+
+    hub.wait_converged()?;
+    write("after the stall")?;
+    hub.check_consistency(&["a follower stalls", "after the stall"].map(String::from), &[], &[])
 }
 
 /// The first wave has no maintenance window; the second has one that is always open.
@@ -109,6 +126,7 @@ spec: {path: web, namespace: shop, rollout: windows, targets: [{selector: {}}]}
 ";
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn clock_skew_keeps_windows_closed() -> Result<()> {
     let files = [("drover.yaml", WINDOWS), ("web/web.yaml", &config_map("web", "one"))];
     let mut hub = Replicas::start_with_faults(3, &files)?;
@@ -131,6 +149,7 @@ fn clock_skew_keeps_windows_closed() -> Result<()> {
 
 /// Moves the leader's clock ten minutes ahead, then a follower's ten minutes back. Consensus does not depend on clocks.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn clock_jumps_do_not_stop_the_hub() -> Result<()> {
     let hub = hub()?;
     for (round, minutes) in [10, -10].into_iter().enumerate() {
