@@ -1,4 +1,4 @@
-# build, demo and the tests use the same profile and features, so each crate is compiled once.
+# build, demo, the tests and plain Cargo use the same profile and features, so each crate is compiled once.
 
 MAKEFLAGS += --no-print-directory
 
@@ -47,9 +47,7 @@ BUILD = $(CARGO) build
 RELEASE = $(CARGO_TARGET_DIR)/$(TARGET)/release
 SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
-UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
-
-.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-sweeps test-smoke test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and eleven in-memory clusters on this machine'
@@ -62,8 +60,10 @@ help:
 	@echo 'make dist-cli             build an archive with only the CLI, for this Mac'
 	@echo 'make publish              push the images and charts in dist to REGISTRY, and draft a GitHub release'
 	@echo 'make docs                 build the manual as a searchable site in target/book'
-	@echo 'make test                 run the tests that need no cluster or browser; ONLY=FILTERSET selects among them'
-	@echo 'make test-system          run the other tests, with real API servers, Git servers and a browser'
+	@echo 'make test                 run the unit tests and a sample of each sweep; ONLY=FILTERSET selects among them'
+	@echo 'make test-sweeps          run the whole sweeps, and the slow tests that need no cluster or browser'
+	@echo 'make test-smoke           deploy through three replicas to a real API server, and open the console'
+	@echo 'make test-system          run all tests with real API servers, Git servers and a browser'
 	@echo 'make test-arm64           build for arm64, and run the spoke and the CLI under qemu-user'
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
@@ -71,18 +71,14 @@ help:
 	@echo 'make test-node-store      41 releases of a store with PostgreSQL and nginx, with debug builds; part of test-node'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
-	@echo 'make test-full            run all tests with complete sweeps, and the upgrade, package and arm64 tests'
+	@echo 'make test-full            run all tests with the longest sweeps, and the upgrade, package and arm64 tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations, dependencies and the site'
 	@echo 'make advisories           download the RustSec database and check it; make lint then uses it too'
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
 	@echo 'make bench                run the benchmarks and the soak test (about three hours)'
 
-# The tests need this feature. Without it here, they would compile tokio and all that uses it again.
-TEST_FEATURES := --features tokio/test-util
-PROGRAMS := -p hub-server -p hub-cli -p spoke-agent
-
 build:
-	$(CARGO) build $(PROGRAMS) $(TEST_FEATURES)
+	$(CARGO) build --bin drover --bin drover-hub --bin drover-spoke
 
 # Another architecture needs its Rust target and GNU cross compiler, such as Debian's gcc-aarch64-linux-gnu.
 CROSS = $(if $(filter $(TARGET),$(HOST)),,--config 'target.$(TARGET).linker="$(subst -unknown,,$(TARGET))-gcc"')
@@ -99,7 +95,7 @@ install: release spoke
 	install -D -t '$(DESTDIR)$(PREFIX)/bin' $(RELEASE)/drover $(RELEASE)/drover-hub $(SPOKE)
 
 # Prints the paths of pinned tools, and installs them first if necessary.
-TOOLS = $(CARGO) run --locked --quiet -p tests-tools --bin testkube -- build
+TOOLS = $(CARGO) run --locked --quiet --bin testkube -- build
 
 # cargo-auditable records the crates in each program, for the SBOMs and for scanners.
 dist:
@@ -129,49 +125,76 @@ publish: check-tag
 docs:
 	mdbook=$$($(TOOLS) mdbook) && "$$mdbook" build docs
 
-# The demo can do without Helm, so it never waits for a Go build: only micromamba installs a prebuilt one.
-INSTALLS_HELM = $(shell command -v helm >/dev/null || command -v micromamba)
-WITH_HELM = $(if $(INSTALLS_HELM),helm=$$(timeout --foreground 120 $(TESTKUBE) build helm) && PATH="$$PATH:$${helm%/*}";)
-
 demo:
-	$(CARGO) build $(PROGRAMS) $(if $(INSTALLS_HELM)$(filter kube,$(CLUSTERS)),-p tests-tools) $(TEST_FEATURES)
-ifeq ($(CLUSTERS),kube)
-	@$(WITH_HELM) exec $(TESTKUBE) run --clusters 3 -- $(DROVER) $(UP) '{kubeconfigs}'
-else ifeq ($(CLUSTERS),memory)
-	@$(WITH_HELM) exec $(DROVER) $(UP)
-else
+ifeq ($(filter memory kube,$(CLUSTERS)),)
 	@echo 'CLUSTERS must be memory or kube' >&2; exit 2
 endif
+	@exec $(CARGO) demo $(if $(filter kube,$(CLUSTERS)),--clusters 3) $(if $(DIR),--dir '$(DIR)')
 
-# Always build the whole workspace: a subset enables different features, which recompiles most dependencies.
 build-tests:
 	$(CARGO) build --workspace --all-targets
 
-# The tests that need an API server, a browser or many processes, and the simulator's long runs. `make test` has all
-# others, so each is in one tier.
-SYSTEM_TESTS = package(tests-cluster) or package(tests-tools) and kind(test) \
-  or package(tests-wire) and kind(test) and not test(/^(guarantees|up)::/) \
-  or package(tests-sim) and test(/^(cut_offs|planted|promotion)::/) \
+# The tiers, as nextest filtersets. `make test` has every test that is in neither SYSTEM_TESTS nor SLOW_TESTS.
+
+# They need an API server, a browser or many processes, or are the simulator's long runs.
+SYSTEM_TESTS = binary(/^(kubernetes|tools)$$/) or binary_id(=tests-cluster) \
+  or binary(=wire) and not test(/^(guarantees|up)::/) \
+  or binary(=sim) and test(/^(cut_offs|planted|promotion)::/) \
   or test(a_registry_serves_each_architecture) or test(the_ledger_loads_from_secrets)
+# The system tests that CI runs.
+SMOKE_TESTS = binary(=kubernetes) and test(/^(main_job|conformance)::/) or binary(=wire) and test(/^timeline::/)
+# Only `make test-sweeps` runs these; none is a unit test. Of the saved months and seeds, `make test` keeps every tenth.
+SLOW_TESTS = binary(=saved) and not test(/0$$/) \
+  or binary(=wire) and test(/^guarantees::/) and not test(rename_keeps_the_way_back) \
+  or binary(=sim) and test(/^(guarantees|histories|sim)::/) and not ($(SWEEP_TESTS)) \
+  or binary(=renderers) and test(/^(bad_charts|bad_kustomizations|helm_runs|late|limits|lock)::/) \
+  or binary(=git) and test(/^(faults|images|read|remote)::/) \
+  or binary(=server) and test(declarations_over_the_total_limit)
+# They call `sample_or_whole`, so both `make test` and `make test-sweeps` run them.
+SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_months|incremental_plan|settles_and_stops/) \
+  or binary(=sim) and test(/no_store_starves|an_aborted_release_stays_out/) \
+  or binary(=renderers) and test(/^(comparison|plan)::/) or binary(=round_trip) \
+  or binary(=fixtures) and test(/logs_replay|a_stopped_fleet/) \
+  or package(spoke-core) and test(/random_faults|tests::corruption::/) \
+  or package(hub-views) and test(/equal_a_full_recount|fault_of_a_covered_kind/) \
+  or test(amended_goals_equal) or test(reused_work_equals)
+
 SELECTED = $(if $(ONLY),and ($(ONLY)))
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.
-NEXTEST_FLAGS = --workspace --test-threads $$(($$(nproc) * 8))
+THREADS = --test-threads $$(($$(nproc) * 8))
+QUICK_PACKAGES = --workspace --exclude tests-bench --exclude tests-cluster --exclude tests-node
+# Only micromamba can install Kubernetes 1.30. prerequisites.sh says so.
+OBTAINABLE = $(if $(shell command -v micromamba),,and not test(two_api_servers_get_different_output))
 
-# Recipes call it before `$(MAKE) build-tests`. As two prerequisites, `make -j` would run both at once.
+# Recipes call it before they build. As two prerequisites, `make -j` would run both at once.
 REQUIRE = @tests/tools/prerequisites.sh
 
+# ONLY can also select slow tests.
 test:
 	$(REQUIRE) quick $(if $(ONLY),--some)
+	$(CARGO) build $(QUICK_PACKAGES) --all-targets
+	$(TESTKUBE) test --tier quick $(QUICK_PACKAGES) $(THREADS) \
+	  --filterset 'not ($(SYSTEM_TESTS)) $(or $(SELECTED),and not ($(SLOW_TESTS)))'
+
+test-sweeps:
+	$(REQUIRE) quick $(if $(ONLY),--some)
 	$(MAKE) build-tests
-	$(TESTKUBE) test --tier quick $(NEXTEST_FLAGS) --filterset 'not ($(SYSTEM_TESTS)) $(SELECTED)'
+	DROVER_TEST_SWEEPS=1 $(TESTKUBE) test --tier quick --workspace $(THREADS) \
+	  --filterset '($(SWEEP_TESTS) or $(SLOW_TESTS) or package(tests-bench)) $(SELECTED)'
 	$(if $(ONLY),,$(CARGO) test --quiet --workspace --doc)
 
-# A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
+# Installing the tools first keeps a Go build from starving running tests.
+test-smoke:
+	$(REQUIRE) smoke
+	$(MAKE) build-tests
+	$(TESTKUBE) build chromium node >/dev/null
+	$(TESTKUBE) test --workspace $(THREADS) --filterset '($(SMOKE_TESTS)) $(SELECTED)'
+
 test-system:
 	$(REQUIRE) system $(if $(ONLY),--some)
 	$(MAKE) build-tests
 	$(if $(ONLY),,$(TESTKUBE) build >/dev/null)
-	$(TESTKUBE) test $(NEXTEST_FLAGS) --filterset '($(SYSTEM_TESTS)) $(SELECTED)'
+	$(TESTKUBE) test --workspace $(THREADS) --filterset '($(SYSTEM_TESTS)) $(OBTAINABLE) $(SELECTED)'
 
 test-upgrade:
 	$(REQUIRE) system --some
@@ -220,7 +243,8 @@ test-node-short: build-tests
 test-full:
 	$(REQUIRE) system
 	$(REQUIRE) dist
-	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test test-system
+	$(MAKE) test
+	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test-sweeps test-system
 	$(MAKE) test-upgrade test-dist test-arm64
 
 lint: build-tests

@@ -4,9 +4,9 @@
 # --lint adds the prerequisites of `make lint`.
 set -uo pipefail
 case "$*" in
-  quick | system | dist | 'quick --lint' | 'system --lint') is_complete=true ;;
+  quick | smoke | system | dist | 'quick --lint' | 'smoke --lint' | 'system --lint') is_complete=true ;;
   'quick --some' | 'system --some') is_complete=false ;;
-  *) echo 'usage: prerequisites.sh quick|system [--some|--lint], or prerequisites.sh dist' >&2; exit 2 ;;
+  *) echo 'usage: prerequisites.sh quick|smoke|system [--lint], quick|system --some, or prerequisites.sh dist' >&2; exit 2 ;;
 esac
 cache=${DROVER_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/drover}
 go_min=$(sed -n 's/^go //p' "$(dirname "$0")"/go/*/go.mod | cut -d. -f1,2 | sort -V | tail -1)
@@ -93,6 +93,7 @@ fi
 tools 'micromamba go' buf helm kubectl kustomize sops
 tools 'micromamba apt-get' age-keygen
 tools 'micromamba cargo' cargo-nextest
+tools 'PATH micromamba apt-get' gpg
 if [ "${2:-}" = --lint ]; then
   on_path python3 || missing python3 'install Python 3 (Debian: apt install python3)'
 elif [ "$1" = quick ]; then
@@ -107,19 +108,24 @@ tools 'PATH micromamba' node
 if on_path node && ! { on_path npm && printf '%s\n' v20.19 "$(node --version)" | sort -VC; }; then
   missing_for_few 'Node.js 20.19+ with npm' 'upgrade the node on PATH, or remove it so that micromamba installs one'
 fi
-[ "$1" = system ] || exit "$status"
+[ "$1" != quick ] || exit "$status"
 
 tools 'go' etcd kwok
-tools 'micromamba go' cosign crane gitea kube-apiserver kube-controller-manager kube-scheduler
+tools 'micromamba go' kube-apiserver kube-controller-manager kube-scheduler
+if [ -z "${DROVER_TEST_CHROMIUM:-}" ]; then
+  tools 'PATH apt-get' chromium
+fi
+tools 'PATH micromamba apt-get' ssh
+[ "$1" = system ] || exit "$status"
+
+tools 'micromamba go' cosign crane gitea
 tools 'micromamba apt-get' bwrap sshd
 tools 'micromamba apt-get go' prometheus
 tools 'apt-get' docker-registry
 tools 'apt-get go' promtool
 tools 'PATH apt-get' haproxy tinyproxy
-tools 'PATH micromamba apt-get' nginx ssh
-if [ -z "${DROVER_TEST_CHROMIUM:-}" ]; then
-  tools 'PATH apt-get' chromium
-fi
+tools 'PATH micromamba apt-get' nginx
+on_path micromamba || warning micromamba 'without it, Kubernetes 1.30 cannot be installed, and its one test is left out'
 on_path kill || missing_for_few kill 'install procps (Debian: apt install procps)'
 
 if on_path unshare && ! unshare --user --map-root-user --net --mount true 2>/dev/null; then

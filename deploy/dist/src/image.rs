@@ -110,6 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs a registry"]
     fn a_registry_serves_each_architecture_from_the_index() {
         let images = ["amd64", "arm64"].map(|arch| {
             (arch, vec![crate::layer(&[("drover-spoke", format!("for {arch}").as_bytes())], None).unwrap()])

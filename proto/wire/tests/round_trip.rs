@@ -311,7 +311,7 @@ fn decode_at_hub(messages: &[msg::SpokeMessage]) -> Vec<Result<ToHub, WireError>
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(tests_sweep::sample_or_whole(32, 192)))]
 
     #[test]
     fn hub_payloads_round_trip(payloads in vec(to_spoke_payload(), 1..4)) {

@@ -16,12 +16,13 @@ pub fn record(folder: &Path) -> Result<()> {
     buf(&["build", "--exclude-source-info", "--output"], &folder.join(PROTOBUF))
 }
 
-/// Checks the `--help` of all three programs against the fixture.
+/// Checks the `--help` of all three programs against the fixtures of every release.
 ///
 /// # Errors
 /// A command, flag, flag value or environment variable is gone.
-pub fn check_flags(folder: &Path) -> Result<()> {
-    crate::check_list(&folder.join(FLAGS), &flags()?)
+pub fn check_flags() -> Result<()> {
+    let current = flags()?;
+    crate::for_each_release(|folder| crate::check_list(&folder.join(FLAGS), &current))
 }
 
 /// Runs `buf breaking` with its strictest rules.
@@ -45,7 +46,7 @@ pub fn lint_protobuf() -> Result<()> {
 /// # Errors
 /// No match arm yields a released value any more.
 pub fn check_enum_values() -> Result<()> {
-    crate::check_list(&crate::checkout().join("tests/compat/enum-values.txt"), &crate::serde_names::scan()?.1)
+    crate::check_list(&crate::checkout().join("tests/compat/enum-values.txt"), &crate::serde_names::arm_values()?)
 }
 
 fn buf(args: &[&str], path: &Path) -> Result<()> {

@@ -48,6 +48,13 @@ pub fn for_each_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
     Ok(())
 }
 
+/// Like [`for_each_release`], for a slow check. The sample is the last release.
+pub fn sweep_releases(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
+    let [.., last] = baseline::ALL;
+    let is_whole = tests_sweep::sample_or_whole(false, true);
+    for_each_release(|folder| if is_whole || folder.ends_with(last.fixtures) { check(folder) } else { Ok(()) })
+}
+
 fn save(path: &Path, value: &impl Serialize) -> Result<()> {
     let mut bytes = Vec::new();
     ciborium::into_writer(value, &mut bytes)?;

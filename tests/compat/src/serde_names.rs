@@ -31,7 +31,7 @@ const CRATES: [&str; 10] = [
 const PARTS_OF_HUB_CORE: [&str; 2] = ["hub/desired", "hub/views"];
 
 pub fn record(folder: &Path) -> Result<()> {
-    crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())
+    crate::save_list(&folder.join(FILE), &types()?.into_iter().collect())
 }
 
 /// Checks the source against the fixtures of every release.
@@ -39,7 +39,7 @@ pub fn record(folder: &Path) -> Result<()> {
 /// # Errors
 /// A released member was renamed, removed or reordered.
 pub fn check() -> Result<()> {
-    let current = scan()?.0;
+    let current = types()?;
     crate::for_each_release(|folder| check_release(folder, &current))
 }
 
@@ -76,9 +76,19 @@ pub fn unmatched(mut released: Vec<&str>, mut current: Vec<String>) -> Vec<&str>
     released
 }
 
-/// One line for each type (crate, name, members), and the string literals that match arms yield outside of tests.
-pub(crate) fn scan() -> Result<(Vec<String>, BTreeSet<String>)> {
-    let mut scanner = Scanner::default();
+/// One line for each type: crate, name and members.
+fn types() -> Result<Vec<String>> {
+    Ok(scan(&["Serialize", "Deserialize"])?.types)
+}
+
+/// The string literals that match arms yield outside of tests.
+pub(crate) fn arm_values() -> Result<BTreeSet<String>> {
+    Ok(scan(&["=> \""])?.values)
+}
+
+/// Parsing is slow, so it skips the files that have none of the `markers`.
+fn scan(markers: &'static [&'static str]) -> Result<Scanner> {
+    let mut scanner = Scanner { markers, ..Scanner::default() };
     for name in CRATES {
         scanner.crate_name = name;
         scanner.scan(&crate::checkout().join(name).join("src"))?;
@@ -87,11 +97,12 @@ pub(crate) fn scan() -> Result<(Vec<String>, BTreeSet<String>)> {
     for name in PARTS_OF_HUB_CORE {
         scanner.scan(&crate::checkout().join(name).join("src"))?;
     }
-    Ok((scanner.types, scanner.values))
+    Ok(scanner)
 }
 
 #[derive(Default)]
 struct Scanner {
+    markers: &'static [&'static str],
     crate_name: &'static str,
     types: Vec<String>,
     values: BTreeSet<String>,
@@ -106,8 +117,10 @@ impl Scanner {
             return fs::read_dir(path)?.try_for_each(|entry| self.scan(&entry?.path()));
         }
         if path.extension().is_some_and(|extension| extension == "rs") {
-            let file = syn::parse_file(&fs::read_to_string(path)?);
-            self.visit_file(&file.with_context(|| format!("cannot parse {}", path.display()))?);
+            let text = fs::read_to_string(path)?;
+            if self.markers.iter().any(|marker| text.contains(marker)) {
+                self.visit_file(&syn::parse_file(&text).with_context(|| format!("cannot parse {}", path.display()))?);
+            }
         }
         Ok(())
     }

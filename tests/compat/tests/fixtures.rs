@@ -3,11 +3,13 @@
 mod features;
 
 use anyhow::Result;
-use tests_compat::{deployment, for_each_release, interface, kube_ledger, records, replay, serde_names};
+use tests_compat::{
+    deployment, for_each_release, interface, kube_ledger, records, replay, serde_names, sweep_releases,
+};
 
 #[test]
 fn logs_replay_to_the_released_state_digests() -> Result<()> {
-    for_each_release(replay::check)
+    sweep_releases(replay::check)
 }
 
 #[test]
@@ -17,10 +19,11 @@ fn records_keep_their_bytes_and_digests() -> Result<()> {
 
 #[test]
 fn a_stopped_fleet_resumes_unchanged_and_its_backup_restores() -> Result<()> {
-    for_each_release(deployment::check)
+    sweep_releases(deployment::check)
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn the_ledger_loads_from_secrets_and_the_volume() -> Result<()> {
     for_each_release(kube_ledger::check)
 }
@@ -32,15 +35,17 @@ fn serialized_names_are_kept() -> Result<()> {
 
 #[test]
 fn commands_and_flags_are_kept() -> Result<()> {
-    for_each_release(interface::check_flags)
+    interface::check_flags()
 }
 
 #[test]
+#[ignore = "needs buf"]
 fn protobuf_has_no_breaking_change() -> Result<()> {
     for_each_release(interface::check_protobuf)
 }
 
 #[test]
+#[ignore = "needs buf"]
 fn protobuf_passes_buf_lint() -> Result<()> {
     interface::lint_protobuf()
 }

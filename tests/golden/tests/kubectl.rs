@@ -85,6 +85,7 @@ fn same(a: &Json, b: &Json) -> bool {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn parses_yaml_like_kubectl() -> Result<()> {
     let kubectl = tools::program(Program::Kubectl)?;
     let (mut compared, mut refused, mut mismatches) = (0, 0, Vec::new());

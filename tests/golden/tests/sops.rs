@@ -51,6 +51,7 @@ fn parsed(bytes: &[u8]) -> Vec<Json> {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn yaml_decrypts_as_sops_does_under_every_rule() {
     let key = AgeKey::generate().unwrap();
     let rules = [
@@ -76,6 +77,7 @@ fn yaml_decrypts_as_sops_does_under_every_rule() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn yaml_is_written_as_sops_prints_it() {
     let key = AgeKey::generate().unwrap();
     let usual = "plain|two words|10.0.0.1|1.2.3|5432|0644|0x1F|1e3|1_000|-1|.5|12:30|2026-01-02|true|No|null|~||a: b|a #b|a:|\
@@ -97,6 +99,7 @@ fn yaml_is_written_as_sops_prints_it() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn other_formats_decrypt_to_the_bytes_that_sops_prints() {
     let key = AgeKey::generate().unwrap();
     let json = r#"{"z": "x", "a": [1, 2.5, true, null, "", {"k": "ü\n"}], "e": {}, "n_unencrypted": [3, 0.25]}"#;
@@ -127,6 +130,7 @@ fn other_formats_decrypt_to_the_bytes_that_sops_prints() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn every_alteration_is_detected_without_showing_plaintext() {
     let key = AgeKey::generate().unwrap();
     let plain = "name: login\ndata:\n  a: hunter2\n  b: hunter3\n";
@@ -160,6 +164,7 @@ fn every_alteration_is_detected_without_showing_plaintext() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn keys_and_key_services_have_distinct_errors() {
     let (key, other) = (AgeKey::generate().unwrap(), AgeKey::generate().unwrap());
     let quantum = AgeKey::generate_with(&["-pq"]).unwrap();
@@ -189,6 +194,7 @@ fn keys_and_key_services_have_distinct_errors() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn merge_keys_are_resolved_after_decryption() {
     let key = AgeKey::generate().unwrap();
     let plain = "a: &a {x: 1, password: p}\nb: &b {<<: *a, x: 2}\nc: [{password: q, <<: [*b, *a], z: 3}]\n";
@@ -206,6 +212,7 @@ fn merge_keys_are_resolved_after_decryption() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn file_that_verifies_when_merged_keeps_its_released_form() {
     let key = AgeKey::generate().unwrap();
     let text = sops::encrypt_secrets("a: &a {x: 1}\nb: {<<: *a, z: 2}\ndata: {k: v}\n", &key.recipient).unwrap();
@@ -217,6 +224,7 @@ fn file_that_verifies_when_merged_keeps_its_released_form() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn exact_json_has_the_bytes_of_sops_and_the_default_is_unchanged() {
     let key = AgeKey::generate().unwrap();
     let json = r#"{"a<": "x&y>\u2028\b\\u0026", "n": [0, -1e21, 1.5e-7, 1e20, 0.000001, 12345678901234567890]}"#;
@@ -228,6 +236,7 @@ fn exact_json_has_the_bytes_of_sops_and_the_default_is_unchanged() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn lastmodified_may_be_respelled_as_sops_allows() {
     let key = AgeKey::generate().unwrap();
     let text = sops::encrypt("file.yaml", "a: b\n", &key.recipient, &[]).unwrap();
@@ -242,6 +251,7 @@ fn lastmodified_may_be_respelled_as_sops_allows() {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn only_ansible_variables_with_merge_keys_need_newer_spokes() {
     let (key, folder) = (AgeKey::generate().unwrap(), tempfile::tempdir().unwrap());
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();

@@ -5,7 +5,7 @@ use hub_core::state::rollout::State;
 use hub_desired::source::catalog::spec::OnFailure;
 use tests_sim::invariants::reverts::Reverts;
 use tests_sim::invariants::{Context, Invariant, Occurrence, liveness};
-use tests_sim::{Rng, Settings, World, run_with_cut_offs};
+use tests_sim::{Rng, Settings, Sweep, World, run_with_cut_offs};
 
 const BUNDLE: &str = "main/b0";
 
@@ -22,15 +22,16 @@ fn reverted_sites(world: &World) -> usize {
 fn reverts_keep_all_invariants_under_faults() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("DROVER_SIM_FIRST").unwrap_or(0);
-    let count = number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(20, 100));
+    let count = number("DROVER_SIM_SEEDS").unwrap_or(tests_sweep::quick_or_full(20, 100));
     let run = |seed, is_traced| run_with_cut_offs(Settings { seed, bug: None, is_traced }, None);
     let (mut failed, mut reverted) = (Vec::new(), 0);
     for seed in first..first + count {
         let world = run(seed, false);
-        failed.extend(world.violation().map(|violation| (seed, violation.to_string())));
+        failed.extend(world.violation().map(|violation| (seed, Sweep::CutOffs.report(seed, violation))));
         reverted += reverted_sites(&world) as u64;
     }
-    assert!(failed.is_empty(), "{}\n{failed:#?}", run(failed[0].0, true).trace());
+    let reports: Vec<&str> = failed.iter().map(|(_, report)| report.as_str()).collect();
+    assert!(failed.is_empty(), "{}\n{}", run(failed[0].0, true).trace(), reports.join("\n"));
     assert!(reverted >= count / 4, "only {reverted} sites reverted");
 }
 

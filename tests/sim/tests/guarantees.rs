@@ -47,7 +47,8 @@ fn print_shrunk(seed: u64, rule: &str) {
 fn generated_months_keep_the_guarantees() {
     let only = env_number("DROVER_SIM_SEED");
     let first = only.or(env_number("DROVER_SIM_FIRST")).unwrap_or(0);
-    let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(tests_tools::quick_or_full(20, 60));
+    let default_count = tests_sweep::sample_or_whole(2, tests_sweep::quick_or_full(20, 60));
+    let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(default_count);
     let mut by_guarantee: BTreeMap<Guarantee, u64> = BTreeMap::new();
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let mut any_breach: BTreeMap<&str, u64> = BTreeMap::new();
@@ -57,7 +58,8 @@ fn generated_months_keep_the_guarantees() {
         if lacks_row && !by_rule.is_empty() {
             break;
         }
-        let breaches = Month::generate(seed).play().breaches;
+        let month = Month::generate(seed);
+        let breaches = month.play().breaches;
         for guarantee in Guarantee::ALL {
             let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
@@ -65,6 +67,9 @@ fn generated_months_keep_the_guarantees() {
         // Later breaches often follow from the first.
         if let Some(breach) = breaches.first() {
             println!("seed {seed}: {}: {}", breach.rule, breach.message);
+            let mut line = serde_json::to_value(&month).unwrap();
+            line["fails"] = breach.rule.into();
+            println!("add this line to tests/sim/tests/saved-months.jsonl:\n{line}");
             by_rule.entry(breach.rule).or_default().push(seed);
         }
         breaches.iter().for_each(|breach| *any_breach.entry(breach.rule).or_default() += 1);
@@ -82,19 +87,6 @@ fn generated_months_keep_the_guarantees() {
             .for_each(|(seed, _)| print_shrunk(*seed, rule));
     }
     assert!(by_rule.is_empty(), "a guarantee is violated; set DROVER_SIM_SEED to replay one seed");
-}
-
-/// Each line is a history that once broke a rule, as the sweep prints it. `DROVER_SIM_MONTHS` names another such file.
-#[test]
-fn saved_months_keep_the_guarantees() {
-    let other = std::env::var("DROVER_SIM_MONTHS").ok().map(|path| &*std::fs::read_to_string(path).unwrap().leak());
-    let mut reports = Vec::new();
-    for line in other.unwrap_or(include_str!("saved-months.jsonl")).lines() {
-        let month: Month = serde_json::from_str(line).unwrap();
-        let played = month.play();
-        reports.extend(played.breaches.first().map(|breach| report(&month, &played.records, breach)));
-    }
-    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
 }
 
 #[test]

@@ -22,14 +22,22 @@ fn plain() -> Setup {
     Setup { web: Layout::Plain, ..Setup::default() }
 }
 
-/// The commits of the manifests that a cluster ran, in order, before the team began to tidy up.
-fn manifests(setup: Setup, actions: &[Action], cluster: &str) -> Vec<usize> {
+/// The events of a month that keeps the guarantees, until the team began to tidy up.
+fn play(setup: Setup, actions: &[Action]) -> Vec<Event> {
     let end = [Action::Settle, Action::BackUp];
     let played = Month { setup, actions: [actions, &end].concat() }.play();
     assert_eq!(played.breaches, []);
     let end = played.records.iter().rposition(|record| record.event == Event::BackedUp).unwrap();
-    let events = played.records[..end].iter().map(|record| &record.event);
-    let mut commits = Vec::from_iter(events.filter_map(|event| match event {
+    played.records.into_iter().take(end).map(|record| record.event).collect()
+}
+
+/// The commits of the manifests that a cluster ran, in order.
+fn manifests(setup: Setup, actions: &[Action], cluster: &str) -> Vec<usize> {
+    manifests_in(&play(setup, actions), cluster)
+}
+
+fn manifests_in(events: &[Event], cluster: &str) -> Vec<usize> {
+    let mut commits = Vec::from_iter(events.iter().filter_map(|event| match event {
         Event::Deployed(name, workload) if *name == cluster => Some(workload.revision.manifest.commit),
         _ => None,
     }));
@@ -58,8 +66,8 @@ fn a_rollback_spares_the_site_that_its_target_cut_off() {
 fn an_aborted_release_stays_out_until_a_retry_or_a_fix() {
     let setup = Setup { has_assets: true, ..plain() };
     let other_image = Edit::UpdateImage(Image::Default, Quality::Good);
-    let moves = [Edit::SplitOrMerge(false), Edit::Rename, Edit::RenameFolder];
-    for edit in [other_image, Edit::SetAllAtOnce(true)].into_iter().chain(moves) {
+    let edits = [other_image, Edit::SetAllAtOnce(true), Edit::SplitOrMerge(false), Edit::Rename, Edit::RenameFolder];
+    for edit in edits.into_iter().take(tests_sweep::sample_or_whole(1, edits.len())) {
         let actions = [GOOD, ABORT, Action::Commit(edit), Action::Ship];
         assert_eq!(manifests(setup, &actions, "store2"), [0], "{edit:?}");
         let then = |next| manifests(setup, &[&actions[..], &[next, Action::Ship]].concat(), "store2");
@@ -95,12 +103,14 @@ fn a_commit_that_is_reverted_before_a_window_reaches_no_store() {
 #[test]
 fn no_store_starves_however_often_the_team_commits() {
     const DAYS: u64 = 12;
-    for (web, per_day) in [(Layout::Plain, 1), (Layout::Plain, 3), (Layout::Stages, 1), (Layout::Stages, 3)] {
+    let teams = [(Layout::Plain, 1), (Layout::Plain, 3), (Layout::Stages, 1), (Layout::Stages, 3)];
+    for (web, per_day) in teams.into_iter().take(tests_sweep::sample_or_whole(1, teams.len())) {
         let setup = Setup { web, has_windows: true, ..Setup::default() };
         let actions: Vec<Action> =
             (0..DAYS * per_day).flat_map(|_| [GOOD, Action::WaitSecs(DAY_MILLIS / 1_000 / per_day - 12)]).collect();
+        let events = play(setup, &actions);
         for store in ["store1", "store2", REMOTE_STORE] {
-            let commits = manifests(setup, &actions, store);
+            let commits = manifests_in(&events, store);
             let gap = commits.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap() as u64;
             assert!(commits.len() > 3 && gap <= 4 * per_day, "{web:?}, {per_day} a day, {store}: {commits:?}");
         }

@@ -10,7 +10,7 @@ const SETTLED_MILLIS: u64 = 150_000;
 
 #[test]
 fn settles_and_stops_writing_without_faults() {
-    for seed in 0..20 {
+    for seed in 0..tests_sweep::sample_or_whole(3, 20) {
         let mut world = World::new(seed, None, false);
         world.stop_faults();
         world.run_until(SETTLED_MILLIS);

@@ -136,7 +136,7 @@ fn drain(queue: &mut ProposalQueue, fleet: &mut Fleet, world: &World, now: u64, 
 
 #[test]
 fn incremental_plan_equals_full_plan() {
-    for seed in 0..tests_tools::quick_or_full(20, 300) {
+    for seed in 0..tests_sweep::sample_or_whole(2, tests_sweep::quick_or_full(20, 300)) {
         let mut rng = Rng::new(seed);
         let (mut world, mut fleet, mut queue) = (World::default(), Fleet::new("h"), ProposalQueue::new());
         let mut now = 1_700_000_000_000;

@@ -1,18 +1,19 @@
 //! Runs pipelines under faults, and under a steady flow of commits.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use tests_sim::{Settings, World, run_with_stages};
+use tests_sim::{Settings, Sweep, World, run_with_stages};
 
 /// `DROVER_SIM_SEEDS` sets the number of seeds and `DROVER_SIM_FIRST` the first seed.
 #[test]
 fn pipelines_keep_all_invariants_under_faults() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("DROVER_SIM_FIRST").unwrap_or(0);
-    let seeds = first..first + number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(20, 100));
+    let seeds = first..first + number("DROVER_SIM_SEEDS").unwrap_or(tests_sweep::quick_or_full(20, 100));
     let run = |seed, is_traced| run_with_stages(Settings { seed, bug: None, is_traced }, None);
     let failed: Vec<(u64, String)> =
-        seeds.filter_map(|seed| Some((seed, run(seed, false).violation?.to_string()))).collect();
-    assert!(failed.is_empty(), "{}\n{failed:#?}", run(failed[0].0, true).trace);
+        seeds.filter_map(|seed| Some((seed, Sweep::Stages.report(seed, &run(seed, false).violation?)))).collect();
+    let reports: Vec<&str> = failed.iter().map(|(_, report)| report.as_str()).collect();
+    assert!(failed.is_empty(), "{}\n{}", run(failed[0].0, true).trace, reports.join("\n"));
 }
 
 /// Commits every ten minutes for six hours, which have room for five soaks of an hour in a row. `soaks` has the minutes

@@ -3,7 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tests_sim::{Bug, Counts, Settings, run};
+use tests_sim::{Bug, Counts, Settings, Sweep, run};
+use tests_sweep::{quick_or_full, sample_or_whole};
 
 const SEEDS: u64 = 200;
 
@@ -17,7 +18,7 @@ fn fail(seed: u64, bug: Option<Bug>) -> ! {
     let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |violation| violation.to_string());
     panic!(
         "{}\nseed {seed}: {violation}\nreplay it with\n  \
-         DROVER_SIM_SEED={seed} cargo test -p tests-sim --test sim replay -- --nocapture\n",
+         DROVER_SIM_SEED={seed} cargo test --test sim replay -- --nocapture\n",
         outcome.trace
     );
 }
@@ -27,7 +28,7 @@ fn fail(seed: u64, bug: Option<Bug>) -> ! {
 #[test]
 fn many_seeds() {
     let first = env_number("DROVER_SIM_FIRST").unwrap_or(0);
-    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(40, SEEDS));
+    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(sample_or_whole(3, quick_or_full(40, SEEDS)));
     let next = AtomicU64::new(first);
     // Each thread runs its own worlds; only the seed counter is shared.
     let work = || {
@@ -39,7 +40,7 @@ fn many_seeds() {
             }
             let outcome = run(Settings { seed, bug: None, is_traced: false });
             match outcome.violation {
-                Some(violation) => failed.push((seed, violation.to_string())),
+                Some(violation) => failed.push((seed, Sweep::Faults.report(seed, &violation))),
                 None => counts.add(&outcome.counts),
             }
         }
@@ -55,8 +56,8 @@ fn many_seeds() {
         counts.add(&thread_counts);
         failed.extend(thread_failures);
     }
-    for (seed, violation) in &failed {
-        println!("seed {seed}: {violation}");
+    for (_, report) in &failed {
+        println!("{report}");
     }
     if let Some((seed, _)) = failed.iter().min() {
         fail(*seed, None);
@@ -70,11 +71,14 @@ fn many_seeds() {
 
 #[test]
 fn seeds_with_freezes() {
-    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(20, SEEDS));
+    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(sample_or_whole(2, quick_or_full(20, SEEDS)));
     let seeds = tests_sim::FIRST_FREEZE_SEED..tests_sim::FIRST_FREEZE_SEED + count;
-    let check = |seed| Some(format!("seed {seed}: {}", run(Settings { seed, bug: None, is_traced: false }).violation?));
-    let violations: Vec<String> = seeds.filter_map(check).collect();
-    assert!(violations.is_empty(), "{violations:#?}");
+    let check = |seed| {
+        let violation = run(Settings { seed, bug: None, is_traced: false }).violation?;
+        Some(Sweep::Faults.report(seed, &violation))
+    };
+    let reports: Vec<String> = seeds.filter_map(check).collect();
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
 }
 
 /// In the first seed, an earlier delta arrives late. In the others, the spoke loses the bundle's content.
@@ -106,7 +110,7 @@ fn joining_cluster_does_not_get_the_variant_of_a_relabelled_peer() {
     assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
 }
 
-/// Replays one seed with a trace: `DROVER_SIM_SEED=7 cargo test -p tests-sim --test sim replay`.
+/// Replays one seed with a trace: `DROVER_SIM_SEED=7 cargo test --test sim replay`.
 /// `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
 #[test]
 fn replay() {

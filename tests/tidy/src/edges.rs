@@ -8,9 +8,10 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// From the bottom: shared types; I/O-free logic and transports; the hub's state and local files; its views and I/O
+/// From the bottom: the sizes of sweeps; shared types; I/O-free logic and transports; the hub's state and local files; its views and I/O
 /// adapters; the web listener; binaries.
 const LAYERS: &[&[&str]] = &[
+    &["tests-sweep"],
     &["proto-model", "proto-yaml"],
     &["proto-install", "proto-sops"],
     &["hub-desired", "hub-http", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
@@ -179,10 +180,8 @@ pub fn uses_of_the_state(crates: &[Crate]) -> Vec<String> {
 }
 
 fn layer(name: &str) -> Option<usize> {
-    if TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        return Some(LAYERS.len());
-    }
-    LAYERS.iter().position(|layer| layer.contains(&name))
+    let is_tool = TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    LAYERS.iter().position(|layer| layer.contains(&name)).or(is_tool.then_some(LAYERS.len()))
 }
 
 #[cfg(test)]

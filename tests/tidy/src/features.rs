@@ -1,4 +1,4 @@
-//! Checks that `make build` and the tests enable the same features, so that they share every compiled dependency.
+//! Checks that `cargo run`, `make build` and the tests enable the same features, so that they share every compiled dependency.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -7,17 +7,21 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::tree;
 
-/// The selection of `make build`.
-const PROGRAMS: &str = "-p hub-server -p hub-cli -p spoke-agent --features tokio/test-util --edges normal,build";
+/// The default members, which `cargo run` and `make build` select.
+const PROGRAMS: &str = "--edges normal,build";
+/// The selection of `make test`.
+const QUICK_TESTS: &str =
+    "--workspace --exclude tests-bench --exclude tests-cluster --exclude tests-node --edges normal,build,dev";
 const TESTS: &str = "--workspace --edges normal,build,dev";
 
 /// Lists the dependencies of the programs that the tests would compile again.
 pub fn violations() -> Result<Vec<String>> {
-    let programs = dependencies(PROGRAMS)?;
     let tests = dependencies(TESTS)?;
+    let mut others = dependencies(PROGRAMS)?;
+    others.extend(dependencies(QUICK_TESTS)?);
     let describe =
         |line| format!("{line}: the tests add a feature; enable it in the root Cargo.toml, or do without it");
-    Ok(programs.difference(&tests).map(describe).collect())
+    Ok(others.difference(&tests).map(describe).collect())
 }
 
 /// One line for each crate and its features.

@@ -1,7 +1,8 @@
 //! Checks that each Rust file starts with a module comment and has no overlong function.
+//!
+//! It only splits the files into tokens, because parsing them takes several times as long.
 
-use syn::spanned::Spanned;
-use syn::visit::{self, Visit};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Longest function, in lines, its signature included.
 pub const FUNCTION_LINES_MAX: usize = 70;
@@ -13,52 +14,41 @@ pub fn violations(path: &str, text: &str) -> Vec<String> {
     if !text.starts_with("//!") {
         found.push(format!("{path}: does not start with a `//!` module comment"));
     }
-    match syn::parse_file(text) {
-        Ok(file) => {
-            let mut functions = Functions { path, found };
-            functions.visit_file(&file);
-            functions.found
-        }
-        Err(error) => {
-            found.push(format!("{path}:{}: {error}", error.span().start().line));
-            found
-        }
+    match text.parse() {
+        Ok(tokens) => find_long_functions(path, tokens, &mut found),
+        Err(error) => found.push(format!("{path}:{}: {error}", error.span().start().line)),
     }
+    // Otherwise the text of every file is kept, and each span takes longer to look up.
+    proc_macro2::extra::invalidate_current_thread_spans();
+    found
 }
 
-struct Functions<'a> {
-    path: &'a str,
-    found: Vec<String>,
-}
-
-impl Functions<'_> {
-    fn measure(&mut self, signature: &syn::Signature, block: &syn::Block) {
-        let (first, last) = (signature.span().start().line, block.brace_token.span.close().end().line);
-        let lines = last + 1 - first;
-        if lines > FUNCTION_LINES_MAX {
-            let Self { path, found } = self;
-            found
-                .push(format!("{path}:{first}: {} has {lines} lines, more than {FUNCTION_LINES_MAX}", signature.ident));
+fn find_long_functions(path: &str, tokens: TokenStream, found: &mut Vec<String>) {
+    // The name and first line of the function whose signature is being read.
+    let mut function = None;
+    let mut tokens = tokens.into_iter().peekable();
+    while let Some(token) = tokens.next() {
+        match token {
+            TokenTree::Ident(keyword) if keyword == "fn" => {
+                // Without a name, it is the type of a function pointer.
+                if let Some(TokenTree::Ident(name)) = tokens.peek() {
+                    function = Some((name.to_string(), keyword.span().start().line));
+                }
+            }
+            TokenTree::Punct(punct) if punct.as_char() == ';' => function = None,
+            TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => {
+                if let Some((name, first)) = function.take() {
+                    let lines = group.span_close().end().line + 1 - first;
+                    if lines <= FUNCTION_LINES_MAX {
+                        // Any function inside it is shorter still.
+                        continue;
+                    }
+                    found.push(format!("{path}:{first}: {name} has {lines} lines, more than {FUNCTION_LINES_MAX}"));
+                }
+                find_long_functions(path, group.stream(), found);
+            }
+            _ => {}
         }
-    }
-}
-
-impl<'ast> Visit<'ast> for Functions<'_> {
-    fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
-        self.measure(&function.sig, &function.block);
-        visit::visit_item_fn(self, function);
-    }
-
-    fn visit_impl_item_fn(&mut self, function: &'ast syn::ImplItemFn) {
-        self.measure(&function.sig, &function.block);
-        visit::visit_impl_item_fn(self, function);
-    }
-
-    fn visit_trait_item_fn(&mut self, function: &'ast syn::TraitItemFn) {
-        if let Some(block) = &function.default {
-            self.measure(&function.sig, block);
-        }
-        visit::visit_trait_item_fn(self, function);
     }
 }
 
@@ -73,6 +63,8 @@ mod tests {
         let body = "    let _ = 1;\n".repeat(FUNCTION_LINES_MAX);
         let long = format!("//! Doc.\nimpl X {{\nfn f() {{\n{body}}}\n}}\n");
         assert_eq!(violations("a.rs", &long), ["a.rs:3: f has 72 lines, more than 70"]);
+        let text = "//! Doc.\ntrait T {\nfn declared();\n}\nfn f(g: fn()) -> [u8; 1] {\n\"\n}\n\";\n";
+        assert_eq!(violations("a.rs", &format!("{text}{body}}}\n")), ["a.rs:5: f has 75 lines, more than 70"]);
         assert_eq!(violations("a.rs", "fn f() {}\n").len(), 1);
     }
 }

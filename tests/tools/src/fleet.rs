@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value as Json;
 
 use crate::process::{self, Process};
+pub use crate::programs::program;
 use crate::tools::{self, Program};
 
 /// Timeout for anything that a test waits for.
@@ -36,18 +37,6 @@ impl Poller {
         std::thread::sleep((waited / 8).clamp(POLL_MIN, POLL_MAX));
         waited < WAIT
     }
-}
-
-/// The path of one of Drover's binaries in the same target directory as the test.
-pub fn program(name: &str) -> Result<PathBuf> {
-    let test = std::env::current_exe().context("cannot find the test binary's path")?;
-    let own = test.parent().context("the test binary is not in a target folder")?;
-    // Test binaries are in `deps`; benchmark binaries are next to the programs.
-    let folder =
-        if own.ends_with("deps") { own.parent().context("the test binary is not in a target folder")? } else { own };
-    let program = folder.join(name);
-    ensure!(program.is_file(), "{} is missing: run `make build` first", program.display());
-    Ok(program)
 }
 
 static PROGRAMS_DIR: OnceLock<PathBuf> = OnceLock::new();

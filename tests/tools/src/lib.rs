@@ -27,6 +27,7 @@ pub mod ports;
 #[cfg(test)]
 mod prerequisites_tests;
 pub mod process;
+pub mod programs;
 pub mod prometheus;
 pub mod proxies;
 pub mod python;
@@ -40,10 +41,6 @@ pub mod tools;
 pub mod web_client;
 
 pub use cluster::{Client, Cluster, Options};
+pub use tests_sweep::quick_or_full;
 pub use tier::Tier;
 pub use tools::Program;
-
-/// The size of a sweep: a fixed sample by default, everything in `make test-full`, which sets `DROVER_TEST_FULL`.
-pub fn quick_or_full<T>(quick: T, full: T) -> T {
-    if std::env::var_os("DROVER_TEST_FULL").is_some() { full } else { quick }
-}

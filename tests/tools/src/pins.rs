@@ -21,6 +21,7 @@ pub enum Program {
     Haproxy,
     Tinyproxy,
     Ssh,
+    Gpg,
     Buf,
     Bubblewrap,
     Prometheus,
@@ -122,6 +123,7 @@ impl Program {
             Self::Haproxy => "haproxy",
             Self::Tinyproxy => "tinyproxy",
             Self::Ssh => "ssh",
+            Self::Gpg => "gpg",
             Self::Buf => "buf",
             Self::Bubblewrap => "bwrap",
             Self::Prometheus => "prometheus",
@@ -182,6 +184,7 @@ impl Program {
             Self::Haproxy => &[Path, HAPROXY_DEB],
             Self::Tinyproxy => &[Path, Debian(&["tinyproxy-bin"])],
             Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian(&["openssh-client"])],
+            Self::Gpg => &[Path, Conda("gnupg=2.5.18"), Debian(&["gpg"])],
             Self::Buf => &[Conda("buf=1.66.0"), GoInstall("github.com/bufbuild/buf/cmd/buf@v1.66.0")],
             Self::Bubblewrap => &[Conda("bubblewrap=0.11.1"), Debian(&["bubblewrap"])],
             Self::Prometheus => &[

@@ -43,10 +43,18 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "needs make"]
 fn everything_missing_is_named_before_the_build() -> Result<()> {
     let machine = Machine::new(&[])?;
     machine.stub("cargo", "echo cargo ran >&2")?;
-    for line in ["make -j4 test", "make -j4 test-system", ".ci/run", ".ci/run --all"] {
+    for line in [
+        "make -j4 test",
+        "make -j4 test-sweeps",
+        "make -j4 test-smoke",
+        "make -j4 test-system",
+        ".ci/run",
+        ".ci/run --all",
+    ] {
         let (is_ok, printed) = machine.run(line)?;
         assert!(!is_ok && !printed.contains("cargo ran"), "{line}: {printed}");
         for text in ["missing cc", "apt install git", "put micromamba or Go 1."] {
@@ -57,6 +65,7 @@ fn everything_missing_is_named_before_the_build() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs make"]
 fn packaging_tools_are_named_before_the_release_build() -> Result<()> {
     let machine = Machine::new(&["cc", "git"])?;
     machine.stub("cargo", "echo cargo ran >&2")?;
@@ -69,6 +78,7 @@ fn packaging_tools_are_named_before_the_release_build() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs make"]
 fn quick_tests_need_an_installer_or_a_filled_cache() -> Result<()> {
     let basics = ["apt-get", "cargo", "cc", "git"];
     let line = "tests/tools/prerequisites.sh quick";
@@ -89,6 +99,7 @@ fn quick_tests_need_an_installer_or_a_filled_cache() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs make"]
 fn only_a_complete_run_requires_user_namespaces() -> Result<()> {
     let machine = Machine::new(&[])?;
     machine.stub("unshare", "exit 1")?;

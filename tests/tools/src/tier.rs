@@ -1,4 +1,4 @@
-//! The two tiers of tests, and the programs that each may install.
+//! The tiers of tests, and the programs that each may install.
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
@@ -7,16 +7,17 @@ use crate::Program;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// `make test`: no API server, browser or root
+    /// `make test` and `make test-sweeps`: no API server, browser or root
     Quick,
     /// `make test-system`
     #[default]
     System,
 }
 
-const QUICK_PROGRAMS: [Program; 7] = [
+const QUICK_PROGRAMS: [Program; 8] = [
     Program::AgeKeygen,
     Program::Buf,
+    Program::Gpg,
     Program::Helm,
     Program::Kubectl,
     Program::Kustomize,
@@ -40,8 +41,15 @@ impl Tier {
         }
     }
 
-    /// Fails a quick test that needs another program, even on a machine that has it.
+    /// Fails a test that needs a program which its tier lacks, even on a machine that has it.
     pub(crate) fn permit(program: Program) -> Result<()> {
+        // nextest starts each test with `--exact`, and an ignored one also with `--ignored`.
+        let has_flag = |flag: &str| std::env::args_os().any(|argument| argument == flag);
+        ensure!(
+            !has_flag("--exact") || has_flag("--ignored") || has_flag("--include-ignored"),
+            "`cargo test` must pass without {0}; mark this test #[ignore = \"needs {0}\"]",
+            program.file_name()
+        );
         ensure!(
             std::env::var_os(Self::QUICK_VARIABLE).is_none() || QUICK_PROGRAMS.contains(&program),
             "`make test` does not install {}; add this test to SYSTEM_TESTS in the Makefile",

@@ -75,12 +75,6 @@ pub fn path_with(programs: &[Program]) -> Result<OsString> {
     env::join_paths(folders).context("the cache of test tools has a colon in its path; set DROVER_TEST_CACHE")
 }
 
-/// Whether a program is installed, or this machine has an installer for it.
-#[must_use]
-pub fn is_obtainable(program: Program) -> bool {
-    installed(program).is_ok_and(|path| path.is_some()) || source_to_install(program).is_ok()
-}
-
 /// The path of a program that needs no installation.
 pub(crate) fn installed(program: Program) -> Result<Option<PathBuf>> {
     if let Some(path) = env::var_os(CHROMIUM_VARIABLE).filter(|path| program == Program::Chromium && !path.is_empty()) {
@@ -136,7 +130,8 @@ fn find_in(folder: &Path, name: &str) -> Option<PathBuf> {
     folders.iter().map(|bin| folder.join(bin).join(name)).find(|path| path.is_file())
 }
 
-pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
+#[must_use]
+pub fn on_path(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 

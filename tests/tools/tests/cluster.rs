@@ -24,6 +24,7 @@ fn running(pids: &[u32]) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_deployment_becomes_available_and_nothing_is_left() {
     let cluster = Cluster::start(Options::full("workloads")).unwrap();
     cluster.kubectl_text(["apply", "--server-side", "-f", "-"], DEPLOYMENT).unwrap();
@@ -61,6 +62,7 @@ fn a_deployment_becomes_available_and_nothing_is_left() {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn the_apiserver_stops_and_comes_back_with_its_data() {
     let mut cluster = Cluster::start(Options::bare("restart")).unwrap();
     cluster.kubectl_text(["create", "configmap", "kept"], "").unwrap();
@@ -82,6 +84,7 @@ fn the_apiserver_stops_and_comes_back_with_its_data() {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn clusters_start_in_parallel_and_share_nothing() {
     let options = ["one", "two", "three"].map(Options::bare).to_vec();
     // Start them from a short-lived thread: the processes must outlive it.
@@ -98,6 +101,7 @@ fn clusters_start_in_parallel_and_share_nothing() {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn rejects_a_non_empty_directory() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("precious"), "data").unwrap();

@@ -26,6 +26,7 @@ fn is_running(pid: u32) -> bool {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn the_command_gets_the_clusters_and_sets_the_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let script = r#"test "$DROVER_KUBECONFIGS" = "$1:$2" || exit 3
@@ -50,6 +51,7 @@ fn the_command_gets_the_clusters_and_sets_the_exit_code() {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn signals_reach_the_command() {
     let dir = tempfile::tempdir().unwrap();
     let started = dir.path().join("begun");
@@ -62,6 +64,7 @@ fn signals_reach_the_command() {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_killed_testkube_leaves_no_process() {
     let dir = tempfile::tempdir().unwrap();
     let started = dir.path().join("begun");

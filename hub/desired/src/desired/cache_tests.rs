@@ -234,7 +234,7 @@ fn a_change_computes_only_its_clusters() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(tests_sweep::sample_or_whole(3, 24)))]
 
     // Renderings arrive after the next edit, or before it.
     #[test]

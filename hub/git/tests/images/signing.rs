@@ -21,8 +21,8 @@ fn put(folder: &Path, name: &str, text: &str) {
     fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-#[tokio::test]
-async fn an_openpgp_subkey_with_a_passphrase_signs() {
+/// A repository whose head Drover has signed, and the folder of the key, with its public half in `public.asc`.
+async fn sign_with_a_subkey() -> (Repo, tempfile::TempDir) {
     let (repo, dir) = (fleet(), tempfile::tempdir().unwrap());
     let mut subkey = SubkeyParamsBuilder::default();
     subkey.key_type(KeyType::Ed25519Legacy).can_sign(true).passphrase(Some("open sesame".to_owned()));
@@ -48,12 +48,21 @@ async fn an_openpgp_subkey_with_a_passphrase_signs() {
     assert_eq!(update(&mirror.source, "1.1.0", &write).await, Outcome::Committed { commit: repo.head() });
     mirror.source.signers = Some(Signers::Keys(vec![public]));
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
-    // GnuPG is not a prerequisite of the tests.
-    if Command::new("gpg").arg("--version").output().is_ok() {
-        put(dir.path(), "gpg.conf", "no-autostart\n");
-        run(Command::new("gpg").env("GNUPGHOME", dir.path()).arg("--import").arg(dir.path().join("public.asc")));
-        let mut verify = Command::new("git");
-        verify.env("GNUPGHOME", dir.path()).env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(repo.path());
-        run(verify.args(["verify-commit", "HEAD"]));
-    }
+    (repo, dir)
+}
+
+#[tokio::test]
+async fn an_openpgp_subkey_with_a_passphrase_signs() {
+    sign_with_a_subkey().await;
+}
+
+#[tokio::test]
+#[ignore = "needs GnuPG"]
+async fn gnupg_accepts_the_signature_of_a_subkey() {
+    let (repo, dir) = sign_with_a_subkey().await;
+    put(dir.path(), "gpg.conf", "no-autostart\n");
+    run(Command::new("gpg").env("GNUPGHOME", dir.path()).arg("--import").arg(dir.path().join("public.asc")));
+    let mut verify = Command::new("git");
+    verify.env("GNUPGHOME", dir.path()).env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(repo.path());
+    run(verify.args(["verify-commit", "HEAD"]));
 }

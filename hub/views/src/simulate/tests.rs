@@ -125,7 +125,7 @@ fn fault_escapes(seed: usize, cover: &str) -> bool {
 
 #[test]
 fn fault_of_a_covered_kind_never_leaves_the_first_wave() {
-    let fleets = if std::env::var_os("DROVER_TEST_FULL").is_some() { 1_000 } else { 30 };
+    let fleets = tests_sweep::sample_or_whole(3, tests_sweep::quick_or_full(30, 1_000));
     let escaped =
         Vec::from_iter((0..fleets).filter(|seed| fault_escapes(*seed, r#", "cover": ["hardware", "cloud"]"#)));
     assert!(escaped.is_empty(), "{escaped:?}");

@@ -29,11 +29,12 @@ pub mod world;
 
 pub use world::World;
 
-/// Generates one test per case. `$start` is an async function that takes the case name and returns a [`World`].
+/// Generates one test per case. `$start` is an async function that takes the case name and returns a [`World`]. With a
+/// `$reason`, `cargo test` ignores the tests.
 #[macro_export]
 macro_rules! conformance_cases {
-    ($start:path) => {
-        $crate::conformance_cases! { @each $start;
+    ($start:path $(, ignore = $reason:literal)?) => {
+        $crate::conformance_cases! { @each $start $(, ignore = $reason)?;
             apply: kinds_and_scopes_are_discovered
             apply: unknown_kinds_are_reported
             apply: apply_creates_updates_and_is_idempotent
@@ -152,8 +153,15 @@ macro_rules! conformance_cases {
         }
     };
     (@each $start:path; $($area:ident: $case:ident)*) => {
+        $crate::conformance_cases! { @tests $start; $($area: $case)* }
+    };
+    (@each $start:path, ignore = $reason:literal; $($area:ident: $case:ident)*) => {
+        $crate::conformance_cases! { @tests $start; $(#[ignore = $reason] $area: $case)* }
+    };
+    (@tests $start:path; $($(#[$attribute:meta])? $area:ident: $case:ident)*) => {
         $(
             #[tokio::test]
+            $(#[$attribute])?
             async fn $case() {
                 let world = $start(stringify!($case)).await;
                 $crate::conformance::$area::$case(&world).await;

@@ -40,6 +40,7 @@ fn install_webhook(site: &Site) -> Result<()> {
 
 /// The cases share one cluster and use separate bundles and namespaces.
 #[test]
+#[ignore = "needs an API server"]
 fn denials_are_explained() -> Result<()> {
     let site = Site::joined(Options::bare("admission"))?;
     denied_dry_run_is_ignored_but_denied_object_blocks_the_bundle(&site)?;

@@ -74,6 +74,7 @@ fn check_adoption(site: &Site, name: &str, labels: &str, managers: &[&str]) -> R
 
 /// The tools share one cluster and use separate namespaces.
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn adopts_objects_of_other_tools_and_prunes_removed_fields() -> Result<()> {
     let site = Site::joined(Options::full("adoption"))?;
     client_side_apply(&site)?;

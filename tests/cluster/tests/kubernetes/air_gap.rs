@@ -85,6 +85,7 @@ fn serve(file: PathBuf) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs a registry"]
 fn the_guide_carries_two_releases_and_refuses_damaged_media() -> Result<()> {
     let [pack, import, hub, wait] = <[String; 4]>::try_from(Vec::from(blocks(GUIDE))).unwrap();
     let (dir, public) = (tempfile::tempdir()?, Registry::start_plain()?);

@@ -8,6 +8,7 @@ use tests_cluster::conformance::world::{eventually, failure};
 use tests_tools::proxies::Proxy;
 
 #[tokio::test]
+#[ignore = "needs an API server"]
 async fn client_uses_proxy_url_and_reloads_rejected_credentials() {
     let (world, dir) = (World::kube("api-access").await, tempfile::tempdir().unwrap());
     let text = world.kubectl(&["config", "view", "--raw", "--flatten", "-o", "json"]).await;

@@ -12,6 +12,7 @@ use tests_cluster::conformance::world::{eventually, failure, kind};
 use tokio::sync::mpsc::unbounded_channel;
 
 #[tokio::test]
+#[ignore = "needs an API server"]
 async fn exhausted_quota_is_retryable() {
     let world = World::kube("quota").await;
     let hard = json!({"spec": {"hard": {"count/configmaps": "0"}}});
@@ -31,6 +32,7 @@ async fn exhausted_quota_is_retryable() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server"]
 async fn forbidden_names_verb_resource_and_account() {
     let world = World::kube("forbidden").await;
     let dir = std::env::temp_dir().join(format!("drover-forbidden-{}", std::process::id()));
@@ -53,6 +55,7 @@ async fn forbidden_names_verb_resource_and_account() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server"]
 async fn unreachable_webhook_is_a_webhook_error() {
     let world = World::kube("webhook").await;
     let hooks = json!({"webhooks": [{
@@ -80,6 +83,7 @@ async fn unreachable_webhook_is_a_webhook_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server"]
 async fn watch_resumes_after_server_restart() {
     let start = || tests_tools::Cluster::start(tests_tools::Options::bare("outage"));
     let mut real = tokio::task::spawn_blocking(start).await.unwrap().unwrap();

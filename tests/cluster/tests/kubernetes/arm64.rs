@@ -26,6 +26,7 @@ fn emulate(folder: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs the programs of `make test-arm64`"]
 fn the_spoke_deploys_prunes_and_corrects_drift_after_a_restart() -> Result<()> {
     let scripts = tempfile::tempdir()?;
     emulate(scripts.path())?;

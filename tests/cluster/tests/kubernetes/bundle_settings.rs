@@ -10,6 +10,7 @@ use tests_tools::{Options, fleet};
 
 /// The cases share one cluster and use separate bundles and namespaces.
 #[test]
+#[ignore = "needs an API server"]
 fn bundle_settings_take_effect_in_the_cluster() -> Result<()> {
     let site = Site::joined(Options::bare("declared"))?;
     a_renamed_bundle_keeps_its_objects(&site)?;

@@ -44,6 +44,7 @@ fn wait_settled(home: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and Gitea"]
 fn by_hand_guide_works() -> Result<()> {
     let mut blocks = blocks(PAGE);
     let gitea = Gitea::start()?;

@@ -213,6 +213,7 @@ fn check_recreation(fleet: &mut Fleet, provider: &Provider, second: &mut Cluster
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn ready_cluster_api_object_leads_to_a_cluster_that_runs_its_bundles() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.repo.write("drover.yaml", DECLARATIONS)?;

@@ -5,7 +5,7 @@ use proto_model::profile::{ARCH, DISTRIBUTION, KUBERNETES, KUBERNETES_PATCH, NOD
 use serde_json::{Value as Json, json};
 use tests_cluster::site::{config_map, kubeconfig_of};
 use tests_tools::fleet::{Backend, Fleet, wait_for_value};
-use tests_tools::{Cluster, Options, Program, tools};
+use tests_tools::{Cluster, Options, Program};
 
 const RESTRICTED: &str = include_str!("../../../../deploy/spoke/restricted.yaml");
 const DECLARATIONS: [&str; 3] = [
@@ -17,11 +17,8 @@ const DECLARATIONS: [&str; 3] = [
 const NEW_API: &str = "resource.k8s.io/v1";
 
 #[test]
+#[ignore = "needs two versions of the API server"]
 fn two_api_servers_get_different_output_from_one_chart() -> Result<()> {
-    if !tools::is_obtainable(Program::OldestKubeApiserver) {
-        eprintln!("skipped: Kubernetes 1.30 needs micromamba");
-        return Ok(());
-    }
     let oldest = Options { server: Program::OldestKubeApiserver, ..Options::bare("old") };
     let clusters = Cluster::start_all(vec![oldest, Options::bare("new")])?;
     let mut fleet = Fleet::new()?;

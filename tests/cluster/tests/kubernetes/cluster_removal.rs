@@ -35,6 +35,7 @@ metadata: {name: web}
 
 /// The cases share one cluster, which is removed, rejoins and is removed again.
 #[test]
+#[ignore = "needs an API server"]
 fn suspension_ledger_loss_and_cluster_removal() -> Result<()> {
     let mut site = Site::joined(Options::full("leaving"))?;
     site.bundle("web", "  namespace: web\n")?;

@@ -27,6 +27,7 @@ fn deploy_and_back_up(site: &mut Site, backup: &std::path::Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn restored_cluster_converges_to_git() -> Result<()> {
     let mut site = Site::joined(Options::bare("restored"))?;
     let backup = site.fleet.dir().join("backup");
@@ -96,6 +97,7 @@ fn strays_are_shown_and_need_an_approval(site: &Site) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn what_an_etcd_restore_brings_back_goes_through_the_guard() -> Result<()> {
     let mut site = Site::joined(Options::bare("etcd"))?;
     let backup = site.fleet.dir().join("backup");
@@ -108,6 +110,7 @@ fn what_an_etcd_restore_brings_back_goes_through_the_guard() -> Result<()> {
 
 /// Velero creates each missing object with a new uid, and then puts its `managedFields` back.
 #[test]
+#[ignore = "needs an API server"]
 fn what_a_velero_restore_brings_back_goes_through_the_guard() -> Result<()> {
     let (mut site, mut backup) = (Site::joined(Options::bare("velero"))?, Vec::<serde_json::Value>::new());
     remove_after(&mut site, |site| {
@@ -149,6 +152,7 @@ fn written(site: &Site, audit_offset: usize) -> Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn reinstalled_cluster_gets_no_writes_until_approved() -> Result<()> {
     let mut site = Site::joined(Options::bare("reinstalled"))?;
     site.bundle("web", "  namespace: web\n")?;
@@ -183,6 +187,7 @@ async fn client(cluster: &Cluster) -> KubeCluster {
 /// Cached cluster state is invalid after a restore or reinstall. The process must lose the Lease once, so that it
 /// reloads everything when it reacquires it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server"]
 async fn lease_detects_restored_or_reinstalled_cluster() {
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let mut real = Cluster::start(Options::bare("earlier")).unwrap();

@@ -75,6 +75,7 @@ fn store_has_started(site: &Site) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Result<()> {
     let mut site = Site::joined(Options::bare("lab"))?;
     let minor = server_minor(&site)?;
@@ -124,6 +125,7 @@ fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Re
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_complete_plan_that_upgraded_no_node_stays_at_its_step() -> Result<()> {
     let site = Site::joined(Options::bare("lab"))?;
     let minor = server_minor(&site)?;

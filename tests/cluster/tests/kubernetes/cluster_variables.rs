@@ -72,6 +72,7 @@ fn expect(site: &Site, line: &str, parts: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn cluster_supplies_variables_and_its_secrets_stay_there() -> Result<()> {
     let mut site = Site::start(Options::bare("shop"))?;
     site.fleet.kill_hub();
@@ -179,6 +180,7 @@ data: {url: {{ printf \"pg://%s@db.%s\" .Values.pw .Values.zone | b64enc }} }
 ";
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn a_chart_gets_a_value_from_a_secret_that_the_hub_never_sees() -> Result<()> {
     let mut site = Site::start(Options::bare("late"))?;
     site.fleet.kill_hub();

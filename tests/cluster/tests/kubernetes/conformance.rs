@@ -5,10 +5,10 @@ mod memory {
 }
 
 mod kube {
-    tests_cluster::conformance_cases!(tests_cluster::conformance::World::kube);
+    tests_cluster::conformance_cases!(tests_cluster::conformance::World::kube, ignore = "needs an API server");
 
     // These depend on kubectl, the scheduler, or validation that the in-memory cluster does not have.
-    tests_cluster::conformance_cases! { @each tests_cluster::conformance::World::kube;
+    tests_cluster::conformance_cases! { @each tests_cluster::conformance::World::kube, ignore = "needs an API server";
         helm_hooks: hooks_of_equal_weight_run_in_sequence
         crds: dropped_versions_block_no_apply
         day_two: replicas_survive_the_move_to_an_autoscaler

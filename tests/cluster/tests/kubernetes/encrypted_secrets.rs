@@ -155,6 +155,7 @@ impl Shop {
 }
 
 #[test]
+#[ignore = "needs an API server, Gitea and sops"]
 fn encrypted_secrets_arrive_and_the_hub_never_has_their_plaintext() -> Result<()> {
     let mut shop = Shop::start()?;
     let (own, edge) = (shop.own_key("shop")?, shop.own_key("edge")?);

@@ -80,6 +80,7 @@ fn deploy(site: &Site, values: &str, key: &AgeKey) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "needs an API server, sops and Helm"]
 fn changed_values_restart_pods_and_stay_out_of_diffs_and_errors() -> Result<()> {
     let key = AgeKey::generate()?;
     let site = start(&key)?;

@@ -100,6 +100,7 @@ impl Run {
 
 /// The steps share one fleet and depend on each other.
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn fleet_applies_commits_and_makes_no_other_changes() -> Result<()> {
     let mut run = Run::start()?;
     deployments_are_available(&run)?;

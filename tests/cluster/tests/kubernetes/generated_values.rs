@@ -45,6 +45,7 @@ fn variant(site: &Site, cluster: &str) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn generated_values_differ_between_clusters_and_survive_commits_and_restarts() -> Result<()> {
     let mut site = Site::joined(Options::bare("first"))?;
     site.fleet.kill_hub();

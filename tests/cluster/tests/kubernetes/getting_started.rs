@@ -98,6 +98,7 @@ fn ensure_all(text: &str, parts: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn getting_started_guide_works() -> Result<()> {
     let mut page = PageRunner::start()?;
     page.next().context("the files")?;
@@ -135,6 +136,7 @@ fn getting_started_guide_works() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn deploy_manifests_are_valid_and_grant_enough_permissions() -> Result<()> {
     const NAME: &str = "store-berlin";
     const USER: &str = "system:serviceaccount:drover-system:drover-spoke";

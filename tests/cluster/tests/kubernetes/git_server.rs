@@ -65,6 +65,7 @@ impl GitServer {
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
     let mut server = GitServer::new()?;
     let (ca, token) = (server.gitea.ca().to_owned(), server.gitea.token().to_owned());
@@ -90,6 +91,7 @@ fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn a_repository_is_followed_over_ssh() -> Result<()> {
     let mut server = GitServer::new()?;
     let key = server.fleet.dir().join("deploy-key");
@@ -104,6 +106,7 @@ fn a_repository_is_followed_over_ssh() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Gitea and nginx"]
 fn client_certificate_is_required_and_used() -> Result<()> {
     let mut server = GitServer::new()?;
     let direct = server.gitea.https("fleet");

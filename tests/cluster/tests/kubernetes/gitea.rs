@@ -91,6 +91,7 @@ fn key(dir: &Path, name: &str) -> (String, String) {
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn gitea_over_https_with_its_own_ca_and_a_token() {
     let server = GitServer::new();
     let first = server.push("one");
@@ -117,6 +118,7 @@ fn gitea_over_https_with_its_own_ca_and_a_token() {
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn gitea_over_ssh_with_a_key_and_known_hosts() {
     let server = GitServer::new();
     let first = server.push("one");

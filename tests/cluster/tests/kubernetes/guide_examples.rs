@@ -34,16 +34,19 @@ fn run_example(page: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn promotion() -> Result<()> {
     run_example(include_str!("../../../../docs/guides/promotion.md"))
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn rollback() -> Result<()> {
     run_example(include_str!("../../../../docs/guides/rollback.md"))
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn freezes() -> Result<()> {
     run_example(include_str!("../../../../docs/guides/freezes.md"))
 }

@@ -86,6 +86,7 @@ fn deploy_with_old_tools(site: &Site) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and kubectl"]
 fn the_printed_commands_release_the_cluster_and_equal_means_no_restart() -> Result<()> {
     let mut site = Site::start(Options::bare("handed"))?;
     site.kubectl(&["create", "namespace", "drover-system"])?;
@@ -131,6 +132,7 @@ fn the_printed_commands_release_the_cluster_and_equal_means_no_restart() -> Resu
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn what_only_the_old_tool_applied_blocks_an_adoption_and_can_be_removed_after_going_back() -> Result<()> {
     let mut site = Site::start(Options::bare("abandoned"))?;
     let with_keys = |keys: Json| object("v1", "ConfigMap", "settings", json!({"data": keys}));
@@ -165,6 +167,7 @@ data: {password: {{ b64enc $password }} }
 "#;
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn helm_takes_a_cluster_back_with_its_password_and_all_fields() -> Result<()> {
     let mut site = Site::start(Options::bare("returned"))?;
     site.fleet.kill_hub();

@@ -8,6 +8,7 @@ use tests_cluster::site::Site;
 use tests_tools::{Options, fleet};
 
 #[test]
+#[ignore = "needs an API server"]
 fn reports_health_of_live_objects() -> Result<()> {
     let site = Site::joined(Options::full("health"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("cert-manager.io", "Certificate"))?;

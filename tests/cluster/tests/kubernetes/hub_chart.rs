@@ -27,6 +27,7 @@ pub(crate) fn restricted_namespace(cluster: &Client, name: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn installs_and_upgrades_under_the_restricted_profile() -> Result<()> {
     let cluster = Cluster::start(Options::bare("hub-chart"))?;
     restricted_namespace(&cluster, "hub")?;
@@ -116,6 +117,7 @@ fn has(list: &Json, item: &Json) -> bool {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn every_example_is_accepted_under_the_restricted_profile() -> Result<()> {
     let cluster = Cluster::start(Options::bare("chart-examples"))?;
     restricted_namespace(&cluster, "drover-system")?;
@@ -142,6 +144,7 @@ fn every_example_is_accepted_under_the_restricted_profile() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn websocket_host_is_added_to_the_advertised_addresses() -> Result<()> {
     for (values, expected) in [
         ("websocket.enabled=false", "drover-hub.drover-system.svc:7443"),
@@ -158,6 +161,7 @@ fn websocket_host_is_added_to_the_advertised_addresses() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn load_balancer_values_reach_their_objects() -> Result<()> {
     let example = format!("--values={CHART}/examples/gke.yaml");
     let values = "--set=websocket.port=443,websocket.tlsSecret=outer,web.service.type=NodePort,\
@@ -187,6 +191,7 @@ fn load_balancer_values_reach_their_objects() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn spoke_takes_containers_an_identity_and_a_websocket_ca() -> Result<()> {
     let pem = rcgen::generate_simple_self_signed(["ws.example".to_owned()])?.cert.pem();
     let example = format!("--values={SPOKE_CHART}/examples/age-key-kms.yaml");
@@ -216,6 +221,7 @@ fn spoke_takes_containers_an_identity_and_a_websocket_ca() -> Result<()> {
 /// `helm upgrade --reuse-values` keeps the defaults of the installed chart, which lack newer keys.
 /// A null removes a key.
 #[test]
+#[ignore = "needs Helm"]
 fn values_of_an_earlier_release_render_the_same_pods() -> Result<()> {
     let hub = "--set=websocket=null,web.service=null,service.externalTrafficPolicy=null,extraInitContainers=null,\
                extraObjects=null";

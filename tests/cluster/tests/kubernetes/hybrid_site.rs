@@ -104,6 +104,7 @@ fn deployed_release(cluster: &Cluster) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs an API server, Ansible and ssh"]
 fn one_commit_rolls_through_hosts_and_clusters() -> Result<()> {
     let (cluster, sshd) = (Cluster::start(Options::bare("berlin"))?, Sshd::start()?);
     let stores = Stores::start(&cluster, &sshd)?;
@@ -187,6 +188,7 @@ fn inventory_is_accepted_by_ansible(stores: &Stores) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn missing_ansible_is_reported() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = Repo::new(dir.path().join("source"))?;

@@ -49,6 +49,7 @@ fn start() -> Result<Site> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_service_account_token_plans_and_cannot_approve() -> Result<()> {
     let site = start()?;
     let ci = token(&site, "ci", "drover")?;

@@ -51,6 +51,7 @@ fn backup(site: &Site) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn directory_identity_is_carried_over_and_a_clone_is_refused() -> Result<()> {
     let mut site = Site::joined(Options::bare("moved"))?;
     let (dir, admin) = (site.fleet.spoke_dir("moved"), site.cluster.kubeconfig());
@@ -84,6 +85,7 @@ fn directory_identity_is_carried_over_and_a_clone_is_refused() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn join_survives_a_crash_before_the_certificate_is_stored() -> Result<()> {
     let site = Site::start(Options::bare("crash"))?;
     let token = site.fleet.drover(&["cluster", "join-token", "--cluster", "crash"])?;

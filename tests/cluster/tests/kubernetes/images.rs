@@ -138,6 +138,7 @@ fn runs(status: &Json, cluster: &str, commit: &str, health: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs an API server, Gitea and a registry"]
 fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<()> {
     let setup = Setup::start()?;
     let (fleet, first) = (&setup.fleet, setup.push_image("1.0.0", "serve one")?);

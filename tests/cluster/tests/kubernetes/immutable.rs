@@ -6,6 +6,7 @@ use tests_tools::{Options, fleet};
 
 /// The cases share one cluster and use separate bundles.
 #[test]
+#[ignore = "needs an API server"]
 fn immutable_changes_are_reported_or_recreate_the_object() -> Result<()> {
     let site = Site::joined(Options::full("immutable"))?;
     service_cluster_ip(&site)?;

@@ -153,6 +153,7 @@ fn hanging_up() -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn join_names_the_failed_step_and_can_be_repeated() -> Result<()> {
     let (mut fleet, (cluster, kubelet)) = (start_hub()?, start_cluster("edge")?);
     check_refusals_before_any_change(&mut fleet, &cluster)?;
@@ -221,6 +222,7 @@ fn objects(yaml: &str) -> Result<BTreeMap<String, Json>> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn printed_manifests_equal_the_chart() -> Result<()> {
     use base64::Engine as _;
     let fleet = start_hub()?;
@@ -309,6 +311,7 @@ fn check_bad_images(fleet: &Fleet, canary: &Cluster) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn bundle_upgrades_spokes_in_waves() -> Result<()> {
     let fleet = start_hub()?;
     let ((canary, canary_node), (store, store_node)) = (start_cluster("canary")?, start_cluster("store")?);

@@ -14,6 +14,7 @@ use tests_tools::{Options, fleet};
 const IDLE: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_large_commit_settles_and_then_the_spoke_is_idle() -> Result<()> {
     // Even the sample needs more than one page of a list.
     let (namespaces, many) = tests_tools::quick_or_full((20, 600), (200, 5_000));

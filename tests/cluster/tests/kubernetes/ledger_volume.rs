@@ -50,6 +50,7 @@ fn ledger_bytes(site: &Site) -> Result<usize> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn oversized_bundle_is_stored_on_the_volume_and_resent_if_lost() -> Result<()> {
     let mut site = Site::joined(Options::bare("large"))?;
     site.bundle("large", "  namespace: large\n")?;

@@ -68,6 +68,7 @@ fn expect(site: &Site, expected: &str) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn fields_follow_live_objects_and_change_nothing() -> Result<()> {
     let mut site = Site::joined(Options::full("fields"))?;
     site.kubectl(&[

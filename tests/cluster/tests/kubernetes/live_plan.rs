@@ -95,6 +95,7 @@ fn plan(site: &Site, path: &str, manifest: &str, code: i32, parts: &[&str]) -> R
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn the_api_server_fails_a_plan_with_dry_runs_only() -> Result<()> {
     let site = start()?;
     let (audit_offset, live) = (site.cluster.audit()?.len(), site.object("deployment", "web", "default")?);

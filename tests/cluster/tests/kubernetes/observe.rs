@@ -186,6 +186,7 @@ fn restart(site: &mut Site, arguments: &[&str]) -> Result<usize> {
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn observer_writes_nothing_and_predicts_the_takeover() -> Result<()> {
     let mut site = Site::start(Options::bare("observed"))?;
     site.kubectl(&["create", "namespace", "drover-system"])?;

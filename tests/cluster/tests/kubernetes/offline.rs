@@ -62,6 +62,7 @@ fn check_drift_correction(site: &Site) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn spoke_catches_up_after_months_offline_without_reapplying() -> Result<()> {
     let mut site = Site::joined(Options::bare("offline"))?;
     site.bundle("web", "  namespace: web\n")?;

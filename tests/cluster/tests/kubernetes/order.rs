@@ -12,6 +12,7 @@ use tests_tools::{Options, fleet};
 
 /// The cases share one cluster and use separate bundles.
 #[test]
+#[ignore = "needs an API server"]
 fn applies_in_order_and_deletes_in_reverse() -> Result<()> {
     let mut site = Site::joined(Options::full("order"))?;
     stages_are_applied_in_order(&site)?;

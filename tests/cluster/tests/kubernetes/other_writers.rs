@@ -10,6 +10,7 @@ use tests_tools::{Options, fleet};
 
 /// Each case has a bundle and a namespace of its own.
 #[test]
+#[ignore = "needs an API server"]
 fn the_spoke_gets_along_with_webhooks_and_platforms() -> Result<()> {
     let site = Site::joined(Options::bare("other-writers"))?;
     let port = https_server::serve(&site.cluster, review)?;

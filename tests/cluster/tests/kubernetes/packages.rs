@@ -45,6 +45,7 @@ fn install(dir: &Path) -> Result<impl Fn(&[&str]) -> Command + use<>> {
 }
 
 #[test]
+#[ignore = "needs the packages of `make test-dist`"]
 fn the_archive_runs_the_demo_outside_the_checkout() -> Result<()> {
     let mut check = Command::new("sha256sum");
     check.current_dir(dist()?).args(["--check", "--strict", "SHA256SUMS"]);
@@ -175,6 +176,7 @@ impl Installation {
 }
 
 #[test]
+#[ignore = "needs the packages of `make test-dist`"]
 fn the_images_run_the_charts_and_survive_restarts() -> Result<()> {
     let mut site = Installation::start()?;
     site.run_until("three ready replicas", |kubelet, _| Ok(kubelet.ready(HUBS).len() == 3))?;

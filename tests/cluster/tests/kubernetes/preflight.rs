@@ -28,6 +28,7 @@ fn wait_requests(site: &Site, offset: usize, namespace: &str, expected: (usize, 
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn only_a_bundle_with_preflight_is_dry_run() -> Result<()> {
     let site = Site::joined(Options::bare("preflight"))?;
     for (bundle, preflight) in BUNDLES {

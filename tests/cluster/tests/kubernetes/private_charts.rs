@@ -141,6 +141,7 @@ fn check_docker_config(registry: &Registry) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Gitea, a registry and Helm"]
 fn private_charts_are_pinned_and_followed() -> Result<()> {
     let registry = Registry::start()?;
     let mut fleet = Fleet::new()?;
@@ -205,6 +206,7 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Gitea, a registry and Helm"]
 fn additional_source_uses_only_permitted_credentials() -> Result<()> {
     let registry = Registry::start()?;
     let mut fleet = Fleet::new()?;
@@ -250,6 +252,7 @@ fn additional_source_uses_only_permitted_credentials() -> Result<()> {
 
 /// SUSE and Arch keep only links in their CA folders.
 #[test]
+#[ignore = "needs Gitea, a registry and Helm"]
 fn a_system_ca_may_be_a_link_out_of_its_folder() -> Result<()> {
     let registry = Registry::start()?;
     let [certs, store, source] = ["certs", "store", "source"].map(|name| registry.dir.path().join(name));

@@ -62,6 +62,7 @@ fn get(cluster: &Cluster, namespace: &str, description: &str, path: &str) -> Res
 }
 
 #[test]
+#[ignore = "needs an API server and Helm"]
 fn a_repository_laid_out_like_public_examples_settles() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.use_renderers()?;

@@ -78,6 +78,7 @@ fn bundle(site: &Site, name: &str, namespace: &str, account: Option<&str>) -> Re
 
 /// The steps share one cluster and depend on each other.
 #[test]
+#[ignore = "needs an API server"]
 fn restricted_spoke_has_only_the_bundle_account_permissions() -> Result<()> {
     let site = start_with_rbac("restricted", RESTRICTED)?;
     applies_permitted_objects(&site)?;
@@ -190,6 +191,7 @@ fn secrets_are_not_readable(site: &Site) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn the_admin_spoke_applies_everything() -> Result<()> {
     let site = start_with_rbac("admin", ADMIN)?;
     bundle(&site, "web", "elsewhere", None)?;

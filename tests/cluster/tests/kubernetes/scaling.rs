@@ -53,6 +53,7 @@ spec: {scaleTargetRef: {name: web}}
 
 /// Both cases share one cluster, because the autoscaler is slow to act.
 #[test]
+#[ignore = "needs an API server"]
 fn autoscalers_keep_control_of_replicas() -> Result<()> {
     let site = Site::joined(Options::full("scaling"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], KEDA)?;

@@ -28,6 +28,7 @@ spec:
 const BOTH: [(&str, &str, &str); 2] = [("namespace", "shared", ""), ("crd", "widgets.example.com", "")];
 
 #[test]
+#[ignore = "needs an API server"]
 fn shared_objects_and_failed_hooks() -> Result<()> {
     let mut site = Site::joined(Options::full("claims"))?;
     last_owner_deletes_shared_object_unless_it_has_foreign_contents(&site)?;

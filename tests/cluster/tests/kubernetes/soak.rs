@@ -12,6 +12,7 @@ const OUTAGE_SECS: u64 = 10;
 const ROUNDING_SECS: u64 = 3;
 
 #[test]
+#[ignore = "needs an API server"]
 fn soak_pauses_while_a_workload_has_no_pod() -> Result<()> {
     let site = Site::joined(Options::full("soak"))?;
     let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");

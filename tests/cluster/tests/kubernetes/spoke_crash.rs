@@ -343,12 +343,14 @@ fn each_step(arrives: bool, mut change: impl FnMut(KillPoint) -> Result<Option<S
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn recovers_from_kill_before_each_write() -> Result<()> {
     let mut run = Run::start()?;
     each_step(false, |kill_point| run.next(Some(kill_point)))
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn recovers_from_kill_after_each_write_and_during_a_first_install() -> Result<()> {
     let mut run = Run::start()?;
     each_step(true, |kill_point| run.next(Some(kill_point)))?;

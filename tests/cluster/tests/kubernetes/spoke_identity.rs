@@ -77,6 +77,7 @@ fn check_drift_correction(site: &Site, name: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn standby_spoke_takes_over_the_lease() -> Result<()> {
     let mut site = site("two")?;
     let dir = copy_spoke_dir(&site, "second")?;
@@ -117,6 +118,7 @@ fn ledger(site: &Site) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn a_ledger_in_another_cluster_is_not_acted_on() -> Result<()> {
     let mut site = site("original")?;
     let clone = Cluster::start(Options::bare("clone"))?;
@@ -145,6 +147,7 @@ fn a_ledger_in_another_cluster_is_not_acted_on() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
     let mut site = site("rebuilt")?;
     let before = site.kubectl(&["get", "configmaps", "-n", "web", "-o", "jsonpath={.items[*].metadata.uid}"])?;
@@ -182,6 +185,7 @@ fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn hub_names_cluster_credentials_that_were_revoked() -> Result<()> {
     let mut site = Site::start(Options::bare("revoked"))?;
     for line in [

@@ -26,6 +26,7 @@ spec:
 
 /// The cases share one cluster and use separate bundles and namespaces.
 #[test]
+#[ignore = "needs an API server"]
 fn stuck_pods_are_explained_and_replaced() -> Result<()> {
     let site = Site::joined(Options::full("stuck"))?;
     reverted_stateful_set_names_its_stuck_pod_and_replaces_it_on_request(&site)?;

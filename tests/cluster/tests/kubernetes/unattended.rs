@@ -29,6 +29,7 @@ fn write(site: &Site, rest: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn spoke_manages_its_cluster_unattended() -> Result<()> {
     let mut site = Site::joined(Options::full("alone"))?;
     site.bundle("web", "  namespace: web\n")?;

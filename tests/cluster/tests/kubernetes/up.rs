@@ -89,6 +89,7 @@ fn clusters(list: &Json) -> Vec<Json> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn fleet_settles_stops_and_resumes() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let dir = folder.path().join("fleet");
@@ -159,6 +160,7 @@ data: {text: hello}
 ";
 
 #[test]
+#[ignore = "needs an API server"]
 fn creates_local_clusters_and_reports_defects() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let repo = Repo::new(folder.path().join("repo"))?;

@@ -26,6 +26,7 @@ spec: {path: web, namespace: default, rollout: careful, targets: [{name: all, se
 ";
 
 #[test]
+#[ignore = "needs an API server"]
 fn rollouts_skip_a_canary_without_a_kubeconfig() -> Result<()> {
     let (cluster, dir) = (Cluster::start(Options::bare("a"))?, tempfile::tempdir()?);
     let repo = Repo::new(dir.path().join("source"))?;

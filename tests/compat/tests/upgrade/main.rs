@@ -38,6 +38,7 @@ macro_rules! upgrades {
         mod $module {
             $(
                 #[test]
+                #[ignore = "needs builds of earlier releases"]
                 fn $test() -> anyhow::Result<()> {
                     super::$test($from)
                 }
@@ -204,11 +205,13 @@ fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves(from: Baseline
 
 /// The old release recorded each rollout's content, but not its variables.
 #[test]
+#[ignore = "needs builds of earlier releases"]
 fn rollback_to_a_commit_of_6432e659_is_exact_or_refused() -> Result<()> {
     roll_back_to_commits_of(baseline::LEVEL_8).map(drop)
 }
 
 #[test]
+#[ignore = "needs builds of earlier releases"]
 fn rollback_to_a_commit_of_b72b2480_is_exact() -> Result<()> {
     let refusals = roll_back_to_commits_of(baseline::LEVEL_9)?;
     ensure!(refusals.is_empty(), "{refusals:#?}");

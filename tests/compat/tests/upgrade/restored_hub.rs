@@ -6,6 +6,7 @@ use tests_tools::fleet::{self, Fleet};
 use tests_wire::drill::Drill;
 
 #[test]
+#[ignore = "needs builds of earlier releases"]
 fn upgrade_repairs_it() -> Result<()> {
     let mut drill = Drill::start(Fleet::with_programs(&baseline::programs(baseline::LEVEL_9)?)?)?;
     drill.back_up("first")?;

@@ -147,7 +147,7 @@ pub(crate) fn generated_sources_equal_the_tools() -> Result<()> {
     let judges = Judges::new()?;
     let mut counts: BTreeMap<(Subject, &str), usize> = BTreeMap::new();
     let mut failures = Vec::new();
-    for seed in seeds(60, 2_000)? {
+    for seed in seeds(6, 60, 2_000)? {
         let generate = match seed % 10 {
             0 | 1 => kustomizations::generate,
             2 | 3 => spellings::generate,

@@ -27,9 +27,9 @@ impl Dice {
 }
 
 /// The seeds to play, unless `DROVER_TEST_SEEDS=FIRST..END` names others.
-pub(crate) fn seeds(quick: u32, full: u32) -> Result<Range<u32>> {
+pub(crate) fn seeds(sample: u32, whole: u32, full: u32) -> Result<Range<u32>> {
     match std::env::var("DROVER_TEST_SEEDS").unwrap_or_default().split_once("..") {
         Some((first, end)) => Ok(first.parse()?..end.parse()?),
-        None => Ok(0..tests_tools::quick_or_full(quick, full)),
+        None => Ok(0..tests_sweep::sample_or_whole(sample, tests_sweep::quick_or_full(whole, full))),
     }
 }

@@ -46,6 +46,16 @@ fn main() -> ExitCode {
     if let Some(code) = sandbox::fake_helm_main() {
         return code;
     }
+    let trials = all_trials().into_iter().map(|trial| trial.with_ignored_flag(true)).collect();
+    let arguments = Arguments::from_args();
+    if !(arguments.list || arguments.ignored || arguments.include_ignored) {
+        // This harness has no place for the reason of an ignored test.
+        eprintln!("ignored: these tests need Helm and Kustomize");
+    }
+    libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+fn all_trials() -> Vec<Trial> {
     let mut trials = trials! {
         equal:
             renders_umbrella_chart, renders_hooks_and_crds, renders_library_chart,
@@ -102,5 +112,5 @@ fn main() -> ExitCode {
             sandbox_is_complete_without_namespaces, reports_wrapper_script;
     };
     trials.extend(repositories::trials());
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    trials
 }

@@ -132,7 +132,7 @@ pub(crate) fn predicts_the_goals_of_the_hub() -> Result<()> {
     let hub = renderer()?;
     let cli = renderer()?;
     let mut renderings = Renderings::default();
-    for seed in seeds(6, 120)? {
+    for seed in seeds(2, 6, 120)? {
         let mut dice = Dice::new(seed);
         let route = routes[seed as usize % routes.len()];
         let mut ids =

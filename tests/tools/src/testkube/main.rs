@@ -1,5 +1,6 @@
 //! `testkube`: real Kubernetes clusters for as long as a command runs.
 
+mod demo;
 mod node;
 mod run;
 mod test;
@@ -26,6 +27,8 @@ enum Action {
         /// Default: all but those of the real node
         programs: Vec<Program>,
     },
+    /// Build Drover, and run a hub and in-memory clusters that deploy examples/retail
+    Demo(demo::Arguments),
     /// Run `cargo nextest run` with the pinned programs; the system tier gets a shared cluster
     Test {
         #[arg(long, value_enum, default_value_t)]
@@ -52,6 +55,7 @@ enum Action {
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Action::Build { programs } => build(&programs),
+        Action::Demo(arguments) => demo::run(arguments),
         Action::Test { tier, arguments } => test::run(tier, &arguments),
         Action::LintScripts => lint_scripts(),
         Action::LintDependencies { download } => tests_tools::dependencies::lint(download).map(|()| ExitCode::SUCCESS),

@@ -4,17 +4,22 @@ use std::ffi::OsString;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
-use tests_tools::{Client, Cluster, Options, Program, Tier, process, tools};
+use tests_tools::{Client, Cluster, Options, Program, Tier, process, programs, tools};
 
 pub(crate) fn run(tier: Tier, arguments: &[OsString]) -> Result<ExitCode> {
     let mut command = Command::new(tools::program(Program::Nextest)?);
-    command.args(["nextest", "run"]).args(arguments);
+    // The tests that `cargo test` ignores need this tier's programs, or its time.
+    command.args(["nextest", "run", "--run-ignored=all"]).args(arguments);
+    programs::build()?;
+    command.env(programs::BUILT_VARIABLE, "1");
     // Polling creates many errors that nobody prints; panics keep their backtraces.
     command.env("RUST_LIB_BACKTRACE", "0");
     let _cluster = match tier {
         Tier::Quick => {
             // Installing them first keeps a Go build from starving running tests.
             tier.programs().into_iter().try_for_each(|program| tools::program(program).map(drop))?;
+            // Git finds gpg on its PATH.
+            command.env("PATH", tools::path_with(&[Program::Gpg])?);
             command.env(Tier::QUICK_VARIABLE, "1");
             None
         }

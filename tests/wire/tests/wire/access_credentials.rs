@@ -64,6 +64,7 @@ fn ballast() -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_restarts() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &ballast())])?;
     hub.fleet.wait("the bundle is published", |status| status["clusters"][0]["bundles"][0]["bundle"] == "main/web")?;
@@ -133,6 +134,7 @@ async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_resta
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn api_tokens_work_without_a_certificate_until_they_are_revoked_or_expire() -> Result<()> {
     let hub = Hub::start()?;
     create_operator(&hub.fleet, "ann", "viewer")?;
@@ -202,6 +204,7 @@ fn user_session(hub: &Hub, name: &str, groups: &[&str], lifetime_millis: u64) ->
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn sessions_have_only_their_own_roles_and_cannot_be_prolonged() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.commit(

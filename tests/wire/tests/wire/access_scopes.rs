@@ -240,6 +240,7 @@ fn broken(name: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn scoped_operators_work_in_their_scope_and_see_nothing_else() -> Result<()> {
     let fixture = Fixture::start()?;
     let (hub, address) = (&fixture.hub, fixture.hub.address()?);

@@ -214,6 +214,7 @@ fn choices(descriptors: &FileDescriptorSet, message: &str) -> Vec<(i32, String)>
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn every_call_is_allowed_only_for_its_roles() -> Result<()> {
     let map = config_map("web", "one");
     let hub = Hub::start_with(&[("drover.yaml", &declarations()), ("own/web.yaml", &map), ("other/web.yaml", &map)])?;

@@ -165,6 +165,7 @@ fn write_inventory(site: &Site, sshd: &Sshd, hosts: &Json) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops and Ansible"]
 fn configures_hosts_over_ssh_and_keeps_secrets() -> Result<()> {
     let (mut site, sshd, key) = (Site::new()?, Sshd::start()?, AgeKey::generate()?);
     let (repo, logo) = (&site.fleet.repo, (0..1_500_000_u32).map(|n| (n % 251) as u8).collect::<Vec<_>>());
@@ -253,6 +254,7 @@ fn wait_for_hang(site: &Site) -> Result<BTreeSet<Process>> {
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn failed_runs_are_explained_and_leave_no_process() -> Result<()> {
     let mut site = Site::new()?;
     let program = site.fleet.dir().join("ansible-playbook");
@@ -291,6 +293,7 @@ fn failed_runs_are_explained_and_leave_no_process() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn corrects_drift_without_the_hub_and_runs_the_removal_playbook() -> Result<()> {
     let mut site = Site::new()?;
     let repo = &site.fleet.repo;
@@ -324,6 +327,7 @@ fn corrects_drift_without_the_hub_and_runs_the_removal_playbook() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn hosts_wait_for_approval_and_their_window() -> Result<()> {
     let mut site = Site::new()?;
     let write = |text: &str| format!("\n- copy: {{dest: '{{{{ out }}}}/release', content: {text}}}");
@@ -386,6 +390,7 @@ handlers:
   raw: cd {{ out }}; mkdir refused && exit 1; cat conf >> loaded"#;
 
 #[test]
+#[ignore = "needs Ansible"]
 fn a_handler_survives_a_failed_task_an_interruption_and_its_own_failure() -> Result<()> {
     let mut site = Site::new()?;
     let commit = site.commit(NOTIFY, json!({}), "correct")?;
@@ -418,6 +423,7 @@ const COUNT: &str = r#"
 - debug: {msg: This needs no connection}"#;
 
 #[test]
+#[ignore = "needs Ansible"]
 fn a_dark_host_catches_up_without_overwriting_the_others() -> Result<()> {
     let (mut site, sshd) = (Site::new()?, Sshd::start()?);
     site.write_web_and_till(&sshd)?;
@@ -438,6 +444,7 @@ fn a_dark_host_catches_up_without_overwriting_the_others() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn a_host_that_the_playbook_passed_over_is_not_healthy() -> Result<()> {
     let (mut site, sshd) = (Site::new()?, Sshd::start()?);
     site.write_web_and_till(&sshd)?;
@@ -460,6 +467,7 @@ const USE_VAULT: &str = r#"
 - {name: "Log in with {{ whole }}", when: ansible_check_mode, fail: {msg: "rejected {{ whole }} {{ inline }}"}}"#;
 
 #[test]
+#[ignore = "needs Ansible"]
 fn vault_content_stays_out_of_diffs_messages_and_logs() -> Result<()> {
     let mut site = Site::new()?;
     let (repo, password) = (&site.fleet.repo, site.fleet.dir().join("vault-password"));
@@ -497,6 +505,7 @@ fn vault_content_stays_out_of_diffs_messages_and_logs() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn a_collection_may_have_links_as_aliases_of_its_plugins() -> Result<()> {
     let mut site = Site::new()?;
     let (repo, collection) = (&site.fleet.repo, "tills/collections/ansible_collections/acme/store");
@@ -520,6 +529,7 @@ const REPORT: &str = "
 - {name: Pass, debug: {msg: never}, when: false}";
 
 #[test]
+#[ignore = "needs Ansible"]
 fn logs_show_the_output_of_the_last_run() -> Result<()> {
     let mut site = Site::new()?;
     site.commit(REPORT, json!({}), "report")?;

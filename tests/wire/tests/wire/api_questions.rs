@@ -42,6 +42,7 @@ spec:
 ";
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn the_guide_answers_its_three_questions() -> Result<()> {
     let mut web = WebHub::start()?;
     let clusters = CLUSTERS.map(|[name, tag, _, expires]| {

@@ -41,6 +41,7 @@ fn holds(fleet: &Fleet, value: &str) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn a_wave_needs_two_people_of_the_group_for_one_revision() -> Result<()> {
     let provider = Provider::start(&[("ann", &["ops", "release"]), ("bob", &["ops", "release"]), ("cid", &["ops"])])?;
     let mut fleet = Fleet::new()?;
@@ -93,6 +94,7 @@ fn a_wave_needs_two_people_of_the_group_for_one_revision() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn a_team_cannot_deploy_under_its_own_policy() -> Result<()> {
     let mut fleet = Fleet::new()?;
     let team = Repo::new(fleet.dir().join("team"))?;
@@ -135,6 +137,7 @@ fn a_team_cannot_deploy_under_its_own_policy() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn a_release_that_only_a_lab_has_run_needs_the_approval_when_its_targets_widen() -> Result<()> {
     let mut fleet = Fleet::new()?;
     let names = ["counted", "required", "edited", "switched", "pinned"];

@@ -110,6 +110,7 @@ fn wait_for_log(process: &Process, text: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn replicas_form_a_hub_and_replace_lost_disks() -> Result<()> {
     let all = Replicas::new()?;
     let first = all.start("first", all.bootstrap(0, "secret")?)?;
@@ -169,6 +170,7 @@ fn replicas_form_a_hub_and_replace_lost_disks() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn bootstrap_refuses_a_short_secret_and_keeps_foreign_files() -> Result<()> {
     let all = Replicas::new()?;
     fs::write(all.path("short"), "password")?;

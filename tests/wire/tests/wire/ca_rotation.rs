@@ -104,6 +104,7 @@ fn ensure_keys_are_hidden(hub: &Replicas) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn fleet_moves_to_a_new_ca_and_the_old_one_is_dropped() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "zero"))])?;
     let [online, late, missed, fresh] = ["online", "late", "missed", "fresh"].map(|name| join_token(&hub.fleet, name));
@@ -188,6 +189,7 @@ fn back_up_and_restore(fleet: &mut Fleet) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rotation_survives_restores_and_its_overlap_ends_on_time() -> Result<()> {
     let mut fleet = Fleet::new()?;
     let clock = Faults::new(fleet.dir().join("clock"))?;

@@ -41,6 +41,7 @@ async fn is_refused_by_tls(hub: &Hub, credentials: &Credentials) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn only_joining_works_without_a_certificate() -> Result<()> {
     let hub = Hub::start()?;
     assert_eq!(status(&hub, None).await, Some(Code::Unauthenticated));
@@ -49,6 +50,7 @@ async fn only_joining_works_without_a_certificate() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn tls_rejects_certificate_from_another_ca() -> Result<()> {
     let hub = Hub::start()?;
     let (other, _) = Authority::create(&hub.context.hub_id, SystemTime::now())?;
@@ -60,6 +62,7 @@ async fn tls_rejects_certificate_from_another_ca() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn rejects_certificate_with_another_hub_id() -> Result<()> {
     let hub = Hub::start()?;
     // The same CA signs these, so only the hub id in the name differs.
@@ -73,6 +76,7 @@ async fn rejects_certificate_with_another_hub_id() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn operators_cannot_sync_and_clusters_cannot_use_the_control_api() -> Result<()> {
     let hub = Hub::start()?;
     let spoke = Spoke::join(&hub, "a").await?;
@@ -84,6 +88,7 @@ async fn operators_cannot_sync_and_clusters_cannot_use_the_control_api() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn viewer_can_read_but_not_execute() -> Result<()> {
     let hub = Hub::start()?;
     let file = hub.fleet.dir().join("viewer.json");
@@ -111,6 +116,7 @@ async fn viewer_can_read_but_not_execute() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn expired_certificate_can_only_be_renewed() -> Result<()> {
     let hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;
@@ -139,6 +145,7 @@ async fn expired_certificate_can_only_be_renewed() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn stream_ends_when_its_certificate_expires() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, _) = Spoke::attached(&hub, "a").await?;
@@ -151,6 +158,7 @@ async fn stream_ends_when_its_certificate_expires() -> Result<()> {
 
 /// `a_revoked_stream_ends_within_a_second` checks the delay, on a paused clock.
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn revoked_cluster_is_disconnected_permanently() -> Result<()> {
     let mut hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;
@@ -175,6 +183,7 @@ async fn revoked_cluster_is_disconnected_permanently() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, mut stream) = Spoke::attached(&hub, "a").await?;
@@ -199,6 +208,7 @@ async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn spoke_process_renews_old_certificate_and_reconnects() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Backend::Memory)?;

@@ -113,6 +113,7 @@ fn expect_update(fleet: &Fleet, before: &str, name: &str, version: &str, files: 
 }
 
 #[test]
+#[ignore = "needs a registry and Helm"]
 fn commits_version_and_pin_together_and_ignores_an_overwritten_version() -> Result<()> {
     let (mut fleet, registry) = (fleet()?, Registry::start(None)?);
     let (url, oci) = (serve(fleet.dir().join("published"))?, format!("oci://{}/charts", registry.host()));
@@ -169,6 +170,7 @@ fn commits_version_and_pin_together_and_ignores_an_overwritten_version() -> Resu
 }
 
 #[test]
+#[ignore = "needs Gitea and Helm"]
 fn opens_one_pull_request_for_a_private_chart_repository() -> Result<()> {
     let (mut fleet, gitea) = (fleet()?, Gitea::start()?);
     let (remote, login) = (gitea.https("fleet"), fleet.dir().join("logins/gitea"));
@@ -213,6 +215,7 @@ fn opens_one_pull_request_for_a_private_chart_repository() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_policy_updates_only_the_version_of_a_marked_override() -> Result<()> {
     let mut fleet = fleet()?;
     let url = serve(fleet.dir().join("published"))?;

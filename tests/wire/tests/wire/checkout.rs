@@ -33,6 +33,7 @@ fn drover(repo: &Repo, args: &[&str]) -> Result<Output> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lint_and_plan_report_permission_violations_of_a_team_source() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (root, team) = (Repo::new(dir.path().join("root"))?, Repo::new(dir.path().join("team"))?);
@@ -65,6 +66,7 @@ fn lint_and_plan_report_permission_violations_of_a_team_source() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn plan_uses_last_valid_version_of_a_defective_declaration() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = Repo::new(dir.path().join("root"))?;
@@ -97,6 +99,7 @@ fn plan_uses_last_valid_version_of_a_defective_declaration() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lock_keeps_pins_of_unreadable_bundles() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = Repo::new(dir.path().join("root"))?;
@@ -124,6 +127,7 @@ fn lock_keeps_pins_of_unreadable_bundles() -> Result<()> {
 
 /// The example's change reaches every shop in its nightly window. A failing shop stops the rollout and is reported.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn simulate_predicts_a_rollout() -> Result<()> {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/edge-waves");
     let simulate = |args: &[&str]| -> Result<Output> {
@@ -166,6 +170,7 @@ fn simulate_predicts_a_rollout() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn defective_cluster_does_not_make_the_root_look_like_a_team_source() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let root = Repo::new(dir.path().join("root"))?;
@@ -185,6 +190,7 @@ fn app_repo(dir: &Path) -> Result<Repo> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lint_names_what_has_no_effect() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = app_repo(dir.path())?;
@@ -211,6 +217,7 @@ fn lint_names_what_has_no_effect() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn plan_names_a_partial_clone_and_a_sha256_repository() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = app_repo(dir.path())?;

@@ -17,7 +17,7 @@ const NAME_INDENT_MAX: usize = 6;
 const INTRODUCTION: &str = "\
 # Command-line reference
 
-<!-- Generated from --help. To update: make build && UPDATE=1 cargo test -p tests-wire cli_reference -->
+<!-- Generated from --help. To update: UPDATE=1 cargo test --test wire cli_reference -->
 
 This page covers `drover`, the tool for operators; `drover-hub`, the hub server; and `drover-spoke`, the agent in each cluster.
 Arguments that several commands share are described once, under their program. Every `drover` command accepts `--context` and

@@ -45,6 +45,7 @@ async fn check_shared(per_sec: u32, is_served: impl AsyncFn(IpAddr) -> Result<bo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn noisy_site_leaves_others_their_share_of_enrollments_and_webhooks() -> Result<()> {
     let secrets = tempfile::tempdir()?;
     let secret = write_private_file(secrets.path(), "hook", SECRET)?;

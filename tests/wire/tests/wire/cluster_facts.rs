@@ -57,6 +57,7 @@ fn join(hub: &mut Hub, clusters: [&str; 3]) -> Result<u64> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn facts_choose_renderings_and_filter_status() -> Result<()> {
     let (helm, declared, template) = (tools::program(Program::Helm)?, declarations(SPEC), config_map("web", VALUE));
     let files = [("drover.yaml", &*declared), ("web/Chart.yaml", CHART), ("web/templates/web.yaml", &template)];
@@ -128,6 +129,7 @@ fn offline(fleet: &Fleet, (spec, template): (&str, &str), line: &str, code: i32,
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn commands_without_a_hub_assume_facts_and_say_so() -> Result<()> {
     let (fleet, template) = (&Fleet::new()?, &*config_map("web", VALUE));
     offline(fleet, ("", template), "lint REPO", 0, "set render.kubeVersion to `cluster`")?;
@@ -144,6 +146,7 @@ fn commands_without_a_hub_assume_facts_and_say_so() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops and Helm"]
 fn facts_choose_no_secret() -> Result<()> {
     let fleet = &Fleet::new()?;
     let encrypted = sops::encrypt("s.yaml", "token: hunter2hunter2\n", &AgeKey::generate()?.recipient, &[])?;

@@ -16,6 +16,7 @@ use tests_wire::replicas::Replicas;
 use tests_wire::spoke::Spoke;
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn spoke_joins_a_restored_hub_while_the_other_replicas_are_gone() -> Result<()> {
     let mut drill = Drill::start(Fleet::new()?)?;
     drill.hub.join(2)?;
@@ -29,6 +30,7 @@ fn spoke_joins_a_restored_hub_while_the_other_replicas_are_gone() -> Result<()> 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn write_without_a_majority_says_no_quorum() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS)])?;
     hub.update_context_addresses()?;
@@ -43,6 +45,7 @@ fn write_without_a_majority_says_no_quorum() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn spoke_warns_of_the_cause_at_each_address() -> Result<()> {
     let hub = Hub::start()?;
     let refusing = tokio::net::TcpSocket::new_v4()?;
@@ -61,6 +64,7 @@ async fn spoke_warns_of_the_cause_at_each_address() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn hub_shows_why_a_spoke_left_until_it_returns() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, mut stream) = Spoke::attached(&hub, "a").await?;

@@ -20,6 +20,7 @@ fn clusters_without_spokes() -> String {
 }
 
 #[test]
+#[ignore = "needs Chromium and Gitea"]
 fn operators_and_viewers_use_the_console_in_a_browser() -> Result<()> {
     let provider = oidc::Provider::start(&[("ann", &["ops"]), ("vic", &["viewers"])])?;
     let mut fleet = Fleet::new()?;

@@ -50,6 +50,7 @@ fn release(web: &WebHub, version: &str, size: &str) -> Result<String> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn pages_show_nothing_outside_the_scope_and_no_secret() -> Result<()> {
     let mut web = WebHub::start()?;
     let first = release(&web, "one", "large")?;

@@ -41,6 +41,7 @@ fn with_storage() -> Result<Checkout> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn equal_copies_count_once_and_skip_crds_leaves_out_the_folders() -> Result<()> {
     let checkout = with_storage()?;
     let copies =
@@ -60,6 +61,7 @@ fn equal_copies_count_once_and_skip_crds_leaves_out_the_folders() -> Result<()> 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lint_and_plan_name_the_fields_that_a_copy_lacks() -> Result<()> {
     let checkout = with_storage()?;
     let shared = || checkout.json("plan --against HEAD").map(|plan| plan["shared_crds"][0].clone());

@@ -26,6 +26,7 @@ fn commit(fleet: &Fleet, out: &Path, gate: &str, revert_after: Option<&str>) -> 
 }
 
 #[test]
+#[ignore = "needs Ansible"]
 fn host_undoes_a_variable_that_cuts_it_off_until_a_retry_or_a_fix() -> Result<()> {
     let link = Link::bind()?;
     let mut fleet = Fleet::with_address(|_| link.address())?;

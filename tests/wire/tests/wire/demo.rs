@@ -27,6 +27,7 @@ fn expect_live(workspace: &Workspace, cluster: &str, bundle: &str, object: &str,
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn stories_run_in_a_row() -> Result<()> {
     let (workspace, up) = start(&tools::program(Program::Helm)?.to_string_lossy())?;
     let has = |cluster: &str, object: &str, text: &str| expect_live(&workspace, cluster, "storefront", object, text);
@@ -59,6 +60,7 @@ fn stories_run_in_a_row() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn one_kind_of_store_breaks_and_recovers_without_helm() -> Result<()> {
     let (workspace, up) = start("no-helm")?;
     let runs = |cluster: &str, image: &str| expect_live(&workspace, cluster, "storefront", DEPLOYMENT, image);

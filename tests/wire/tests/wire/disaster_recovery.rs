@@ -6,6 +6,7 @@ use tests_wire::drill::Drill;
 use tests_wire::faults::{FaultConfig, Faults};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restored_hub_takes_backups_fails_over_and_can_be_restored_again() -> Result<()> {
     let mut drill = Drill::start(Fleet::new()?)?;
     drill.back_up("monday")?;
@@ -29,6 +30,7 @@ fn restored_hub_takes_backups_fails_over_and_can_be_restored_again() -> Result<(
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn status_names_a_replica_that_cannot_vote() -> Result<()> {
     let Drill { mut hub, .. } = Drill::start(Fleet::new()?)?;
     // Without the body store, the leader has nothing to give to a new replica.
@@ -46,6 +48,7 @@ fn status_names_a_replica_that_cannot_vote() -> Result<()> {
 
 /// The hub moves on by some days, while the spoke's clock stands still.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn site_with_a_stopped_clock_renews_or_the_hub_says_why_not() -> Result<()> {
     let mut drill = Drill::start(Fleet::new()?)?;
     let clock = Faults::new(drill.hub.fleet.dir().join("clock"))?;

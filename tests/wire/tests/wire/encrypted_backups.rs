@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use crate::sops_user::User;
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn backup_is_encrypted_for_age_and_restores_with_a_key() -> Result<()> {
     let mut user = User::new()?;
     user.fleet.start_hub()?;

@@ -34,6 +34,7 @@ fn commit_password(fleet: &Fleet, password: &str, key: &AgeKey) -> Result<String
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn secret_for_a_missing_key_stops_at_the_canary_until_the_key_arrives() -> Result<()> {
     let (mut fleet, old, new) = (Fleet::new()?, AgeKey::generate()?, AgeKey::generate()?);
     let key_file = fleet.dir().join("shared.agekey");

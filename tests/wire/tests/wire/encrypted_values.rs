@@ -177,6 +177,7 @@ fn check_console(fleet: &Fleet) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops, Helm and Kustomize"]
 fn decrypted_values_are_deployed_sealed_and_masked() -> Result<()> {
     let (mut fleet, key) = (new_fleet()?, AgeKey::generate()?);
     write_key(&fleet, "root", &key)?;
@@ -253,6 +254,7 @@ fn check_special_cases(sealed: &[Json]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops and Helm"]
 fn a_source_decrypts_only_with_its_own_key() -> Result<()> {
     let (mut fleet, root_key, team_key) = (new_fleet()?, AgeKey::generate()?, AgeKey::generate()?);
     write_key(&fleet, "root", &root_key)?;

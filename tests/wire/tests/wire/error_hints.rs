@@ -60,6 +60,7 @@ async fn fail_first_wave(web: &WebHub) -> Result<Vec<(Spoke, Stream)>> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn every_view_names_the_shared_label_within_the_scope() -> Result<()> {
     let mut web = WebHub::start()?;
     web.hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;

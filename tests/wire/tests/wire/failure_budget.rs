@@ -41,6 +41,7 @@ fn history(hub: &Hub) -> Result<Json> {
 /// rollout, so the other clusters are unchanged. Fixing a shared variable starts a rollout that replaces the failed
 /// one.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()> {
     let mut hub = Hub::start_with(&[
         ("drover.yaml", &*declarations(r#"'"many"'"#)),

@@ -19,6 +19,7 @@ async fn check_receives_commit(hub: &Hub, spoke: &mut Spoke, stream: &mut Stream
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn forged_fence_quarantines_only_that_cluster() -> Result<()> {
     let hub = Hub::start()?;
     let (mut forger, stream) = Spoke::attached(&hub, "a").await?;
@@ -38,6 +39,7 @@ async fn forged_fence_quarantines_only_that_cluster() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn valid_fence_ahead_of_the_hub_is_refused_and_stops_planning() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, stream) = Spoke::attached(&hub, "a").await?;
@@ -63,6 +65,7 @@ async fn valid_fence_ahead_of_the_hub_is_refused_and_stops_planning() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn fence_from_another_hub_is_refused_without_quarantine() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, stream) = Spoke::attached(&hub, "a").await?;
@@ -76,6 +79,7 @@ async fn fence_from_another_hub_is_refused_without_quarantine() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn stale_session_token_is_a_duplicate_identity() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, first) = Spoke::attached(&hub, "a").await?;
@@ -102,6 +106,7 @@ async fn stale_session_token_is_a_duplicate_identity() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn changed_cluster_uid_is_held_until_the_cluster_is_replaced() -> Result<()> {
     let mut hub = Hub::start()?;
     let (mut spoke, stream) = Spoke::attached(&hub, "a").await?;
@@ -125,6 +130,7 @@ async fn changed_cluster_uid_is_held_until_the_cluster_is_replaced() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn second_stream_displaces_the_first() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, mut first) = Spoke::attached(&hub, "a").await?;

@@ -9,6 +9,7 @@ use tests_wire::faults::kill_after;
 use tests_wire::hub::{DECLARATIONS, config_map};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn interrupted_init_is_never_taken_for_a_hub_or_for_foreign_files() -> Result<()> {
     let fleet = Fleet::new()?;
     for writes in 1.. {
@@ -37,8 +38,9 @@ fn interrupted_init_is_never_taken_for_a_hub_or_for_foreign_files() -> Result<()
 
 /// `make test-system` leaves out most writes to files that exist already, which are redb's own transactions.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn hub_starts_and_records_history_after_a_kill_at_any_write() -> Result<()> {
-    let stride = if std::env::var_os("DROVER_TEST_FULL").is_some() { 1 } else { 4 };
+    let stride = tests_tools::quick_or_full(4, 1);
     let (mut writes, mut with_history) = (1, 0);
     while with_history < 20 / stride {
         let mut fleet = Fleet::new()?;
@@ -67,6 +69,7 @@ fn hub_starts_and_records_history_after_a_kill_at_any_write() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn damaged_history_is_not_reported_as_an_unreachable_hub() -> Result<()> {
     let mut fleet = Fleet::new()?;
     std::fs::write(fleet.hub_dir().join("history.redb"), "something else")?;

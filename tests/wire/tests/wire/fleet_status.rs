@@ -79,6 +79,7 @@ fn column(list: &Json, field: &str) -> Json {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn filters_groups_and_folds_errors() -> Result<()> {
     let mut hub = three_stores()?;
     hub.fleet.join_all(&["store-austin", "store-berlin", "store-paris"])?;
@@ -117,6 +118,7 @@ fn filters_groups_and_folds_errors() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn suggests_completes_and_reports_unknown_names() -> Result<()> {
     let hub = three_stores()?;
     let fleet = &hub.fleet;
@@ -157,6 +159,7 @@ async fn suggests_completes_and_reports_unknown_names() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn fails_over_with_a_read_only_context_that_lists_one_replica() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     let mut context: Json = serde_json::from_slice(&fs::read(hub.fleet.context())?)?;
@@ -173,6 +176,7 @@ fn fails_over_with_a_read_only_context_that_lists_one_replica() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restore_never_changes_an_existing_context() -> Result<()> {
     let (hub, other) = (Hub::start()?, Fleet::new()?);
     let (fleet, address) = (&hub.fleet, hub.address()?);

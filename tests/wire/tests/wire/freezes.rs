@@ -53,6 +53,7 @@ fn runs(fleet: &Fleet, cluster: &str, name: &str, version: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn frozen_site_changes_only_by_exception_or_by_order_of_an_admin() -> Result<()> {
     let mut web = WebHub::start()?;
     let fleet = &mut web.hub.fleet;
@@ -98,6 +99,7 @@ fn frozen_site_changes_only_by_exception_or_by_order_of_an_admin() -> Result<()>
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn revert_of_a_change_that_a_frozen_site_never_got_finishes() -> Result<()> {
     let mut web = WebHub::start()?;
     let fleet = &mut web.hub.fleet;

@@ -32,6 +32,7 @@ fn deploy(fleet: &Fleet, name: &str) -> Result<[Option<Json>; 2]> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.hub_args(&["--web", "127.0.0.1:0"]);

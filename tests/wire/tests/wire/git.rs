@@ -11,6 +11,7 @@ fn source(hub: &Hub) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn force_push_is_held_until_approved() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Backend::Memory)?;
@@ -39,6 +40,7 @@ fn force_push_is_held_until_approved() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn defective_commit_keeps_the_last_good_release() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Backend::Memory)?;

@@ -94,6 +94,7 @@ fn source<'a>(status: &'a Json, name: &str) -> &'a Json {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn tokens_are_cached_and_renewed() -> Result<()> {
     let site = Site::start()?;
     site.push("cached")?;
@@ -120,6 +121,7 @@ fn tokens_are_cached_and_renewed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn additional_sources_use_an_app_or_report_why_not() -> Result<()> {
     let site = Site::start()?;
     let team = Repo::new(site.fleet.dir().join("team"))?;

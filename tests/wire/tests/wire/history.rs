@@ -43,6 +43,7 @@ fn start() -> Result<Hub> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn history_is_filtered_and_survives_a_crash() -> Result<()> {
     let mut hub = start()?;
     let (second, second_time) = deploy(&hub.fleet, "two")?;
@@ -71,6 +72,7 @@ fn history_is_filtered_and_survives_a_crash() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn commit_after_a_first_deployment_names_only_the_bundles_that_it_changes() -> Result<()> {
     let hub = start()?;
     let fleet = &hub.fleet;
@@ -95,6 +97,7 @@ fn commit_after_a_first_deployment_names_only_the_bundles_that_it_changes() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn api_pages_and_rejects_bad_requests() -> Result<()> {
     let hub = start()?;
     let mut client = StatusServiceClient::new(hub.channel(Some(&hub.admin()))?);
@@ -132,6 +135,7 @@ async fn api_pages_and_rejects_bad_requests() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn damaged_history_does_not_stop_deployments() -> Result<()> {
     let mut hub = start()?;
     let file = hub.fleet.hub_dir().join("history.redb");
@@ -147,6 +151,7 @@ fn damaged_history_does_not_stop_deployments() -> Result<()> {
 
 /// A recovered hub has a snapshot instead of its earlier log, so a new replica can get that history only from its peer.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn replica_that_joins_later_fetches_the_history() -> Result<()> {
     let mut hub = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join_all(&["a", "b"])?;

@@ -47,6 +47,7 @@ fn wait_read(hub: &Hub, commit: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn cluster_window_holds_rollout_until_changed_or_expedited() -> Result<()> {
     let policy = "waves: [{selector: {matchLabels: {tier: canary}}}, {name: nights, windows: cluster}]";
     let now = unix_minutes()? / 60 % 24;
@@ -69,6 +70,7 @@ fn cluster_window_holds_rollout_until_changed_or_expedited() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn cluster_that_disconnects_mid_update_keeps_its_slot() -> Result<()> {
     let mut hub = start("waves: [{maxConcurrent: 1, approval: required}]", "")?;
     let second = commit(&hub, "two")?;
@@ -89,6 +91,7 @@ fn cluster_that_disconnects_mid_update_keeps_its_slot() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_pins_the_named_commit_despite_later_commits() -> Result<()> {
     let hub = start("waves: [{maxConcurrent: 1}]", "")?;
     let first = hub.head()?;
@@ -106,6 +109,7 @@ fn rollback_pins_the_named_commit_despite_later_commits() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn duplicate_rollout_action_is_executed_once() -> Result<()> {
     let hub = start("waves: [{approval: required}]", "")?;
     commit(&hub, "two")?;

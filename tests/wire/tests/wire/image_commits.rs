@@ -203,6 +203,7 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 #[test]
+#[ignore = "needs Gitea and ssh"]
 fn pushes_and_opens_pull_requests_over_https_and_ssh() {
     let dir = tempfile::tempdir().unwrap();
     let host = Host { gitea: Gitea::start().unwrap(), clone: fleet(dir.path()) };
@@ -219,6 +220,7 @@ fn pushes_and_opens_pull_requests_over_https_and_ssh() {
 }
 
 #[tokio::test]
+#[ignore = "needs ssh"]
 async fn ssh_signatures_satisfy_git_and_a_source_that_requires_them() {
     let dir = tempfile::tempdir().unwrap();
     let repo = fleet(dir.path());

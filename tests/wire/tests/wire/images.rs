@@ -89,6 +89,7 @@ fn commits(fleet: &Fleet) -> Result<usize> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn requests_depend_on_the_list_pages_and_not_on_the_clusters() -> Result<()> {
     let registry = MockRegistry::start((0..10_000).map(|patch| format!("1.0.{patch}")))?;
     let policies = mock_policy("web", &registry, "semver: 1.x") + &mock_policy("job", &registry, "semver: '>=1.0.5'");
@@ -136,6 +137,7 @@ fn requests_depend_on_the_list_pages_and_not_on_the_clusters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn failing_registry_changes_nothing_and_is_reported() -> Result<()> {
     let (registry, other) = (MockRegistry::start(["1.0.0", "1.1.0"])?, MockRegistry::start(["1.9.0"])?);
     let (mut fleet, args, _dir) = prepare(&mock_policy("web", &registry, "semver: 1.x"), &["web"])?;
@@ -183,6 +185,7 @@ fn failing_registry_changes_nothing_and_is_reported() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs a registry"]
 fn only_signed_images_are_committed() -> Result<()> {
     let mut registry = Registry::start(None)?;
     let (key, _) = (json!(registry.generate_key("release")?), registry.generate_key("stranger")?);
@@ -227,6 +230,7 @@ fn only_signed_images_are_committed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn leader_change_neither_loses_nor_repeats_a_commit() -> Result<()> {
     let registry = MockRegistry::start(["1.0.0"])?;
     let (fleet, args, _dir) = prepare(&mock_policy("web", &registry, "semver: 1.x"), &["web"])?;
@@ -264,6 +268,7 @@ fn leader_change_neither_loses_nor_repeats_a_commit() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn team_updates_and_sees_only_its_own_source() -> Result<()> {
     let registry = MockRegistry::start(["1.0.0", "2.0.0"])?;
     let (mut fleet, args, _dir) = prepare(&mock_policy("web", &registry, "semver: 1.x"), &["web"])?;
@@ -293,6 +298,7 @@ fn team_updates_and_sees_only_its_own_source() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lint_reports_invalid_policies_and_markers() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let repo = Repo::new(dir.path().into())?;

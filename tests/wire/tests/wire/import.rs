@@ -141,26 +141,31 @@ fn matches_golden_file(tool: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn imports_argocd() -> Result<()> {
     matches_golden_file("argocd")
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn imports_flux() -> Result<()> {
     matches_golden_file("flux")
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn imports_flux_image_automation() -> Result<()> {
     matches_golden_file("flux-images")
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn imports_fleet() -> Result<()> {
     matches_golden_file("fleet")
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn import_never_changes_a_file_or_leaves_the_directory() -> Result<()> {
     let case = "-- web/fleet.yaml --\ndefaultNamespace: web\n\
                 -- web/map.yaml --\n{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}\n";
@@ -196,6 +201,7 @@ fn import_never_changes_a_file_or_leaves_the_directory() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_long_result_fits_one_screen_and_names_the_file_with_all_of_it() -> Result<()> {
     let checkout = Checkout::new(&fs::read_to_string(case("flux", "in"))?, str::to_owned)?;
     let import = "import --from flux --offline";
@@ -212,6 +218,7 @@ fn a_long_result_fits_one_screen_and_names_the_file_with_all_of_it() -> Result<(
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_rendering_that_does_not_finish_fails_the_import() -> Result<()> {
     let case = "-- web/fleet.yaml --\n{namespace: web, helm: {releaseName: web}}\n\
                 -- web/Chart.yaml --\n{apiVersion: v2, name: web, version: 1.0.0}\n";
@@ -233,6 +240,7 @@ fn a_rendering_that_does_not_finish_fails_the_import() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn init_writes_a_fleet_that_settles() -> Result<()> {
     let checkout = Checkout::new("-- taken/hello/deployment.yaml --\nmine\n", str::to_owned)?;
     let (code, text) = checkout.drover("init taken")?;

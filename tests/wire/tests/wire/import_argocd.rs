@@ -81,6 +81,7 @@ fn one_per_cluster(folder: &str) -> Result<Checkout> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn each_argocd_is_a_cluster() -> Result<()> {
     let (found, unclear) = (one_per_cluster("clusters")?, one_per_cluster("argo")?);
     let refusal = unclear.exits(1, IMPORT)?;
@@ -106,6 +107,7 @@ fn each_argocd_is_a_cluster() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_root_chart_is_rendered_with_each_clusters_values() -> Result<()> {
     let source = json!({"path": "chart", "helm": {"valuesObject": {"size": "{{ .Values.size }}"}}});
     let checkout = checkout(&[
@@ -123,6 +125,7 @@ fn a_root_chart_is_rendered_with_each_clusters_values() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn only_applications_that_a_root_reaches_are_enabled() -> Result<()> {
     let leaf = |folder: &str, name| app(&format!("{folder}/{name}.yaml"), name, json!({"path": "chart"}));
     let checkout = checkout(&[
@@ -149,6 +152,7 @@ fn only_applications_that_a_root_reaches_are_enabled() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_generator_selects_only_the_clusters_of_its_argocd() -> Result<()> {
     let hub = |name: &str, spoke| {
         let source = json!({"path": "chart", "helm": {"releaseName": "web", "valuesObject": {"hub": name}}});
@@ -164,6 +168,7 @@ fn a_generator_selects_only_the_clusters_of_its_argocd() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_merge_generator_keeps_its_default_for_later_clusters() -> Result<()> {
     let generators = json!([{"clusters": {"values": {"folder": "base"}}},
         {"clusters": {"selector": {"matchLabels": {"tier": "core"}}, "values": {"folder": "core"}}},
@@ -186,6 +191,7 @@ fn a_merge_generator_keeps_its_default_for_later_clusters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn go_templates_and_template_patches_are_evaluated() -> Result<()> {
     let values = json!({"dropped": "x", "id": r#"{{ printf "%s_%d" .app (add 1 2) | normalize }}"#,
         "size": r#"{{ if eq .metadata.labels.tier "core" }}large{{ else }}{{ dig "a" "b" "small" . }}{{ end }}"#,
@@ -213,6 +219,7 @@ fn go_templates_and_template_patches_are_evaluated() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_new_folder_of_a_git_generator_is_deployed() -> Result<()> {
     let mut template = template("{{path.basename}}", LOCAL, json!({"path": "{{path}}"}));
     template["spec"]["destination"]["namespace"] = "team-{{path[1]}}".into();
@@ -239,6 +246,7 @@ fn a_new_folder_of_a_git_generator_is_deployed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_matrix_of_folders_and_clusters_is_one_declaration() -> Result<()> {
     let checkout = checkout(&[include_str!("import/argocd.in")])?;
     checkout.exits(0, IMPORT)?;
@@ -252,6 +260,7 @@ fn a_matrix_of_folders_and_clusters_is_one_declaration() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_git_files_generator_follows_the_configured_globbing() -> Result<()> {
     let spec = json!({"generators": [{"git": {"repoURL": REPO, "files": [{"path": "teams/*/app.json"}]}}],
         "template": template("{{name}}", LOCAL, json!({"path": "chart"}))});
@@ -266,6 +275,7 @@ fn a_git_files_generator_follows_the_configured_globbing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn charts_can_have_helm_secrets_and_ignored_links() -> Result<()> {
     let files = ["secrets://prod.yaml", "secrets+age-import:///keys/age.txt?eu.yaml", "secrets://?absent.yaml"];
     let checkout = checkout(&[
@@ -282,6 +292,7 @@ fn charts_can_have_helm_secrets_and_ignored_links() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_plugin_is_enabled_only_if_it_is_a_plain_kustomize_build() -> Result<()> {
     let with_plugin = |name: &str| app(&format!("{name}.yaml"), name, json!({"path": "web", "plugin": {"name": name}}));
     let plugins = "configs:\n  cmp:\n    plugins:\n\
@@ -318,6 +329,7 @@ fn a_plugin_is_enabled_only_if_it_is_a_plain_kustomize_build() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_chart_generator_is_rendered_like_helm_charts() -> Result<()> {
     let generator = json!({"apiVersion": "builtin", "kind": "HelmChartInflationGenerator", "metadata": {"name": "any"},
         "name": "chart", "chartHome": "vendor", "releaseName": "web", "valuesFile": "values.yaml",
@@ -339,6 +351,7 @@ fn a_chart_generator_is_rendered_like_helm_charts() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn sources_in_other_repositories_become_remote_content() -> Result<()> {
     let other = |name: &str, mut source: Json| {
         (source["repoURL"], source["targetRevision"]) = ("git@git.example.com:team/apps.git".into(), "v2".into());
@@ -363,6 +376,7 @@ fn sources_in_other_repositories_become_remote_content() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_clusters_name_in_a_key_is_filled_in() -> Result<()> {
     let chart = CHART.replace("{{ toJson .Values }}", "{values: {{ toJson .Values | quote }} }");
     for mut helm in [
@@ -382,6 +396,7 @@ fn a_clusters_name_in_a_key_is_filled_in() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_folders_name_in_a_key_does_not_reach_new_folders() -> Result<()> {
     let source = json!({"path": "{{path}}", "helm": {"valuesObject": {"{{path.basename}}": "first"}}});
     let apps = json!({"generators": [{"git": {"repoURL": REPO, "directories": [{"path": "ch*"}]}}],
@@ -394,6 +409,7 @@ fn a_folders_name_in_a_key_does_not_reach_new_folders() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_large_parameter_is_printed_without_an_exponent() -> Result<()> {
     let chart = CHART.replace("{{ toJson .Values }}", "{build: '{{ .Values.build }}'}");
     let helm = json!({"parameters": [{"name": "build", "value": "20261227"}]});
@@ -404,6 +420,7 @@ fn a_large_parameter_is_printed_without_an_exponent() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_image_override_that_an_overlay_cannot_repeat_is_disabled() -> Result<()> {
     let own = "resources: [map.yaml]\nimages: [{name: web, newName: reg/web, newTag: v1}]";
     for (image, state) in [("web=reg/web:v2", ""), ("reg/web:v2", " disabled"), ("web=other/web", " disabled")] {
@@ -415,6 +432,7 @@ fn an_image_override_that_an_overlay_cannot_repeat_is_disabled() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn skipped_crds_stay_skipped() -> Result<()> {
     let checkout = checkout(&[CHART, &app("web.yaml", "web", json!({"path": "chart", "helm": {"skipCrds": true}}))])?;
     import(&checkout, "", &["web@in-cluster"])?;

@@ -25,6 +25,7 @@ fn refuses(checkout: &Checkout, reason: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_old_objects_and_their_patches_go_and_nothing_else_changes() -> Result<()> {
     let checkout = imported(FLEET)?;
     checkout.edit("drover/bundles/apps.drover.yaml", "spec:\n", "spec:\n  adopt: always # ours\n")?;
@@ -47,6 +48,7 @@ fn the_old_objects_and_their_patches_go_and_nothing_else_changes() -> Result<()>
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn it_refuses_while_something_would_be_lost() -> Result<()> {
     let checkout = imported(FLEET)?;
     checkout.edit("apps/base/web.yaml", ".internal", ".local")?;
@@ -64,6 +66,7 @@ fn it_refuses_while_something_would_be_lost() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn only_a_declared_bundle_that_targets_the_cluster_replaces_an_application() -> Result<()> {
     const WEB: &str = "drover/bundles/web.drover.yaml";
     let enabled = imported(RELEASE)?.read(WEB)?;
@@ -83,6 +86,7 @@ fn only_a_declared_bundle_that_targets_the_cluster_replaces_an_application() -> 
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn objects_that_no_bundle_replaces_stay_and_are_listed() -> Result<()> {
     let others = "- web.yaml\n- others.yaml\n-- apps/base/others.yaml --
 {apiVersion: notification.toolkit.fluxcd.io/v1beta3, kind: Alert, metadata: {name: chat, namespace: shop}}
@@ -106,6 +110,7 @@ spec: {sourceRef: {kind: GitRepository, name: modules}}
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_parent_of_releases_in_another_repository_stays() -> Result<()> {
     let remote = Checkout::new(&RELEASE.replace("name: web, namespace", "name: inner, namespace"), str::to_owned)?;
     remote.repo.write("apps/map.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: shop}}")?;
@@ -126,6 +131,7 @@ fn a_parent_of_releases_in_another_repository_stays() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_repeated_key_is_read_as_by_fleet_and_an_invalid_file_can_be_skipped() -> Result<()> {
     let files = OBJECTS.replace("defaultNamespace:", "defaultNamespace: old\ndefaultNamespace:");
     let checkout = Checkout::new(&(files + "-- first/fleet.yaml --\nhelm: [\n"), str::to_owned)?;
@@ -139,6 +145,7 @@ fn a_repeated_key_is_read_as_by_fleet_and_an_invalid_file_can_be_skipped() -> Re
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_set_with_one_skipped_application_is_listed_as_partly_deployed() -> Result<()> {
     let case = regional_set("web-{{region}}", &["web"]).replace("chart/south.yaml", "chart/other.yaml");
     let checkout = Checkout::new(&case, str::to_owned)?;

@@ -29,6 +29,7 @@ fn applications(result: &Json) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn linked_folders_go_only_to_their_clusters() -> Result<()> {
     let repos = ["lab", "prod"].map(|name| {
         git_repo(
@@ -63,6 +64,7 @@ fn linked_folders_go_only_to_their_clusters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn each_rancher_keeps_its_clusters() -> Result<()> {
     let mut case = ["web", "chaos", "old"].map(folder).concat();
     for (site, path) in [("dev", "lib/chaos"), ("prod", "lib/web")] {
@@ -93,6 +95,7 @@ fn each_rancher_keeps_its_clusters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_object_in_two_bundles_needs_an_owner() -> Result<()> {
     let case = ["api", "web"].map(|name| folder(name) + &map(&format!("lib/{name}/shared.yaml"), "shared")).concat();
     let checkout = Checkout::new(&case, str::to_owned)?;
@@ -109,6 +112,7 @@ fn an_object_in_two_bundles_needs_an_owner() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn custom_resources_in_two_namespaces_do_not_conflict() -> Result<()> {
     let policy = "{apiVersion: example.com/v1, kind: Policy, metadata: {name: deny}}";
     let folder = |name| format!("-- {name}/fleet.yaml --\ndefaultNamespace: {name}\n-- {name}/a.yaml --\n{policy}\n");
@@ -145,6 +149,7 @@ patches: [{path: web-patch.yaml}, {path: extra-patch.yaml}]
 "#;
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn charts_get_added_resources_and_labels_from_rancher() -> Result<()> {
     let patches = ["web", "extra"].map(|name| map(&format!("apps/web/{name}-patch.yaml"), name)).concat();
     let case = git_repo("repo.yaml", ["default", "shop"], "apps/*", "{clusterName: one}") + CHARTS + &patches;
@@ -164,6 +169,7 @@ fn charts_get_added_resources_and_labels_from_rancher() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_template_in_a_key_needs_a_known_cluster() -> Result<()> {
     let case = git_repo("repo.yaml", ["default", "shop"], "web", "{clusterName: one}, {clusterName: two}")
         + "-- web/fleet.yaml --\nhelm: {values: {'${ .ClusterName }.${ .ClusterLabels.site }': first}}\n\
@@ -185,6 +191,7 @@ fn a_template_in_a_key_needs_a_known_cluster() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_label_that_is_a_whole_value_has_its_type() -> Result<()> {
     let case = git_repo("repo.yaml", ["default", "shop"], "web", "{clusterName: one}")
         + "-- web/fleet.yaml --\nhelm: {values: {ha: '${ .ClusterLabels.ha }', size: '${ .ClusterLabels.size }'}}\n\

@@ -69,6 +69,7 @@ fn has(checkout: &Checkout, declaration: &str, parts: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn starts_at_the_instance_or_the_outermost_kustomization() -> Result<()> {
     let patch = "patches:\n- target: {kind: Kustomization}\n  \
                  patch: '- {op: add, path: /spec/postBuild, value: {substitute: {DOMAIN: example.com}}}'";
@@ -91,6 +92,7 @@ fn starts_at_the_instance_or_the_outermost_kustomization() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn nested_folders_are_clusters_and_their_base_is_not() -> Result<()> {
     let east = "resources: [../base]\npatches:\n- target: {kind: Kustomization}\n  \
                 patch: '- {op: replace, path: /spec/postBuild/substitute/ZONE, value: east}'";
@@ -111,6 +113,7 @@ fn nested_folders_are_clusters_and_their_base_is_not() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_root_that_applies_itself_passes_on_its_variables() -> Result<()> {
     let checkout = checkout(&[
         ("sites/eu/sync.yaml", &kustomization("flux-system", "./sites/eu", "postBuild: {substitute: {SITE: eu}}")),
@@ -123,6 +126,7 @@ fn a_root_that_applies_itself_passes_on_its_variables() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_unclear_layout_needs_the_cluster_option() -> Result<()> {
     for top in ["sites", "clusters/eu"] {
         let checkout = checkout(&[
@@ -138,6 +142,7 @@ fn an_unclear_layout_needs_the_cluster_option() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn paths_subfolders_and_substitution_follow_flux() -> Result<()> {
     let variables = "postBuild: {substitute: {APP: web, PORT: '8080'}}";
     let data = "'${APP}.conf': 'kill $$PID', '${PORT}': '${NONE:=${APP}}', quoted: '\"${PORT}\"'";
@@ -153,6 +158,7 @@ fn paths_subfolders_and_substitution_follow_flux() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_cluster_supplies_the_values_that_are_not_in_git() -> Result<()> {
     let from = |kind: &str, name: &str| format!("postBuild: {{substituteFrom: [{{kind: {kind}, name: {name}}}]}}");
     let web = "values: {host: 'web.${DOMAIN}', replicas: '${SIZE}'}\n\
@@ -186,6 +192,7 @@ fn the_cluster_supplies_the_values_that_are_not_in_git() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_values_of_a_generated_secret_stay_in_their_file() -> Result<()> {
     let generator = "namespace: flux-system\nresources: [web.yaml]\nsecretGenerator:\n\
                      - {name: login, files: [values.yaml=login.yaml], options: {disableNameSuffixHash: true}}";
@@ -204,6 +211,7 @@ fn the_values_of_a_generated_secret_stay_in_their_file() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn other_repositories_and_artifacts_wait_for_the_lock() -> Result<()> {
     let digest = format!("sha256:{}", "a".repeat(64));
     let objects = [
@@ -254,6 +262,7 @@ fn other_repositories_and_artifacts_wait_for_the_lock() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_patch_on_a_remote_base_hides_no_release() -> Result<()> {
     let checkout = checkout(&[
         ("clusters/prod/apps.yaml", &kustomization("apps", "apps", "")),
@@ -270,6 +279,7 @@ fn a_patch_on_a_remote_base_hides_no_release() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_resource_set_is_expanded_with_its_static_inputs() -> Result<()> {
     let set = format!(
         "inputs: [{{team: red, size: '2'}}]\ninputsFrom: [{{name: blue}}]\nresources:\n\
@@ -296,6 +306,7 @@ fn a_resource_set_is_expanded_with_its_static_inputs() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_secret_without_an_age_key_disables_only_its_cluster() -> Result<()> {
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: key}\n\
                   data: {key: 'ENC[AES256_GCM,data:aGk=,iv:aGk=,tag:aGk=,type:str]'}\n\
@@ -321,6 +332,7 @@ fn image_automation() -> String {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_marker_moves_with_its_value_for_the_clusters_that_follow_it() -> Result<()> {
     let variables =
         format!("postBuild:\n  substitute:\n    TAG: 1.0.0 {MARKER}\nimages:\n- name: a\n  newTag: 1.0.0 {MARKER}");
@@ -348,6 +360,7 @@ fn a_marker_moves_with_its_value_for_the_clusters_that_follow_it() -> Result<()>
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_marker_that_stays_behind_is_reported() -> Result<()> {
     let set = format!(
         "inputs:\n- tag: 1.0.0 {MARKER}\nresourcesTemplate: |\n  {}",
@@ -366,6 +379,7 @@ fn a_marker_that_stays_behind_is_reported() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn renovate_comments_move_for_each_tool() -> Result<()> {
     let (chart, image) = ("# renovate: depName=chart", "# renovate: depName=image");
     let flux =
@@ -394,6 +408,7 @@ fn renovate_comments_move_for_each_tool() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn skipped_crds_stay_skipped() -> Result<()> {
     let cases = [
         ("flag", "install: {skipCRDs: true}", true),

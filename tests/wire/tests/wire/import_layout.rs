@@ -39,6 +39,7 @@ fn charts() -> &'static str {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_new_cluster_is_one_declaration_and_a_promotion_moves_nothing() -> Result<()> {
     let (checkout, _) = imported(FLEET)?;
     let bundle = checkout.read("drover/bundles/web.drover.yaml")?;
@@ -64,6 +65,7 @@ fn a_new_cluster_is_one_declaration_and_a_promotion_moves_nothing() -> Result<()
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_manifest_stays_the_source_of_its_content() -> Result<()> {
     let nested = "    backup --keep 7 --for ${TEAM} $$HOME\n  notes: |\n    one\n    ${NONE:=${TEAM}}\n";
     let (checkout, output) = imported(&FLEET.replace("    backup --keep 7 --for ${TEAM} $$HOME\n", nested))?;
@@ -79,6 +81,7 @@ fn a_manifest_stays_the_source_of_its_content() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_generators_file_stays_the_source_of_its_values() -> Result<()> {
     let generator = "- web.yaml\nconfigMapGenerator:\n- {name: more, namespace: shop, files: [values.yaml], options: \
                      {disableNameSuffixHash: true}}\n-- apps/base/values.yaml --\nhosts:\n- old.${DOMAIN}\n";
@@ -93,6 +96,7 @@ fn a_generators_file_stays_the_source_of_its_values() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn values_from_secrets_are_bound_by_the_spoke_or_the_field_is_named() -> Result<()> {
     let from = "  values: {hosts: [\"${TOKEN}\", \"${ZONE:=a}\"]}\n  \
                 valuesFrom: [{kind: Secret, name: db, valuesKey: password, targetPath: size}]\n";
@@ -113,6 +117,7 @@ fn values_from_secrets_are_bound_by_the_spoke_or_the_field_is_named() -> Result<
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn only_an_application_that_reads_another_object_is_disabled() -> Result<()> {
     let user = |name: &str, sources: &str| {
         format!(
@@ -134,6 +139,7 @@ fn only_an_application_that_reads_another_object_is_disabled() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_artifact_can_start_in_a_subfolder_and_flux_itself_stays_disabled() -> Result<()> {
     let case = "-- k8s/web/map.yaml --
 {apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: shop}, data: {a: b}}
@@ -171,6 +177,7 @@ spec: {chartRef: {kind: OCIRepository, name: chart}}
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_automatic_and_a_manual_application_share_a_rollout() -> Result<()> {
     let case = application("web-staging", "staging", "{automated: {prune: true, selfHeal: true}}")
         + &application("web-prod", "prod", "{}")
@@ -191,6 +198,7 @@ fn an_automatic_and_a_manual_application_share_a_rollout() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_cluster_that_argo_cd_has_released_keeps_its_bundles() -> Result<()> {
     const UPDATE: &str = "import --from argocd --offline --update";
     let automated = "{automated: {prune: true, selfHeal: true}}";
@@ -210,6 +218,7 @@ fn a_cluster_that_argo_cd_has_released_keeps_its_bundles() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_retired_parent_is_no_root_and_an_unreadable_one_asks_for_the_roots() -> Result<()> {
     let parent = |file: &str, name: &str, path: &str, cluster: &str| {
         application(name, cluster, "{}").replace(&format!("argo/{name}"), file).replace("charts/1.0", path)
@@ -237,6 +246,7 @@ fn a_retired_parent_is_no_root_and_an_unreadable_one_asks_for_the_roots() -> Res
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_update_of_an_import_by_0_2_0_changes_no_cluster() -> Result<()> {
     let checkout = Checkout::new(&format!("{FLEET}{IMPORTED_BY_0_2_0}"), str::to_owned)?;
     checkout.exits(0, UPDATE)?;
@@ -254,6 +264,7 @@ fn an_update_of_an_import_by_0_2_0_changes_no_cluster() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn each_version_of_a_published_chart_needs_its_pin() -> Result<()> {
     let published = |name: &str, version: &str| {
         let source = format!("{{repoURL: 'https://charts.example.com', chart: web, targetRevision: {version}}}");

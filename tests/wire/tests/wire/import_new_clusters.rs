@@ -21,6 +21,7 @@ fn lint_asks_for(checkout: &Checkout, parts: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn lint_asks_for_a_variable_that_differs_between_bundles_or_is_empty_elsewhere() -> Result<()> {
     let mut case = String::new();
     for name in ["backup", "logs"] {
@@ -51,6 +52,7 @@ fn lint_asks_for_a_variable_that_differs_between_bundles_or_is_empty_elsewhere()
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_variables_of_the_only_cluster_are_its_own() -> Result<()> {
     let case = kustomization("east", "web", "path: ./web, postBuild: {substitute: {ADDRESS: 10.0.0.1}}")
         + &config_map("web", "web", "address: '${ADDRESS}'");
@@ -61,6 +63,7 @@ fn the_variables_of_the_only_cluster_are_its_own() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn lint_asks_for_own_helm_values_and_files_and_the_version_follows_the_profile() -> Result<()> {
     let mut case = chart("all: '{{ .Values.hosts }} {{ .Values.id }} {{ .Values.tag }} {{ .Values.zone }}'");
     for (cluster, id) in [("east", 1), ("west", 2)] {
@@ -82,6 +85,7 @@ fn lint_asks_for_own_helm_values_and_files_and_the_version_follows_the_profile()
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn twins_share_a_profile_and_a_new_one_needs_its_own_overlay_and_patched_values() -> Result<()> {
     let mut case = String::new();
     for cluster in ["east", "west"] {
@@ -105,6 +109,7 @@ fn twins_share_a_profile_and_a_new_one_needs_its_own_overlay_and_patched_values(
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn lint_asks_for_a_folder_that_is_not_named_after_its_cluster() -> Result<()> {
     let site = |(cluster, town)| {
         kustomization(cluster, "web", &format!("path: ./web/{town}"))
@@ -119,6 +124,7 @@ fn lint_asks_for_a_folder_that_is_not_named_after_its_cluster() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_clusters_own_chart_is_left_out_with_a_finding() -> Result<()> {
     let case =
         application("apps/web", "east", "path: east/chart") + &chart("site: east").replace("-- chart", "-- east/chart");
@@ -131,6 +137,7 @@ fn a_clusters_own_chart_is_left_out_with_a_finding() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_placeholder_is_not_the_name_of_a_cluster() -> Result<()> {
     let secret = "-- example.yaml --
 apiVersion: v1
@@ -146,6 +153,7 @@ stringData: {name: <name>, server: <server>}
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_update_of_an_import_by_0_3_0_names_the_bundles_with_inherited_values() -> Result<()> {
     let files = [include_str!("import/flux-fleet.in"), include_str!("import/flux-fleet.0.3.0")];
     let checkout = Checkout::new(&files.concat(), str::to_owned)?;
@@ -156,6 +164,7 @@ fn an_update_of_an_import_by_0_3_0_names_the_bundles_with_inherited_values() -> 
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_inherited_release_name_is_reported_although_it_lacks_the_clusters_name() -> Result<()> {
     let alone = chart("") + &application("apps/web-prod", "production", "path: chart");
     let both = alone.clone() + &application("apps/web-east", "east", "path: chart, helm: {releaseName: blue}");
@@ -169,6 +178,7 @@ fn an_inherited_release_name_is_reported_although_it_lacks_the_clusters_name() -
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_data_in_a_flux_root_is_left_out_with_a_finding_that_the_overview_mentions() -> Result<()> {
     let mut case = config_map("clusters/east", "site", "");
     for name in (0..12).map(|number| format!("app{number}")) {
@@ -183,6 +193,7 @@ fn the_data_in_a_flux_root_is_left_out_with_a_finding_that_the_overview_mentions
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_bundle_and_a_finding_say_that_imported_clusters_ignore_a_variable() -> Result<()> {
     let site = |cluster: &str| {
         let source = format!("path: chart, helm: {{valuesObject: {{host: {cluster}.example}}}}");
@@ -197,6 +208,7 @@ fn the_bundle_and_a_finding_say_that_imported_clusters_ignore_a_variable() -> Re
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn lint_notes_a_mistyped_profile() -> Result<()> {
     let sites = ["dev", "east"].map(|cluster| kustomization(cluster, "web", "path: ./web"));
     let (checkout, _) = imported("flux", &(sites.concat() + &config_map("web", "web", "")))?;
@@ -209,6 +221,7 @@ fn lint_notes_a_mistyped_profile() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn lock_refers_to_lint_only_for_a_folder_that_a_cluster_uses() -> Result<()> {
     let case = kustomization("east", "web", "path: ./web/east") + &overlay("web/east", "");
     let (checkout, _) = imported("flux", &case)?;
@@ -221,6 +234,7 @@ fn lock_refers_to_lint_only_for_a_folder_that_a_cluster_uses() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_cluster_that_a_controller_registers_is_reported() -> Result<()> {
     let secrets = "-- secrets/north.yaml --
 apiVersion: external-secrets.io/v1
@@ -242,6 +256,7 @@ spec: {template: {metadata: {labels: {argocd.argoproj.io/secret-type: cluster}}}
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_totals_explain_bundles_that_match_no_cluster() -> Result<()> {
     let repo = "-- repo.yaml --
 apiVersion: fleet.cattle.io/v1alpha1

@@ -64,6 +64,7 @@ fn imported(files: &str, kind: &str, case: &Json) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn each_setting_becomes_what_the_table_says() -> Result<()> {
     let mut cases: BTreeMap<String, Json> =
         serde_json::from_value(parse(&fs::read_to_string(crate::import::case("settings", "cases"))?)?)?;
@@ -94,6 +95,7 @@ fn each_setting_becomes_what_the_table_says() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_reference_prints_the_table() -> Result<()> {
     const START: &str = "<!-- The rest is generated from hub/import/src/settings/table.rs. -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/import.md");
@@ -114,6 +116,7 @@ fn the_reference_prints_the_table() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_setting_without_an_equivalent_is_reported() -> Result<()> {
     let mark = json!({"helm.toolkit.fluxcd.io/driftDetection": "disabled"});
     let files = json!({"valueFiles": ["$ARGOCD_APP_NAME.yaml"], "ignoreMissingValueFiles": true});
@@ -140,6 +143,7 @@ fn a_setting_without_an_equivalent_is_reported() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_setting_that_the_old_tool_overrules_has_no_effect() -> Result<()> {
     let case = json!({"spec": {"source": {"path": "built", "directory": {"recurse": false}}}});
     let text = imported(OBJECTS, "Application", &case)?;
@@ -152,6 +156,7 @@ fn a_setting_that_the_old_tool_overrules_has_no_effect() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_new_image_passes_a_diff_rule() -> Result<()> {
     let rule = "diff: {comparePatches: [{apiVersion: apps/v1, kind: Deployment, name: web, namespace: shop, \
                 operations: [{op: remove, path: /spec/template/spec/containers}]}]}\ndefaultNamespace:";
@@ -168,6 +173,7 @@ fn a_new_image_passes_a_diff_rule() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_variable_leaves_the_script_of_a_chart() -> Result<()> {
     let checkout = Checkout::new(RELEASE, str::to_owned)?;
     checkout.exits(0, "import --from flux")?;
@@ -181,6 +187,7 @@ fn a_variable_leaves_the_script_of_a_chart() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_source_that_a_plugin_may_discover_is_disabled() -> Result<()> {
     let command = "{find: {command: [grep, -rl, '<path:', .]}}";
     for (rule, generate, source, is_disabled) in [

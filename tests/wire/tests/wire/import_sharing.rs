@@ -82,6 +82,7 @@ spec: {chart: {spec: {chart: ./chart, sourceRef: {kind: GitRepository, name: flu
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn each_cluster_depends_on_its_own_part_of_a_split_dependency() -> Result<()> {
     const WEB: &str = "drover/bundles/web.drover.yaml";
     let (checkout, _) = imported("flux", &split_dependency())?;
@@ -105,6 +106,7 @@ fn each_cluster_depends_on_its_own_part_of_a_split_dependency() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn folders_of_plain_manifests_share_a_bundle() -> Result<()> {
     let sites = [("east", "large"), ("west", "large"), ("lab", "small")];
     let mut case =
@@ -123,6 +125,7 @@ fn folders_of_plain_manifests_share_a_bundle() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn finishing_tidies_the_excludes_of_folders_that_share_a_bundle() -> Result<()> {
     let site = |cluster| {
         let namespace = format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {cluster}}}}}");
@@ -137,6 +140,7 @@ fn finishing_tidies_the_excludes_of_folders_that_share_a_bundle() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn opposite_dependencies_in_two_clusters_are_no_cycle() -> Result<()> {
     let mut case = config_map("api", "api", "") + &config_map("web", "web", "");
     for (cluster, first, second) in [("east", "api", "web"), ("west", "web", "api")] {
@@ -149,6 +153,7 @@ fn opposite_dependencies_in_two_clusters_are_no_cycle() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn overlays_in_a_second_repository_share_a_bundle() -> Result<()> {
     let remote =
         |cluster| application(&format!("apps/web-{cluster}"), cluster, &format!("path: web/overlays/{cluster}"));
@@ -161,6 +166,7 @@ fn overlays_in_a_second_repository_share_a_bundle() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_word_of_one_clusters_name_does_not_split_a_folder() -> Result<()> {
     let repo = "-- repo.yaml --
 apiVersion: fleet.cattle.io/v1alpha1
@@ -174,6 +180,7 @@ spec: {repo: 'https://git.example.com/acme/fleet.git', paths: [shop-web], target
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_defective_overlay_disables_only_its_cluster_until_it_is_repaired() -> Result<()> {
     let site = |cluster| {
         application(&format!("apps/web-{cluster}"), cluster, &format!("path: web/{cluster}"))
@@ -194,6 +201,7 @@ fn a_defective_overlay_disables_only_its_cluster_until_it_is_repaired() -> Resul
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_defective_dependency_does_not_disable_a_chart() -> Result<()> {
     let case = split_dependency() + "-- infra/staging/nameless.yaml --\n{apiVersion: v1, kind: ConfigMap}\n";
     let (checkout, output) = imported("flux", &case)?;
@@ -204,6 +212,7 @@ fn a_defective_dependency_does_not_disable_a_chart() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_disabled_parent_that_leads_back_to_the_root_leaves_its_siblings_enabled() -> Result<()> {
     let case = application("apps/argocd", "in-cluster", "path: argocd, targetRevision: v2")
         + &application("apps/web", "in-cluster", "path: web")
@@ -218,6 +227,7 @@ fn a_disabled_parent_that_leads_back_to_the_root_leaves_its_siblings_enabled() -
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_suspended_kustomization_does_not_disable_the_child_of_another() -> Result<()> {
     let case = kustomization("one", "before", "path: ./apps, suspend: true")
         + &kustomization("one", "now", "path: ./apps")
@@ -250,6 +260,7 @@ pub(crate) fn regional_set(name: &str, applications: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_regions_of_an_application_set_share_a_bundle() -> Result<()> {
     for (name, applications) in
         [("web-{{region}}", &["web"][..]), ("web-{{code}}", &["web"]), ("{{region}}-{{app}}", &["api", "web"])]
@@ -263,6 +274,7 @@ fn the_regions_of_an_application_set_share_a_bundle() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_regions_stay_apart_in_a_repository_that_keeps_its_groups() -> Result<()> {
     let (checkout, _) = imported("argocd", &regional_set("web-{{region}}", &["web"]))?;
     checkout.edit("drover/argocd.imported", "{", "{\"keepsGroups\": true,")?;

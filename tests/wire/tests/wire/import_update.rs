@@ -36,6 +36,7 @@ fn refuses(checkout: &Checkout, command: &str, reason: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_update_keeps_edits_or_reports_the_conflict() -> Result<()> {
     let checkout = imported()?;
     let generated = checkout.read(WEB)?;
@@ -67,6 +68,7 @@ fn an_update_keeps_edits_or_reports_the_conflict() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_update_keeps_names_and_removes_only_what_the_old_tool_dropped() -> Result<()> {
     let (checkout, lab) = (imported()?, "drover/bundles/web-lab.drover.yaml");
     checkout.edit("sites/lab/web.yaml", "chart: web", "chart: other")?;
@@ -89,6 +91,7 @@ fn an_update_keeps_names_and_removes_only_what_the_old_tool_dropped() -> Result<
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn an_import_by_0_3_0_keeps_its_meaning_until_it_is_overwritten() -> Result<()> {
     let files = [include_str!("import/flux-meaning.in"), include_str!("import/flux-meaning.0.3.0")];
     let checkout = Checkout::new(&files.concat(), str::to_owned)?;
@@ -116,6 +119,7 @@ fn an_import_by_0_3_0_keeps_its_meaning_until_it_is_overwritten() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn a_correction_that_changes_an_object_of_0_3_0_needs_a_decision() -> Result<()> {
     const UPDATE: &str = "import --from argocd --offline --update";
     let files = [include_str!("import/argocd-meaning.in"), include_str!("import/argocd-meaning.0.3.0")];
@@ -135,6 +139,7 @@ fn a_correction_that_changes_an_object_of_0_3_0_needs_a_decision() -> Result<()>
 }
 
 #[test]
+#[ignore = "needs Helm and Kustomize"]
 fn the_first_update_after_0_3_0_changes_no_cluster_through_another_file() -> Result<()> {
     let files = [include_str!("import/flux-fleet.in"), include_str!("import/flux-fleet.0.3.0")].concat();
     let checkout = Checkout::new(&files, str::to_owned)?;

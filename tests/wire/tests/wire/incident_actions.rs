@@ -43,6 +43,7 @@ fn wait_for_clusters(fleet: &Fleet, flag: &str, expected: &[&str]) -> Result<()>
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn selector_suspends_and_resumes_within_the_scope() -> Result<()> {
     let mut web = WebHub::start()?;
     web.hub.fleet.repo.write("drover.yaml", &declarations())?;
@@ -114,6 +115,7 @@ fn check_api(web: &WebHub) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn any_replica_fetches_a_source_on_request() -> Result<()> {
     let scope = binding("team", "operator", "Operator eve", "sources: [team]");
     let (declarations, map) = (format!("{DECLARATIONS}{scope}"), config_map("web", "one"));

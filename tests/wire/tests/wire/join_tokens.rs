@@ -15,6 +15,7 @@ fn code(response: Result<JoinResponse, Status>) -> Option<Code> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn wrong_secret_and_unknown_token_get_the_same_error() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
@@ -33,6 +34,7 @@ async fn wrong_secret_and_unknown_token_get_the_same_error() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn token_admits_only_matching_names() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("store-*", 9, 0).await?;
@@ -46,6 +48,7 @@ async fn token_admits_only_matching_names() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn repeated_join_does_not_consume_a_token_use() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1, 0).await?;
@@ -59,6 +62,7 @@ async fn repeated_join_does_not_consume_a_token_use() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn rejects_expired_token() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1_000, 1).await?;
@@ -76,6 +80,7 @@ async fn rejects_expired_token() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
     let (hub, other) = (Hub::start()?, Hub::start()?);
     let mut token = hub.token("a", 1, 0).await?;
@@ -107,6 +112,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn retried_join_creates_one_cluster() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
@@ -122,6 +128,7 @@ async fn retried_join_creates_one_cluster() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn revoked_token_admits_no_further_cluster() -> Result<()> {
     let mut hub = Hub::start()?;
     let (leaked, other) = (hub.token("store-*", 9, 0).await?, hub.token("store-*", 1, 0).await?);

@@ -30,6 +30,7 @@ spec: {path: till, namespace: shop, targets: [{name: ap, selector: {matchLabels:
 ";
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lists_take_names_selectors_and_formats() -> Result<()> {
     let (web, till) = (config_map("web", "one"), config_map("till", "one"));
     let mut workspace = Workspace::new(&[("drover.yaml", DECLARATIONS), ("web/a.yaml", &web), ("till/a.yaml", &till)])?;
@@ -79,6 +80,7 @@ fn lists_take_names_selectors_and_formats() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn missing_commands_point_to_the_right_one() -> Result<()> {
     for (line, tip) in [
         ("sync", "drover source refresh"),

@@ -132,6 +132,7 @@ fn is_done(rollout: &Json, healthy: usize) -> bool {
 }
 
 #[test]
+#[ignore = "needs an API server"]
 fn rolls_out_to_300_clusters_and_stops_when_canaries_disconnect() -> Result<()> {
     let mut run = LargeFleet::start()?;
     let first = run.hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();

@@ -52,6 +52,7 @@ fn read(fleet: &mut Fleet, cluster: &str) -> Result<(Json, Json)> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn late_values_are_checked_as_the_fleet_changes() -> Result<()> {
     let (helm, declared) = (tools::program(Program::Helm)?, declarations("east"));
     let files = [

@@ -53,6 +53,7 @@ async fn connect(hub: &Hub, spoke: &mut Spoke, bundles: usize) -> Result<Stream>
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn fields_are_queried_watched_and_limited() -> Result<()> {
     let root = clusters(&["a", "b", "never", "old"])
         + &binding("b", "viewer", "Operator eve", "clusters: {selector: {matchLabels: {site: b}}}");
@@ -164,6 +165,7 @@ async fn expect_on_each(hub: &Replicas, expected: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn values_and_ages_survive_a_leader_change() -> Result<()> {
     let (root, web, map) = (clusters(&["a", "b"]), bundle("web", "", KEY), config_map("web", "in-${cluster.name}"));
     let mut hub = Replicas::start(1, &[("drover.yaml", &root), ("web/drover.yaml", &web), ("web/map.yaml", &map)])?;
@@ -192,6 +194,7 @@ async fn values_and_ages_survive_a_leader_change() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lint_finds_invalid_fields() -> Result<()> {
     let fleet = Fleet::new()?;
     fleet.repo.write("drover.yaml", &clusters(&["a"]))?;

@@ -63,6 +63,7 @@ async fn dry_run(caller: &Caller, cluster: &str, bundle: &str, kind: &str) -> Re
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn undeclared_clusters_check_a_plan_within_the_merged_permissions() -> Result<()> {
     let (mut hub, team) = start()?;
     let tom = Caller::operator(&create_operator(&hub.fleet, "tom", "none")?, hub.address()?)?;

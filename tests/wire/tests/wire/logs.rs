@@ -32,6 +32,7 @@ fn ensure_fails<T>(result: Result<T>, cause: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn prints_a_bundles_own_logs_as_text_and_audits_each_read() -> Result<()> {
     let mut web = WebHub::start()?;
     let fleet = &mut web.hub.fleet;
@@ -74,6 +75,7 @@ fn prints_a_bundles_own_logs_as_text_and_audits_each_read() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn a_log_needs_the_operator_role_in_scope_and_ends_with_it() -> Result<()> {
     let declarations = |site: &str| {
         let scope = "clusters: {selector: {matchLabels: {site: own}}}";
@@ -107,6 +109,7 @@ async fn a_log_needs_the_operator_role_in_scope_and_ends_with_it() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn unread_logs_on_any_replica_hold_up_nothing_and_lose_no_line() -> Result<()> {
     // Several times what the windows and buffers on the way can hold.
     const LINES: usize = 6_000;

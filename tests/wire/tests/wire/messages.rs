@@ -23,6 +23,7 @@ fn noise(bytes: usize, seed: u64) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn messages_stay_within_4_kib_for_large_objects() -> Result<()> {
     let bytes = 1024 * 1024;
     let hub =
@@ -79,6 +80,7 @@ async fn say(stream: &Stream, kind: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn protocol_violation_ends_only_that_stream() -> Result<()> {
     let hub = Hub::start()?;
     let (mut other, mut other_stream) = Spoke::attached(&hub, "b").await?;
@@ -119,6 +121,7 @@ async fn protocol_violation_ends_only_that_stream() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn stream_must_start_with_exactly_one_hello() -> Result<()> {
     let hub = Hub::start()?;
     let spoke = Spoke::join(&hub, "a").await?;

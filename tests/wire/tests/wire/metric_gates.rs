@@ -68,6 +68,7 @@ fn wait_described(hub: &Hub, text: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Result<()> {
     let (address, metrics) = exporter()?;
     let rules = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/monitoring/alerts.yaml");
@@ -110,6 +111,7 @@ fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Res
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn last_wave_sends_its_credentials_and_keeps_the_commit_in_progress() -> Result<()> {
     const ZERO: &str = r#"{"status": "success", "data": {"resultType": "scalar", "result": [1, "0"]}}"#;
     let server = Receiver::start(|request| match request.headers.get("authorization").map(String::as_str) {
@@ -136,6 +138,7 @@ fn last_wave_sends_its_credentials_and_keeps_the_commit_in_progress() -> Result<
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn partial_answer_holds_the_wave_but_a_remark_on_the_query_does_not() -> Result<()> {
     let extra = Arc::new(Mutex::new(r#""warnings": ["receive series from store c: connection refused"]"#));
     let shared = Arc::clone(&extra);

@@ -18,6 +18,7 @@ fn env_number(name: &str) -> Option<u64> {
 
 /// `DROVER_SIM_FIRST` and `DROVER_SIM_SEEDS` choose the seeds. `DROVER_SIM_PROGRAMS` names a folder with another release.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn real_processes_keep_the_guarantees_under_faults() -> Result<()> {
     if let Some(dir) = std::env::var_os("DROVER_SIM_PROGRAMS") {
         fleet::set_programs_dir(dir.as_ref())?;

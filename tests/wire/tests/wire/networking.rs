@@ -93,6 +93,7 @@ fn check_failures(fleet: &Fleet, failures: &[Failure<'_>]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn spoke_and_cli_work_through_a_connect_proxy() -> Result<()> {
     let (mut fleet, port) = start_hub("hub.test", [])?;
     let proxy = Proxy::connect(&[port], &hosts("hub.test=127.0.0.1")?)?;
@@ -135,6 +136,7 @@ fn spoke_and_cli_work_through_a_connect_proxy() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn two_hubs_share_the_port_of_an_sni_router() -> Result<()> {
     let ((mut east, east_port), (mut west, west_port)) = (start_hub("127.0.0.1", [])?, start_hub("127.0.0.1", [])?);
     let router = Proxy::sni_router(&[("east.test", east_port), ("west.test", west_port)])?;
@@ -168,6 +170,7 @@ fn two_hubs_share_the_port_of_an_sni_router() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn spoke_whose_clock_is_a_month_behind_joins() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let clock = Faults::new(dir.path().join("clock"))?;

@@ -73,6 +73,7 @@ fn git_server(request: &Received) -> Reply {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn each_event_is_sent_once_whatever_other_receivers_do() -> Result<()> {
     let (hook, git) = (Receiver::start(|_| OK)?, Receiver::start(git_server)?);
     let hanging = Receiver::start(|_| Reply::Hang)?;
@@ -158,6 +159,7 @@ fn check_failures_are_visible(hub: &Hub) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn undelivered_messages_survive_a_leader_kill() -> Result<()> {
     let is_up = Arc::new(AtomicBool::new(true));
     let hook = Receiver::start({
@@ -194,6 +196,7 @@ fn undelivered_messages_survive_a_leader_kill() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn tenant_uses_only_allowed_receivers_and_sees_only_its_own_events() -> Result<()> {
     let (allowed, platform) = (Receiver::start(|_| OK)?, Receiver::start(|_| OK)?);
     let dir = credentials(&[("signed/signing-secret", &signing_secret())])?;

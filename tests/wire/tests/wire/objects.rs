@@ -50,6 +50,7 @@ async fn list(hub: &Hub, bundle: &str, page_size: i32, page_token: &str) -> Resu
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn lists_objects_worst_first_without_content() -> Result<()> {
     let maps =
         [("a", "good"), ("b", "slow"), ("c", "broken")].map(|(name, value)| config_map(name, value)).join("---\n");
@@ -108,6 +109,7 @@ fn check_details(fleet: &Fleet) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn trees_are_paged_and_stay_within_the_callers_scope() -> Result<()> {
     let mut web = WebHub::start()?;
     let binding = "apiVersion: drover.dev/v1alpha1\nkind: RoleBinding\nmetadata: {name: eve}\n\
@@ -142,6 +144,7 @@ fn trees_are_paged_and_stay_within_the_callers_scope() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn every_replica_answers() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join_all(&["a"])?;
@@ -161,6 +164,7 @@ fn every_replica_answers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn old_spoke_is_not_asked_and_a_new_one_is_paged() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, _old_stream) = Spoke::attached(&hub, "a").await?;

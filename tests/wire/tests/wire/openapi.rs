@@ -6,6 +6,7 @@ use tests_tools::web_client::WebClient;
 use tests_wire::web::{WebHub, session};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn responses_match_the_document() -> Result<()> {
     let (web, mut client) = (WebHub::start()?, WebClient::new(&[])?);
     let document: Json = serde_json::from_str(&client.get(&format!("{}/api/openapi.json", web.url))?.text)?;

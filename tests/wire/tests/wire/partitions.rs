@@ -38,6 +38,7 @@ fn write_and_settle(hub: &Replicas, value: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn majority_continues_when_any_replica_is_isolated() -> Result<()> {
     let hub = hub()?;
     let leader = hub.leader()?;
@@ -61,6 +62,7 @@ fn majority_continues_when_any_replica_is_isolated() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn one_way_partition_does_not_stop_the_hub() -> Result<()> {
     let hub = hub()?;
     let mut written = Vec::new();
@@ -79,6 +81,7 @@ fn one_way_partition_does_not_stop_the_hub() -> Result<()> {
 
 /// A spoke treats a refusal as final: it asks the operator for a new token and backs off for a long time.
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn lagging_replica_reports_new_token_as_unavailable() -> Result<()> {
     let hub = Replicas::start_with_faults(
         3,
@@ -107,6 +110,7 @@ async fn lagging_replica_reports_new_token_as_unavailable() -> Result<()> {
 
 /// The leader is paused during a publish and resumed after another replica has taken over.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn paused_leader_rejoins_after_failover() -> Result<()> {
     let hub = hub()?;
     let mut written = Vec::new();

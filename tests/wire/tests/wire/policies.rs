@@ -79,6 +79,7 @@ pub(super) fn wait(hub: &Hub, bundle: &str, state: &str, healthy: u64) -> Result
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn policy_controls_handling_of_failed_and_offline_clusters() -> Result<()> {
     let mut files = vec![("drover.yaml".to_owned(), declarations())];
     files.extend(POLICIES.map(|(name, _)| (format!("{name}/web.yaml"), config_map("web", "one"))));

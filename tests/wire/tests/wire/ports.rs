@@ -288,6 +288,7 @@ async fn send_bad_messages(programs: &Programs) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn oversized_and_malformed_input_is_refused_in_bounded_memory() -> Result<()> {
     let programs = Programs::start()?;
     programs.check_unharmed_by(|| {
@@ -301,6 +302,7 @@ fn oversized_and_malformed_input_is_refused_in_bounded_memory() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn stalled_connections_time_out() -> Result<()> {
     let programs = Programs::start()?;
     let head = b"GET / HTTP/1.1\r\n".as_slice();
@@ -326,6 +328,7 @@ fn stalled_connections_time_out() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn idle_connections_do_not_lock_out_a_client() -> Result<()> {
     let open_files = hub_listener::raise_file_limit();
     ensure!(open_files >= 4_096, "this test needs 4,096 open files, but the hard limit is {open_files}");
@@ -361,6 +364,7 @@ fn idle_connections_do_not_lock_out_a_client() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn hub_that_runs_out_of_file_descriptors_closes_idle_connections() -> Result<()> {
     let programs = Programs::start()?;
     let pid = programs.hub.pid()?;
@@ -373,6 +377,7 @@ fn hub_that_runs_out_of_file_descriptors_closes_idle_connections() -> Result<()>
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn hub_raises_its_open_file_limit() -> Result<()> {
     let fleet = fleet::Fleet::new()?;
     let mut command = Command::new("sh");

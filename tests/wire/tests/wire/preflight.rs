@@ -18,6 +18,7 @@ fn wait_requests(address: &str, dry_runs: u32, applies: u32) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn bundle_without_preflight_is_applied_without_dry_runs() -> Result<()> {
     let maps = |value| ["one", "two"].map(|name| config_map(name, value)).join("---\n");
     // The API server accepts a dry-run in this namespace from the start.
@@ -51,6 +52,7 @@ fn bundle_without_preflight_is_applied_without_dry_runs() -> Result<()> {
 
 /// Such a spoke cannot decode the variant, and would reject every delta that has it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn older_spoke_keeps_its_release_until_it_is_upgraded() -> Result<()> {
     let hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;

@@ -98,6 +98,7 @@ fn release_and_push(fleet: &mut Fleet) -> Result<(String, String)> {
 const TOUCHING: [&str; 2] = ["Shorten <b>receipts", "Announce the sale"];
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result<()> {
     let mut web = WebHub::start()?;
     let (first, second) = release_and_push(&mut web.hub.fleet)?;
@@ -151,6 +152,7 @@ fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn commits_survive_the_replica_that_fetched_them() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("pos/till.yaml", DEPLOYMENT)])?;
     release_and_push(&mut hub.fleet)?;

@@ -22,6 +22,7 @@ fn wait_readiness(fleet: &Fleet, status: u16) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn sole_replica_is_ready_without_clusters() -> Result<()> {
     let hub = Hub::start_with_args(&[], &METRICS)?;
     wait_readiness(&hub.fleet, 200)?;
@@ -37,6 +38,7 @@ fn sole_replica_is_ready_without_clusters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn replica_is_ready_only_with_a_quorum_and_after_catching_up() -> Result<()> {
     let files: [(&str, &str); 2] = [("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))];
     let mut hub = Replicas::start_with(3, &files, &METRICS)?;

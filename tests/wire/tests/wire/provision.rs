@@ -12,6 +12,7 @@ const MANAGER: &str =
     "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: mgmt}\nspec: {mayEnroll: [{names: [shop-*]}]}\n";
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn only_a_granted_and_unrevoked_cluster_gets_tokens() -> Result<()> {
     let hub = Hub::start_with(&[("drover.yaml", MANAGER)])?;
     let (manager, other) = (Spoke::join(&hub, "mgmt").await?, Spoke::join(&hub, "edge").await?);

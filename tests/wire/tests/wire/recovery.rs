@@ -101,6 +101,7 @@ fn all_have_reported(status: &Json) -> bool {
 /// Twenty clusters are ahead of the backup: `web` changed, `old` was removed and `extra` was added. Git also has a
 /// commit that the hub never deployed.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
     let mut fleet = fleet_of(CLUSTERS.len())?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
@@ -156,6 +157,7 @@ fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
 
 /// The backup is current, so the only step needed is `drover hub resume`.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restore_from_current_backup_sends_nothing() -> Result<()> {
     let mut fleet = fleet_of(2)?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
@@ -182,6 +184,7 @@ fn restore_from_current_backup_sends_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn backup_requires_admin_and_is_audited() -> Result<()> {
     let fleet = fleet_of(2)?;
     let (context, file) = (fleet.dir().join("eve.json"), fleet.dir().join("stolen"));
@@ -211,6 +214,7 @@ fn backup_requires_admin_and_is_audited() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn recovers_from_one_replica_of_three() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join("a", Backend::Memory)?;

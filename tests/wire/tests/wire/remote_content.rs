@@ -114,6 +114,7 @@ impl Setup {
 }
 
 #[test]
+#[ignore = "needs Gitea, a registry and Helm"]
 fn pins_and_deploys_private_content() -> Result<()> {
     const MOVING: [&str; 3] = ["git", "tag", "base"];
     const FIXED: [&str; 3] = ["digest", "chart", "url"];
@@ -171,6 +172,7 @@ fn pins_and_deploys_private_content() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn additional_source_needs_permission_for_credentials() -> Result<()> {
     let fleet = fleet()?;
     let team = Repo::new(fleet.dir().join("team"))?;
@@ -194,6 +196,7 @@ fn additional_source_needs_permission_for_credentials() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn hub_follows_links_and_folders() -> Result<()> {
     let mut fleet = fleet()?;
     let root = fleet.repo.dir().to_owned();

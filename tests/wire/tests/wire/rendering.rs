@@ -61,6 +61,7 @@ fn notes(fleet: &Fleet) -> Result<Json> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn deploys_charts_and_kustomizations() -> Result<()> {
     let (mut fleet, first) = started()?;
     let before = fleet.status()?;
@@ -95,6 +96,7 @@ fn deploys_charts_and_kustomizations() -> Result<()> {
 
 /// A defect caused by the hub's host is retried without a new commit.
 #[test]
+#[ignore = "needs Helm"]
 fn renders_chart_once_helm_is_installed() -> Result<()> {
     let mut fleet = Fleet::new()?;
     let helm = fleet.dir().join("helm");
@@ -127,6 +129,7 @@ fn renders_chart_once_helm_is_installed() -> Result<()> {
 
 /// The chart times out after a minute, and other bundles do not wait for it.
 #[test]
+#[ignore = "needs Helm"]
 fn looping_chart_does_not_block_other_bundles() -> Result<()> {
     let (fleet, _) = started()?;
     let before = fleet.status()?;
@@ -162,6 +165,7 @@ fn looping_chart_does_not_block_other_bundles() -> Result<()> {
 
 /// The retry needs neither a new commit nor a changed tool.
 #[test]
+#[ignore = "needs Helm"]
 fn retries_rendering_after_a_host_error() -> Result<()> {
     let (fleet, _) = started()?;
     let scratch_dir = fleet.hub_dir().join("renderings");

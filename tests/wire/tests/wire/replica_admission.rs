@@ -16,6 +16,7 @@ use tests_wire::replicas::Replicas;
 use tonic::Code;
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn wiped_replica_must_rejoin_as_a_new_member() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join("a", Backend::Memory)?;
@@ -47,6 +48,7 @@ fn wiped_replica_must_rejoin_as_a_new_member() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rejects_second_init() -> Result<()> {
     let hub = Hub::start()?;
     let dir = hub.fleet.hub_dir();
@@ -61,6 +63,7 @@ fn rejects_second_init() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn rejects_replica_of_another_hub() -> Result<()> {
     let hub = Hub::start()?;
     let (other, _) = Authority::create(&hub.context.hub_id, SystemTime::now())?;
@@ -80,6 +83,7 @@ async fn rejects_replica_of_another_hub() -> Result<()> {
 
 /// Simulates newer voters raising the state level while a replica of this version is still a member.
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn outdated_replica_exits_and_logs_the_cause() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Backend::Memory)?;

@@ -64,6 +64,7 @@ fn prometheus(hub: &Replicas) -> Result<Prometheus> {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_hung_disk_a_wrong_clock_and_a_missing_backup_are_reported_and_strand_no_cluster() -> Result<()> {
     let hub = hub(3)?;
     let prometheus = prometheus(&hub)?;
@@ -97,6 +98,7 @@ fn a_hung_disk_a_wrong_clock_and_a_missing_backup_are_reported_and_strand_no_clu
 
 /// A replica that starts with a wrong clock has nothing to compare it with.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn freezes_windows_and_history_return_after_a_wrong_year() -> Result<()> {
     let mut hub = hub(1)?;
     let until = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(3);
@@ -130,6 +132,7 @@ fn freezes_windows_and_history_return_after_a_wrong_year() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn a_store_that_was_offline_before_keeps_its_last_seen_time_and_holds_no_failover() -> Result<()> {
     let mut hub = hub(3)?;
     hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;

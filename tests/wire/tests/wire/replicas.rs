@@ -23,6 +23,7 @@ fn commit(hub: &Replicas, value: &str) -> Result<String> {
 
 /// Kills a leader or follower in each round. No acknowledged write is lost, and every commit is deployed.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn survives_the_loss_of_any_replica() -> Result<()> {
     let mut hub = hub()?;
     hub.fleet.join_all(&["a", "b"])?;
@@ -43,6 +44,7 @@ fn survives_the_loss_of_any_replica() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn leader_transfers_leadership_on_sigterm() -> Result<()> {
     // With these timeouts, a busy machine starts no election of its own.
     let files = [("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))];
@@ -61,6 +63,7 @@ fn leader_transfers_leadership_on_sigterm() -> Result<()> {
 /// The publishing leader has restarted and no spoke requests the bodies. Without a background fetch, only two replicas
 /// would ever have them. The log names only the variant, which in turn names the objects.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restarted_replica_fetches_missing_bodies() -> Result<()> {
     const OBJECTS: usize = 30;
     let mut hub = hub()?;
@@ -82,6 +85,7 @@ fn restarted_replica_fetches_missing_bodies() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn removed_replica_exits_and_can_be_replaced() -> Result<()> {
     let mut hub = hub()?;
     let removed = hub.leader()? % 3 + 1;
@@ -107,6 +111,7 @@ fn removed_replica_exits_and_can_be_replaced() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn follower_accepts_webhooks() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let secret = write_private_file(dir.path(), "secret", SECRET)?;
@@ -143,6 +148,7 @@ fn follower_accepts_webhooks() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn replica_token_is_single_use() -> Result<()> {
     let mut hub = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     let token = hub.fleet.drover(&["hub", "add"])?;
@@ -158,6 +164,7 @@ fn replica_token_is_single_use() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn generated_passwords_survive_a_leader_change() -> Result<()> {
     let secret =
         "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\ndata:\n  password: {{ randAlphaNum 20 | b64enc }}\n";

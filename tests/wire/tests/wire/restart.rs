@@ -58,6 +58,7 @@ fn interrupt_publish(hub: &mut Hub, before: &str, value: &str, delay: Duration) 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn interrupted_publish_is_atomic() -> Result<()> {
     let files: Vec<(String, String)> = (0..BUNDLES)
         .map(|number| (format!("bundle-{number}/object.yaml"), config_map(&format!("object-{number}"), "one")))
@@ -82,6 +83,7 @@ fn interrupted_publish_is_atomic() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restarted_hub_resends_nothing_to_current_spokes() -> Result<()> {
     let mut hub = Hub::start()?;
     for cluster in ["a", "b"] {
@@ -110,6 +112,7 @@ fn restarted_hub_resends_nothing_to_current_spokes() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn stopping_hub_redirects_its_spokes() -> Result<()> {
     let hub = Hub::start()?;
     let (_spoke, mut stream) = Spoke::attached(&hub, "a").await?;
@@ -120,6 +123,7 @@ async fn stopping_hub_redirects_its_spokes() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn a_new_hub_raises_its_level_before_it_serves() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.start_hub()?;

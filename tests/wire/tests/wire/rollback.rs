@@ -77,6 +77,7 @@ fn roll_back(hub: &Hub, line: &str, text: &str, expected: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
     let mut hub = start()?;
     let first = release(&hub, ("1.1", "1.1"), "a")?;
@@ -105,6 +106,7 @@ fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn views_agree_on_each_clusters_commit_and_name_those_that_are_not_rolled_back() -> Result<()> {
     let hub = start()?;
     let (first, second) = (hub.head()?, release(&hub, ("1.0", "1.9"), "a")?);

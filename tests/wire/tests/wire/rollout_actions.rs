@@ -65,6 +65,7 @@ fn start() -> Result<(Hub, String)> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     let (hub, _) = start()?;
     let watch = |name: &str| Watcher::start(&hub.fleet, name, &["rollout", "watch", "web"]);
@@ -98,6 +99,7 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     let (hub, first) = start()?;
     let status = hub.fleet.status()?;

@@ -51,6 +51,7 @@ fn clusters_at(status: &Json, commit: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn waves_stay_in_order_across_leader_failures() -> Result<()> {
     let files = [("drover.yaml", &*declarations()), ("web/web.yaml", &config_map("web", "one"))];
     let mut hub = Replicas::start(3, &files)?;
@@ -110,6 +111,7 @@ fn start_soaking() -> Result<Replicas> {
 
 /// A cluster that disconnects with its replica may still be running.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn disconnect_during_replica_loss_holds_rollouts_until_reconnect() -> Result<()> {
     let mut hub = start_soaking()?;
     let is_impaired = |hub: &Replicas| describe(hub).and_then(|rollout| rollout["impaired"].as_bool());
@@ -129,6 +131,7 @@ fn disconnect_during_replica_loss_holds_rollouts_until_reconnect() -> Result<()>
 
 /// Cluster health is not observed without a leader, so that time must not count towards the soak.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn soak_pauses_without_a_leader() -> Result<()> {
     let mut hub = start_soaking()?;
     let started = Instant::now();

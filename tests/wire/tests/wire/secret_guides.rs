@@ -86,6 +86,7 @@ fn follow_ansible(user: &mut User) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Ansible and Helm"]
 fn three_guides_in_one_repository_leave_no_plaintext_in_git() -> Result<()> {
     let mut user = User::new()?;
     let setup = "git config user.name Test; git config user.email test@example.com

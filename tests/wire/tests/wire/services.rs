@@ -26,6 +26,7 @@ pub(super) async fn reflect(
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn reflection_requires_an_operator_certificate() -> Result<()> {
     let hub = Hub::start()?;
     let list = || MessageRequest::ListServices(String::new());
@@ -48,6 +49,7 @@ async fn reflection_requires_an_operator_certificate() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn health_reports_serving_for_each_service() -> Result<()> {
     let hub = Hub::start()?;
     for credentials in [Some(hub.admin()), None] {

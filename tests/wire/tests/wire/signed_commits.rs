@@ -84,6 +84,7 @@ fn wait_accepted(fleet: &Fleet, name: &str, head: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn root_source_with_verification_accepts_only_signed_heads() -> Result<()> {
     let keys = SigningKeys::new()?;
     let signers = keys.dir.path().join("signers");
@@ -107,6 +108,7 @@ fn root_source_with_verification_accepts_only_signed_heads() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn additional_source_with_verification_accepts_only_signed_heads() -> Result<()> {
     let keys = SigningKeys::new()?;
     let mut fleet = Fleet::new()?;

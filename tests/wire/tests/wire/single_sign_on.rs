@@ -17,6 +17,7 @@ use tests_wire::web::{csrf_token, session, sign_in};
 const PUBLIC: &str = "https://drover.example";
 
 #[test]
+#[ignore = "needs Gitea"]
 fn users_sign_in_from_browser_and_cli_and_links_outlast_the_provider() -> Result<()> {
     let mut provider = Provider::start(&[("ann", &["ops"]), ("guest", &["visitors"])])?;
     let mut fleet = Fleet::new()?;
@@ -133,6 +134,7 @@ fn check_login(fleet: &Fleet, url: &str, browser: &mut WebClient, context: &Path
 }
 
 #[test]
+#[ignore = "needs Gitea"]
 fn any_replica_behind_a_proxy_finishes_a_sign_in_and_serves_its_session() -> Result<()> {
     let provider = Provider::start(&[("ann", &["ops"])])?;
     provider.allow(PUBLIC)?;

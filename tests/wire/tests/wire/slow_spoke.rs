@@ -34,6 +34,7 @@ fn body(round: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow end-to-end test"]
 async fn stalled_spoke_uses_bounded_memory_and_catches_up() -> Result<()> {
     let hub = Hub::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &body(0))])?;
     let (mut slow, mut fast) = (Spoke::join(&hub, "a").await?, Spoke::join(&hub, "b").await?);

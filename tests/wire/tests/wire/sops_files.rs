@@ -62,6 +62,7 @@ fn expect_defects(user: &User, text: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn file_with_nothing_encrypted_is_a_defect_in_every_engine() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^data$")?;
@@ -73,6 +74,7 @@ fn file_with_nothing_encrypted_is_a_defect_in_every_engine() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn lint_finds_hand_edits_with_a_key_and_names_a_repair_that_works() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^password$")?;
@@ -88,6 +90,7 @@ fn lint_finds_hand_edits_with_a_key_and_names_a_repair_that_works() -> Result<()
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn kustomization_selects_the_json_escapes_of_sops() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^password$")?;
@@ -100,6 +103,7 @@ fn kustomization_selects_the_json_escapes_of_sops() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn rekey_removes_only_its_own_keys_and_adds_none_to_other_files() -> Result<()> {
     let (mut user, other) = (User::new()?, AgeKey::generate()?.recipient);
     user.fleet.start_hub()?;
@@ -137,6 +141,7 @@ fn rekey_removes_only_its_own_keys_and_adds_none_to_other_files() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
     let (mut user, root, team) = (User::new()?, AgeKey::generate()?, AgeKey::generate()?);
     let (file, limit) = (user.fleet.dir().join("keys"), format!("--age-key-sources={}=team", team.recipient));
@@ -168,6 +173,7 @@ fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops and Ansible"]
 fn host_spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
     let mut user = User::new()?;
     let file = format!("--age-key-file={}/config/sops/age/keys.txt", user.fleet.dir().display());
@@ -184,6 +190,7 @@ fn host_spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs sops"]
 fn lint_notes_files_that_their_rule_left_in_plain_text() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^password$")?;

@@ -100,6 +100,7 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn source_is_restricted_to_its_permissions() -> Result<()> {
     let mut fixture = Fixture::start()?;
     let status = fixture.hub.fleet.status()?;
@@ -136,6 +137,7 @@ fn source_is_restricted_to_its_permissions() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn source_removal_waits_for_the_guard() -> Result<()> {
     let mut fixture = Fixture::start()?;
     fs::remove_file(fixture.hub.fleet.repo.dir().join("team.drover.yaml"))?;
@@ -161,6 +163,7 @@ fn source_removal_waits_for_the_guard() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn changed_source_url_is_accepted_without_rewind_approval() -> Result<()> {
     let fixture = Fixture::start()?;
     let other = repository(&fixture.dir.path().join("other"), "unrelated history")?;
@@ -175,6 +178,7 @@ fn changed_source_url_is_accepted_without_rewind_approval() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn deleted_branch_keeps_the_last_commit() -> Result<()> {
     let fixture = Fixture::start()?;
     let first = fixture.head()?;
@@ -197,6 +201,7 @@ fn deleted_branch_keeps_the_last_commit() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn additional_source_uses_its_own_webhook_secret() -> Result<()> {
     let credentials = tempfile::tempdir()?;
     let path = credentials.path().join("team-a");
@@ -223,6 +228,7 @@ fn additional_source_uses_its_own_webhook_secret() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn bad_root_head_does_not_block_other_sources_after_restart() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let team = repository(&dir.path().join("team"), "one")?;
@@ -246,6 +252,7 @@ fn bad_root_head_does_not_block_other_sources_after_restart() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn source_over_the_limit_waits_without_writing_log_entries() -> Result<()> {
     // Fill up to the source limit. These name missing credentials, so the hub never contacts their URL.
     let others: String = (1..hub_core::limits::SOURCES_MAX)
@@ -292,6 +299,7 @@ fn source_over_the_limit_waits_without_writing_log_entries() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restart_without_keys_does_not_disable_verification() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let key = dir.path().join("key");

@@ -27,6 +27,7 @@ fn wait_for_spokes(status: impl Fn() -> Result<String>, total: u64, least: u64) 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn spokes_return_to_a_restarted_replica() -> Result<()> {
     let mut hub = Replicas::start_with(3, &[], &["--rebalance-after", "1s"])?;
     let pool = SpokePool::new(&hub.fleet.dir().join("pool"))?;
@@ -44,6 +45,7 @@ fn spokes_return_to_a_restarted_replica() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn connected_spoke_learns_of_added_replicas() -> Result<()> {
     let mut hub = Replicas::start(1, &[("drover.yaml", tests_wire::hub::DECLARATIONS)])?;
     hub.fleet.join_all(&["a"])?;
@@ -68,6 +70,7 @@ async fn balance(listener: TcpListener, backends: [String; 3], enabled: Arc<Atom
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn spokes_spread_out_behind_a_load_balancer() -> Result<()> {
     let (mut hub, runtime) = (crate::bootstrap::Replicas::new()?, tokio::runtime::Runtime::new()?);
     let (listener, enabled) = (runtime.block_on(TcpListener::bind("127.0.0.1:0"))?, Arc::new(AtomicUsize::new(2)));
@@ -88,6 +91,7 @@ fn spokes_spread_out_behind_a_load_balancer() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn full_replica_turns_spokes_away_and_serves_operators() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.repo.commit("first")?;

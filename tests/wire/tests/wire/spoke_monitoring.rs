@@ -55,6 +55,7 @@ pub(super) fn wait_metrics(address: &str, samples: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn metrics_follow_the_spoke_and_probes_ignore_the_hub() -> Result<()> {
     let mut hub = Hub::start()?;
     let token = hub.fleet.drover(&["cluster", "join-token", "--cluster", "a"])?;
@@ -89,6 +90,7 @@ fn metrics_follow_the_spoke_and_probes_ignore_the_hub() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn busy_address_is_an_error() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.fleet.drover(&["cluster", "join-token", "--cluster", "a"])?;

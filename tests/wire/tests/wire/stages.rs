@@ -85,6 +85,7 @@ fn release_three_versions(fleet: &mut Fleet) -> Result<[String; 2]> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn dev_runs_v3_while_production_is_given_v2_by_a_new_leader() -> Result<()> {
     let fleet = fleet()?;
     let scope = |env: &str| format!("clusters: {{selector: {{matchLabels: {{env: {env}}}}}}}");
@@ -158,6 +159,7 @@ fn withdraw_and_hotfix(fleet: &Fleet) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     let (mut fleet, git, dir) = (fleet()?, Receiver::start(|_| OK)?, credentials(&[("git/token", "token")])?);
     let spec = format!("type: github, address: '{}', credentials: git, repository: acme/fleet", git.url());
@@ -192,6 +194,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn console_promotes_and_hotfixes_in_a_browser() -> Result<()> {
     let mut fleet = fleet()?;
     fleet.repo.commit("first")?;
@@ -208,6 +211,7 @@ fn console_promotes_and_hotfixes_in_a_browser() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn plan_and_simulate_follow_the_stages() -> Result<()> {
     let fleet = fleet()?;
     fleet.repo.commit("first")?;
@@ -233,6 +237,7 @@ fn plan_and_simulate_follow_the_stages() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn up_runs_the_example() -> Result<()> {
     let mut workspace = Workspace::new(&[])?;
     let mut up = workspace.up_from(&example(), &[])?;

@@ -150,6 +150,7 @@ fn names(clusters: &[Cluster]) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn summary_groups_by_label_or_bundle_and_folds_errors() -> Result<()> {
     let mut fleet = Regions::start().await?;
     fleet.report("eu-2", Health::Degraded).await?;
@@ -178,6 +179,7 @@ async fn summary_groups_by_label_or_bundle_and_folds_errors() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn lists_are_filtered_and_sorted_worst_first() -> Result<()> {
     let mut fleet = Regions::start().await?;
     fleet.report("us-1", Health::Degraded).await?;
@@ -207,6 +209,7 @@ async fn lists_are_filtered_and_sorted_worst_first() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn pages_neither_lose_nor_repeat_items() -> Result<()> {
     let (hub, mut client) = start(sites(550)).await?;
     for page_size in [0, 37, 550, i32::MAX] {
@@ -253,6 +256,7 @@ fn assert_error(error: Option<Status>, code: Code, cause: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn invalid_requests_fail_with_their_cause() -> Result<()> {
     let (_hub, mut client) = start(sites(3)).await?;
     for (filter, code, cause) in [
@@ -278,6 +282,7 @@ async fn invalid_requests_fail_with_their_cause() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn only_operators_may_read() -> Result<()> {
     let hub = Hub::start()?;
     let name = Name::Operator { role: Role::Viewer, name: "eve".into() };
@@ -297,6 +302,7 @@ fn web_health(resources: &Resources, cluster: &str) -> Option<Health> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn watch_sends_only_changes_and_then_keepalives() -> Result<()> {
     let mut fleet = Regions::start().await?;
     let kinds = vec![ResourceKind::Cluster.into(), ResourceKind::BundleDeployment.into()];
@@ -328,6 +334,7 @@ async fn watch_sends_only_changes_and_then_keepalives() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn resumed_watch_gets_missed_changes_without_a_snapshot() -> Result<()> {
     let mut fleet = Regions::start().await?;
     fleet.report("eu-1", Health::Degraded).await?;
@@ -349,6 +356,7 @@ async fn resumed_watch_gets_missed_changes_without_a_snapshot() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn stalled_watcher_delays_nobody_and_skips_to_the_latest_state() -> Result<()> {
     const COMMITS: usize = 10;
     let (hub, mut client) = start(sites(1_000)).await?;
@@ -392,6 +400,7 @@ fn start_replicas() -> Result<(Replicas, Vec<Client>)> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn every_replica_gives_the_same_answers() -> Result<()> {
     let (_hub, mut clients) = start_replicas()?;
     let mut answers = Vec::new();
@@ -418,6 +427,7 @@ async fn every_replica_gives_the_same_answers() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn watch_follows_a_rollout_through_a_leader_kill() -> Result<()> {
     let (mut hub, mut clients) = start_replicas()?;
     let leader = hub.leader()?;
@@ -443,6 +453,7 @@ async fn watch_follows_a_rollout_through_a_leader_kill() -> Result<()> {
 
 /// grpcurl finds the service's file by symbol, and then its imports by name.
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn reflection_serves_comments_and_all_imports() -> Result<()> {
     let hub = Hub::start()?;
     let mut requests = vec![MessageRequest::FileContainingSymbol("drover.status.v1.StatusService".into())];
@@ -461,6 +472,7 @@ async fn reflection_serves_comments_and_all_imports() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn guide_quotes_the_python_examples() -> Result<()> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let guide = std::fs::read_to_string(checkout.join("docs/api.md"))?;

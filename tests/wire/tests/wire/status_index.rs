@@ -73,6 +73,7 @@ async fn until_degraded(watch: &mut Streaming<WatchResponse>, cluster: &str) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn summaries_pages_and_gauges_show_degraded_clusters() -> Result<()> {
     let (hub, mut client, spokes) = start().await?;
     for spoke in &spokes {
@@ -125,6 +126,7 @@ async fn summaries_pages_and_gauges_show_degraded_clusters() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn watch_sends_changes_resumes_and_resyncs_after_a_restart() -> Result<()> {
     let (mut hub, mut client, [eu, us]) = start().await?;
     let mut watch = client.watch(WatchRequest::default()).await?.into_inner();
@@ -149,6 +151,7 @@ async fn watch_sends_changes_resumes_and_resyncs_after_a_restart() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn pages_by_name_survive_a_change_and_equal_the_rows_of_the_cli() -> Result<()> {
     let (hub, mut client, [_healthy, spoke]) = start().await?;
     let mut request =
@@ -174,6 +177,7 @@ async fn pages_by_name_survive_a_change_and_equal_the_rows_of_the_cli() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn watch_follows_sources_and_a_restart_is_no_outage() -> Result<()> {
     let (mut hub, mut client, _spokes) = start().await?;
     let kinds = vec![wire::ResourceKind::Source.into(), wire::ResourceKind::Cluster.into()];

@@ -68,6 +68,7 @@ fn is_known(hub: &Hub) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn hub_suspension_survives_restarts() -> Result<()> {
     let mut hub = started()?;
     // The spoke learns of the suspension when it reconnects.
@@ -123,6 +124,7 @@ fn hub_suspension_survives_restarts() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn hub_cannot_resume_a_local_suspension() -> Result<()> {
     let hub = started()?;
     command_message(&hub, &["suspend", "a", "--for", "1h"])?;
@@ -145,6 +147,7 @@ fn hub_cannot_resume_a_local_suspension() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn removed_cluster_keeps_its_objects_without_owner_labels() -> Result<()> {
     let mut hub = started()?;
     let declared = hub.fleet.drover(&["cluster", "remove", "a"]);
@@ -177,6 +180,7 @@ fn removed_cluster_keeps_its_objects_without_owner_labels() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn removal_with_delete_objects_waits_for_the_guard() -> Result<()> {
     let mut hub = started()?;
     hub.commit("drover.yaml", ONLY_B)?;
@@ -193,6 +197,7 @@ fn removal_with_delete_objects_waits_for_the_guard() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn remove_now_forgets_an_offline_cluster() -> Result<()> {
     let mut hub = started()?;
     hub.commit("drover.yaml", ONLY_B)?;

@@ -58,6 +58,7 @@ fn push(fleet: &Fleet) -> Result<(String, String)> {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn an_incident_is_on_one_timeline() -> Result<()> {
     let files = [("drover.yaml", &*declarations()), ("web/web.yaml", &*manifest("stable"))];
     let mut hub = Hub::start_with_args(&files, &["--web", "127.0.0.1:0"])?;

@@ -44,6 +44,7 @@ fn start(collector: &TcpListener) -> Result<Hub> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn commit_is_traced_to_the_last_acknowledgement() -> Result<()> {
     let (collector, received) = (TcpListener::bind("127.0.0.1:0")?, Arc::new(Mutex::new(Vec::<Json>::new())));
     let (listener, sink) = (collector.try_clone()?, Arc::clone(&received));
@@ -77,6 +78,7 @@ fn commit_is_traced_to_the_last_acknowledgement() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn commits_deploy_while_the_collector_never_answers() -> Result<()> {
     let collector = TcpListener::bind("127.0.0.1:0")?;
     let hub = start(&collector)?;

@@ -142,6 +142,7 @@ fn live_images(fleet: &Fleet, cluster: &str) -> Result<BTreeSet<String>> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn versions_agree_with_the_clusters_halfway_through_a_rollout() -> Result<()> {
     let mut web = WebHub::start()?;
     web.hub.fleet.use_renderers()?;
@@ -240,6 +241,7 @@ fn check_console(web: &mut WebHub) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_override_chooses_the_chart_and_the_versions_name_it() -> Result<()> {
     let mut web = WebHub::start()?;
     web.hub.fleet.use_renderers()?;

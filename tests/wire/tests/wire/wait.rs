@@ -67,6 +67,7 @@ pub(super) fn expect(hub: &Hub, line: &str, code: i32, text: &str) -> Result<Str
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<()> {
     let mut hub = start()?;
     let wait = format!("wait --commit {}", hub.head()?);
@@ -104,6 +105,7 @@ fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow end-to-end test"]
 async fn rollbacks_fail_the_commit_and_show_their_cause() -> Result<()> {
     let hub = start()?;
     let second = commit(&hub, "two")?;

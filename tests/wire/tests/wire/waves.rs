@@ -54,6 +54,7 @@ fn start(policies: &[(&str, &str)]) -> Result<Hub> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
     let policy = r#"waves: [{take: 2}, {}], onFailure: rollback"#;
     let hub = start(&[("web", policy)])?;
@@ -90,6 +91,7 @@ pub(super) fn unix_minutes() -> Result<u64> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn take_selects_a_canary_and_window_opens_on_schedule() -> Result<()> {
     // The first release goes to clusters as they join; approval is required from the second on.
     let hub = start(&[("few", "waves: [{take: 1}, {}]")])?;
@@ -143,6 +145,7 @@ spec: {path: web, namespace: shop, rollout: asks, targets: [{selector: {}}]}
 
 /// Joining clusters neither stop nor restart a running rollout. Each gets the current release of its wave.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     let mut clusters = vec![("a", "first"), ("b", "rest")];
     let files = [("drover.yaml", &*approval_declarations(&clusters)), ("web/web.yaml", &*config_map("web", "one"))];

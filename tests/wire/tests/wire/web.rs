@@ -13,6 +13,7 @@ use tests_wire::hub::Hub;
 use tests_wire::web::{WebHub, cli_link, csrf_token, session};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn link_starts_a_session_that_survives_a_restart_until_it_is_revoked() -> Result<()> {
     let mut web = WebHub::start()?;
     let url = web.url.clone();
@@ -89,6 +90,7 @@ fn check_forms(url: &str, mut client: WebClient) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn json_api_serves_calls_errors_and_streams() -> Result<()> {
     let web = WebHub::start()?;
     let (admin, viewer) = (session(&web.admin)?, &*web.api_token("viewer", "ROLE_VIEWER")?);
@@ -144,6 +146,7 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn serves_over_tls_with_secure_cookies() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let ca = gitea::certificates(dir.path())?;
@@ -162,6 +165,7 @@ fn serves_over_tls_with_secure_cookies() -> Result<()> {
 
 /// The directory holds no hub, so the process could not get as far as binding even without the check.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn refuses_plain_http_off_loopback() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut command = Command::new(program("drover-hub")?);

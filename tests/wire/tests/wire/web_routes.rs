@@ -54,6 +54,7 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
 ];
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn every_route_has_the_expected_status_for_every_role() -> Result<()> {
     let served = hub_web::routes().chain(hub_console::ROUTES.iter().copied());
     let served: BTreeSet<String> = served.map(|(method, path)| format!("{method} {path}")).collect();

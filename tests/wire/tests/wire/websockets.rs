@@ -123,6 +123,7 @@ impl Edge {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_spoke_lives_behind_nginx() -> Result<()> {
     Edge::start(3)?.live_a_spokes_life()
 }
@@ -147,6 +148,7 @@ fn a_spoke_lives_behind_mitmproxy() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn each_failure_names_the_next_step_and_each_port_answers_health_checks() -> Result<()> {
     let mut edge = Edge::start(1)?;
     for listener in ["websocket", "web", "hooks"] {

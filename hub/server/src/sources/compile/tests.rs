@@ -172,7 +172,7 @@ async fn compare_with_fresh(seed: u8, commits: u8, loaded_bytes_max: u64) -> (us
 
 #[tokio::test]
 async fn reused_work_equals_a_fresh_computation() {
-    for seed in 0..3 {
+    for seed in 0..tests_sweep::sample_or_whole(1, 3) {
         let (reused, _) = Box::pin(compare_with_fresh(seed, 80, u64::MAX)).await;
         assert!(reused > 80, "seed {seed} reused only {reused} recipes");
     }

@@ -262,8 +262,9 @@ fn check_random_changes(seed: u64) -> BTreeSet<HoldKind> {
 
 #[test]
 fn index_queries_and_watchers_equal_a_full_recount() {
-    let holds: BTreeSet<HoldKind> = (0..12).flat_map(check_random_changes).collect();
-    assert!(holds.len() >= 11, "the random changes cover too few holds: {holds:?}");
+    let (seeds, holds_min) = tests_sweep::sample_or_whole((2, 5), (12, 11));
+    let holds: BTreeSet<HoldKind> = (0..seeds).flat_map(check_random_changes).collect();
+    assert!(holds.len() >= holds_min, "the random changes cover too few holds: {holds:?}");
 }
 
 /// 100 clusters with two bundles, in the middle of a rollout of one of them.

@@ -63,7 +63,7 @@ fn populated_world() -> World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(tests_sweep::sample_or_whole(40, 400)))]
 
     #[test]
     fn corrupt_records_cause_no_panic_or_deletion(

@@ -141,7 +141,7 @@ fn run(seed: u64) {
 
 #[test]
 fn converges_after_random_faults() {
-    for seed in 0..200 {
+    for seed in 0..tests_sweep::sample_or_whole(20, 200) {
         run(seed);
     }
 }

@@ -275,7 +275,7 @@ fn writes_of_first(world: &mut World) -> Vec<String> {
 
 #[test]
 fn random_faults_never_write_to_a_suspended_bundle() {
-    for seed in 0..60 {
+    for seed in 0..tests_sweep::sample_or_whole(6, 60) {
         let mut rng = Rng(seed);
         let mut world = World::new();
         world.is_batched = seed % 2 == 1;

@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use super::shop::{BUNDLES, CLUSTERS, STORES, Shop, document, single};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn every_view_names_the_value_that_the_canary_lacks() -> Result<()> {
     let waves = "waves: [{name: dev, selector: {matchLabels: {env: dev}}, soak: 10s}, {name: stores}]";
     let shop = Shop::new(&single(""))?.start(waves)?;

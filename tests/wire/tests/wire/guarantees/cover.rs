@@ -7,6 +7,7 @@ use super::shop::{BUNDLES, Shop, single};
 const ALL: [&str; 3] = ["dev", "s1", "s2"];
 
 #[test]
+#[ignore = "needs Helm"]
 fn changed_override_gets_a_canary_until_a_rollout_has_completed() -> Result<()> {
     let overrides =
         ALL.map(|name| format!("{{selector: {{matchLabels: {{name: {name}}}}}, variables: {{size: {name}-small}}}}"));

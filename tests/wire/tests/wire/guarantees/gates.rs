@@ -6,6 +6,7 @@ use super::shop::{AUTOMATIC, CLUSTERS, MANUAL, STORES, Shop, document, stages};
 
 /// Each store is changed in turn, so one of the changes leaves out the cluster that `take` would choose from both.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn approval_covers_a_regional_change() -> Result<()> {
     let shop = Shop::new(&stages("web", "variables: {tag: '1'}"))?;
     shop.version("${tag}")?;
@@ -33,11 +34,13 @@ fn approval_survives(empty_the_canary: impl Fn(&Shop) -> Result<String>) -> Resu
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn approval_survives_skipping_the_only_canary() -> Result<()> {
     approval_survives(|shop| shop.run("rollout skip web-prod --cluster s1"))
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn approval_survives_relabelling_the_only_canary() -> Result<()> {
     approval_survives(|shop| {
         shop.edit(CLUSTERS, "labels: {name: s1, ", "labels: {")?;
@@ -64,11 +67,13 @@ fn restore_during_a_soak(is_aborted: bool) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restore_keeps_the_soak() -> Result<()> {
     restore_during_a_soak(false)
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restore_does_not_promote_an_aborted_release() -> Result<()> {
     restore_during_a_soak(true)
 }

@@ -6,6 +6,7 @@ use tests_tools::fleet::{self, Backend};
 use super::shop::{AUTOMATIC, CLUSTERS, Shop, cluster, single};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn joiner_without_a_value_holds_only_itself() -> Result<()> {
     let shop = Shop::new(&single("variables: {id: {}}"))?;
     shop.version("1 in ${id}")?;
@@ -47,21 +48,25 @@ fn bad_value_holds_only_its_store(variable: &str, check: &str, cause: &str) -> R
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn failed_rendering_holds_only_its_store() -> Result<()> {
     bad_value_holds_only_its_store("{}", "{{ fail `unknown store` }}", "unknown store")
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn late_value_that_does_not_render_holds_only_its_store() -> Result<()> {
     bad_value_holds_only_its_store("{late: true}", "{{ fail `unknown store` }}", "unknown store")
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn late_value_that_renders_differently_holds_only_its_store() -> Result<()> {
     bad_value_holds_only_its_store("{late: true}", "!", "cannot be bound late")
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn suspension_on_site_fails_no_release() -> Result<()> {
     // A rollout that waited for the suspended store's deadline would not end during the test.
     let policy = "deadline: 1h, onFailure: rollback, waves: [{name: all, maxConcurrent: 100%}]";

@@ -26,6 +26,7 @@ fn declare_stores(shop: &Shop, last: usize) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn pilot_among_twelve_stores_is_refused_by_each_leader() -> Result<()> {
     let mut shop = with_pilots(&single(LATE), AUTOMATIC)?;
     declare_stores(&shop, 12)?;
@@ -48,6 +49,7 @@ fn pilot_among_twelve_stores_is_refused_by_each_leader() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn new_pilot_does_not_get_the_promoted_release_of_its_peers() -> Result<()> {
     let mut shop = with_pilots(&stages("web", LATE), MANUAL)?;
     shop.release("2")?;
@@ -61,6 +63,7 @@ fn new_pilot_does_not_get_the_promoted_release_of_its_peers() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn rollback_takes_only_the_new_stores_that_pass_its_release() -> Result<()> {
     let mut shop = with_pilots(&single(LATE), AUTOMATIC)?;
     shop.release("2")?;
@@ -76,6 +79,7 @@ fn rollback_takes_only_the_new_stores_that_pass_its_release() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn status_says_sampled_until_the_bundle_asks_for_the_full_check() -> Result<()> {
     let shop = with_pilots(&single(&LATE.replace("[57]", "[x]")), AUTOMATIC)?;
     declare_stores(&shop, 1_000)?;

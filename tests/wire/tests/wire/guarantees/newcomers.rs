@@ -20,6 +20,7 @@ fn with_new_default(bundles: &str, policy: &str) -> Result<Shop> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn joiner_gets_no_unapproved_variable() -> Result<()> {
     let mut shop = with_new_default(&single(VARIABLES), DEV_FIRST)?;
     shop.await_approval("web")?;
@@ -30,6 +31,7 @@ fn joiner_gets_no_unapproved_variable() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn joiner_gets_no_rolled_back_variable() -> Result<()> {
     let mut shop = with_new_default(&single(VARIABLES), DEV_FIRST)?;
     shop.run("rollback web")?;
@@ -41,6 +43,7 @@ fn joiner_gets_no_rolled_back_variable() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn new_store_follows_its_stage_through_the_waiting_commits() -> Result<()> {
     let mut shop = with_new_default(&stages("web", VARIABLES), MANUAL)?;
     shop.await_approval("web-prod")?;
@@ -62,6 +65,7 @@ fn with_chart(production: &str) -> Result<Shop> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn new_store_has_one_password_of_its_own_through_approval_and_rollback() -> Result<()> {
     let mut shop = with_chart(MANUAL)?;
     shop.release("2 in {{ upper .Values.id }}")?;
@@ -81,6 +85,7 @@ fn new_store_has_one_password_of_its_own_through_approval_and_rollback() -> Resu
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn new_store_gets_the_pinned_release() -> Result<()> {
     let mut shop = with_chart(AUTOMATIC)?;
     shop.release("2 in {{ upper .Values.id }}")?;
@@ -95,6 +100,7 @@ fn new_store_gets_the_pinned_release() -> Result<()> {
 
 /// A new leader's mirror has only the head. Here a rewritten branch has the same effect.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn proven_commit_is_fetched_if_the_mirror_lacks_it() -> Result<()> {
     let mut shop = with_new_default(&single(VARIABLES), DEV_FIRST)?;
     shop.fleet.repo.git(&["branch", "--move", "old"])?;
@@ -110,6 +116,7 @@ fn proven_commit_is_fetched_if_the_mirror_lacks_it() -> Result<()> {
 
 /// The team's commit does not say which value the root's variable set had at the time.
 #[test]
+#[ignore = "slow end-to-end test"]
 fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     let mut shop = Shop::new(&document("VariableSet", "all", "selector: {}, variables: {tag: one}"))?;
     shop.write("db/drover.yaml", &stages("db", ""))?;
@@ -145,6 +152,7 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn store_opens_before_a_renamed_stage_is_promoted() -> Result<()> {
     let mut shop = Shop::pipeline(MANUAL)?;
     shop.run("suspend dev --for 1h --reason repairs")?;
@@ -162,6 +170,7 @@ fn store_opens_before_a_renamed_stage_is_promoted() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn store_returns_from_another_stage_during_an_approval() -> Result<()> {
     let mut shop = Shop::pipeline(MANUAL)?;
     shop.open_store("s3")?;
@@ -180,6 +189,7 @@ fn store_returns_from_another_stage_during_an_approval() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn store_that_is_declared_during_a_rollout_and_never_joins_delays_nothing() -> Result<()> {
     let shop = Shop::new(&single("variables: {id: {}}"))?.start(AUTOMATIC)?;
     // The first one keeps the rollout open while the others are declared.

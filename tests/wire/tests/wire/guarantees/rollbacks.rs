@@ -6,6 +6,7 @@ use tests_wire::hub::config_map;
 use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, single};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_passes_over_a_rollout_that_awaits_approval() -> Result<()> {
     let shop = Shop::pipeline(AUTOMATIC)?;
     shop.release("2")?;
@@ -18,6 +19,7 @@ fn rollback_passes_over_a_rollout_that_awaits_approval() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_moves_no_unapproved_wave_forward() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     let target = shop.release("2")?;
@@ -32,6 +34,7 @@ fn rollback_moves_no_unapproved_wave_forward() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rename_keeps_the_way_back() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
@@ -47,6 +50,7 @@ fn rename_keeps_the_way_back() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_takes_objects_back_across_a_merge_and_names_the_store_without_them() -> Result<()> {
     let shop = Shop::new(&single(""))?;
     shop.write("worker/drover.yaml", &single("").replace("name: web", "name: worker"))?;

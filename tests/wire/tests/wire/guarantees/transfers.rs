@@ -14,6 +14,7 @@ fn with_db(web: &str) -> Result<Shop> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn object_moves_to_a_bundle_that_is_promoted_first() -> Result<()> {
     let shop = with_db(&stages("web", "").replace("rollout: dev", "rollout: slow"))?;
     shop.policy("slow", AUTOMATIC)?;
@@ -35,6 +36,7 @@ fn object_moves_to_a_bundle_that_is_promoted_first() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn promotion_waits_for_its_dependency() -> Result<()> {
     let shop = with_db(&stages("web", "dependsOn: [{bundle: db-ENV, until: current}]"))?.start(MANUAL)?;
     shop.write("db/templates/db.yaml", &config_map("db", "2"))?;
@@ -47,6 +49,7 @@ fn promotion_waits_for_its_dependency() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn site_dependency_waits_for_a_promotion() -> Result<()> {
     let spec = "namespace: shop, rollout: prod, targets: [{selector: {matchLabels: {env: till}}}], \
         dependsOn: [{bundle: db-prod, sameLabel: site}]";
@@ -65,6 +68,7 @@ fn site_dependency_waits_for_a_promotion() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn password_survives_a_change_of_stage() -> Result<()> {
     let mut shop = Shop::new(&stages("web", ""))?;
     shop.chart("web", SECRET)?;
@@ -78,6 +82,7 @@ fn password_survives_a_change_of_stage() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn store_that_is_relabelled_gets_what_its_new_stage_runs() -> Result<()> {
     let mut shop = Shop::new(&stages("web", ""))?;
     shop.chart("web", SECRET)?;
@@ -96,6 +101,7 @@ fn store_that_is_relabelled_gets_what_its_new_stage_runs() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn password_follows_a_rename_and_a_move_but_not_a_namesake() -> Result<()> {
     let bundle = |name: &str, namespace: &str| {
         document("Bundle", name, &format!("namespace: {namespace}, targets: [{{selector: {{}}}}]"))
@@ -127,6 +133,7 @@ fn password_follows_a_rename_and_a_move_but_not_a_namesake() -> Result<()> {
 
 /// The first update splits off a bundle for `dev`, and the second merges it back, into the last wave.
 #[test]
+#[ignore = "needs Helm"]
 fn imported_promotion_downgrades_no_cluster() -> Result<()> {
     let mut shop = Shop::new("")?;
     for file in [BUNDLES, CLUSTERS] {

@@ -6,6 +6,7 @@ use tests_wire::hub::config_map;
 use super::shop::{AUTOMATIC, BUNDLES, DEV_FIRST, MANUAL, STORES, Shop, document, single};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
@@ -21,6 +22,7 @@ fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn approving_a_reverted_commit_warns() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
@@ -34,6 +36,7 @@ fn approving_a_reverted_commit_warns() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restored_hub_holds_the_clusters_that_went_back() -> Result<()> {
     let mut shop = Shop::pipeline(AUTOMATIC)?;
     let backup = shop.back_up()?;
@@ -46,6 +49,7 @@ fn restored_hub_holds_the_clusters_that_went_back() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn aborted_release_stays_out_when_it_moves_to_another_bundle() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.release("2")?;
@@ -61,6 +65,7 @@ fn aborted_release_stays_out_when_it_moves_to_another_bundle() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn aborted_release_stays_out_beside_another_image_and_without_waves() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.release("2")?;
@@ -78,6 +83,7 @@ fn aborted_release_stays_out_beside_another_image_and_without_waves() -> Result<
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn returning_store_skips_a_change_that_git_has_reverted_beneath_another() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.run("suspend s2 --for 1h --reason away")?;
@@ -92,6 +98,7 @@ fn returning_store_skips_a_change_that_git_has_reverted_beneath_another() -> Res
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn stage_passes_over_the_commit_between_a_change_and_its_revert() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
@@ -107,6 +114,7 @@ fn stage_passes_over_the_commit_between_a_change_and_its_revert() -> Result<()> 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn wait_fails_for_a_commit_that_is_reverted_beneath_another() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     let reverted = shop.release("2")?;
@@ -122,6 +130,7 @@ fn wait_fails_for_a_commit_that_is_reverted_beneath_another() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn adding_an_object_is_a_fix_in_every_wave() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.release("2")?;
@@ -134,6 +143,7 @@ fn adding_an_object_is_a_fix_in_every_wave() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn restoring_an_object_that_the_failed_release_deleted_is_a_fix() -> Result<()> {
     let settings = config_map("settings", "1");
     let shop = Shop::new(&single(""))?;

@@ -11,6 +11,7 @@ use tests_wire::receiver::Receiver;
 use super::status;
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn plugin_is_named_started_once_and_never_quoted() -> Result<()> {
     let (hub, server) = (Hub::start_with(&[("drover.yaml", DECLARATIONS)])?, Receiver::serve(|_| status(401))?);
     let dir = hub.fleet.dir();

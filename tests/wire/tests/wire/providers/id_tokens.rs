@@ -108,6 +108,7 @@ impl Ci {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn wait_outlasts_its_first_session() -> Result<()> {
     let mut ci = Ci::start()?;
     let renewed = json!({"value": ci.token(2 * HOUR_SECS, &json!({}))});
@@ -134,6 +135,7 @@ fn wait_outlasts_its_first_session() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nbf_is_enforced_and_cached_keys_outlast_a_failed_fetch() -> Result<()> {
     let mut ci = Ci::start()?;
     let now = jiff::Timestamp::now().as_second();

@@ -7,6 +7,7 @@ use tests_wire::receiver::{OK, Receiver, Reply};
 use crate::notifications::{credentials, document};
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn each_service_gets_the_body_that_it_documents() -> Result<()> {
     // A workflow accepts any body, and then posts the card of each attachment.
     let teams = Receiver::start(|_| Reply::Status(202, "", ""))?;

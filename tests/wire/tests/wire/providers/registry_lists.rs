@@ -61,6 +61,7 @@ async fn read(paging: Paging, count: usize, is_redirected: bool) -> Result<Vec<S
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn list_of_tags_is_complete_or_an_error() -> Result<()> {
     for paging in [Paging::WithoutLinks, Paging::Artifactory, Paging::Cursors, Paging::AllAtOnce] {
         for (count, is_redirected) in [(999, false), (1_000, false), (1_200, false), (2_000, false), (2_001, true)] {
@@ -76,6 +77,7 @@ async fn list_of_tags_is_complete_or_an_error() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn signature_on_the_second_page_of_referrers_counts() -> Result<()> {
     const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
     let (key, image) = (KeyPair::generate()?, ImageDigest::of(b"image"));

@@ -68,6 +68,7 @@ fn token_registry(login: String, list_action: &'static str, extra_scope: &'stati
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn acr_lists_tags_only_with_metadata_read() -> Result<()> {
     let registry = token_registry(basic("ci", "hunter2"), "metadata_read", ",push repository:other:pull")?;
     let mut session = Session::default();
@@ -83,6 +84,7 @@ async fn acr_lists_tags_only_with_metadata_read() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn artifact_registry_gets_the_whole_key_and_other_passwords_stay_one_line() -> Result<()> {
     let key = format!("{:#}", json!({"type": "service_account", "private_key": "made up\n".repeat(20)}));
     let encoded = STANDARD.encode(format!("{key}\n"));
@@ -129,6 +131,7 @@ fn run_sidecar(example: &str, dir: &Path, password: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn passwords_are_refreshed_by_the_charts_sidecars() -> Result<()> {
     check_sidecar("ecr", "AWS").await?;
     check_sidecar("artifact-registry", "oauth2accesstoken").await?;
@@ -157,6 +160,7 @@ async fn check_sidecar(example: &str, user: &'static str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow end-to-end test"]
 async fn host_behind_a_redirect_is_asked_for_an_anonymous_token() -> Result<()> {
     for required in [String::new(), basic("ada", "hunter2")] {
         let upstream = token_registry(required.clone(), "pull", "")?;
@@ -174,6 +178,7 @@ async fn host_behind_a_redirect_is_asked_for_an_anonymous_token() -> Result<()> 
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn docker_config_gives_each_repository_its_closest_entry() -> Result<()> {
     let entry = |password: &str| json!({"username": "ada", "password": password});
     let config = json!({"credsStore": "desktop", "auths": {
@@ -202,6 +207,7 @@ fn docker_config_gives_each_repository_its_closest_entry() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow end-to-end test"]
 fn unusable_docker_config_fails_only_a_folder_with_nothing_else() -> Result<()> {
     let (dir, broken) = (tempfile::tempdir()?, (".dockerconfigjson", "hunter2"));
     let ca = rcgen::generate_simple_self_signed(["r.example".to_owned()])?.cert.pem();
