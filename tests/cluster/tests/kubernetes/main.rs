@@ -45,6 +45,7 @@ mod large;
 mod ledger_volume;
 mod live_fields;
 mod live_plan;
+mod main_job;
 mod observe;
 mod offline;
 mod order;
