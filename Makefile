@@ -199,7 +199,7 @@ test-system:
 test-upgrade:
 	$(REQUIRE) system --some
 	$(MAKE) build-tests
-	$(TESTKUBE) test --workspace --profile upgrade --no-capture
+	$(TESTKUBE) test --workspace --profile upgrade --no-capture $(if $(ONLY),--filterset '$(ONLY)')
 
 test-dist:
 	$(REQUIRE) system
