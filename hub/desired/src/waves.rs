@@ -13,7 +13,7 @@
 pub mod cover;
 mod lint;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -82,25 +82,51 @@ pub struct Preferences {
     pub canaries: WaveMembers,
 }
 
+impl Preferences {
+    /// The keys of all labels that [`WaveIndex::groups`] reads for a policy.
+    #[must_use]
+    pub fn label_keys<'a>(&'a self, policy: &'a RolloutPolicySpec) -> BTreeSet<&'a str> {
+        let mut keys: BTreeSet<&str> = self.changed_overrides.iter().flat_map(Selector::keys).collect();
+        for wave in &policy.waves {
+            keys.extend(wave.selector.keys());
+            keys.extend(wave.group_by.as_deref());
+            keys.extend(wave.cover.iter().flatten().map(String::as_str));
+        }
+        keys
+    }
+}
+
+/// The digest of a name, as two numbers that compare like it.
+fn rank(name: &str) -> (u128, u128) {
+    let digest = Digest::of(name.as_bytes()).0;
+    let (halves, _) = digest.as_chunks();
+    (u128::from_be_bytes(halves[0]), u128::from_be_bytes(halves[1]))
+}
+
 /// Clusters by label and in the order in which `take` chooses them, so that grouping visits few of them.
 #[derive(Clone, Debug, Default)]
 pub struct WaveIndex {
     labels: Index,
     /// By the digest of the name, so that canaries are not always the first names in the alphabet and a new cluster
     /// displaces at most one.
-    order: BTreeMap<Digest, u32>,
+    order: BTreeMap<(u128, u128), u32>,
 }
 
 impl WaveIndex {
-    pub fn insert(&mut self, number: u32, name: &str, labels: &BTreeMap<String, String>) {
+    pub fn insert<'a>(
+        &mut self,
+        number: u32,
+        name: &str,
+        labels: impl IntoIterator<Item = (impl AsRef<str>, &'a String)>,
+    ) {
         self.labels.insert(number, labels);
-        self.order.insert(Digest::of(name.as_bytes()), number);
+        self.order.insert(rank(name), number);
     }
 
     /// Takes the same arguments as the cluster was inserted with.
     pub fn remove(&mut self, number: u32, name: &str, labels: &BTreeMap<String, String>) {
         self.labels.remove(number, labels);
-        self.order.remove(&Digest::of(name.as_bytes()));
+        self.order.remove(&rank(name));
     }
 
     /// Puts each of `clusters` into the first wave that it matches.

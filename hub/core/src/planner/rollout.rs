@@ -119,7 +119,7 @@ fn step_if_any(clusters: RoaringBitmap, step: fn(Bits) -> Step) -> Option<Step> 
 
 impl<'a> Evaluator<'a> {
     fn new(rollout: &'a Rollout, inputs: &'a RolloutInputs<'a>) -> Self {
-        Self { rollout, inputs, unhealthy: rollout.unhealthy.keys().copied().collect() }
+        Self { rollout, inputs, unhealthy: rollout.unhealthy.key_set() }
     }
 
     fn unhealthy(&self) -> RoaringBitmap {

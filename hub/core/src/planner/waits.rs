@@ -3,7 +3,7 @@
 
 use roaring::RoaringBitmap;
 
-use super::guard::{self, Facts};
+use super::guard::{self, Facts, RemovalCache};
 use super::handover::{PendingTransfers, connected, is_step_back};
 use crate::state::{Bundle, Fleet};
 
@@ -82,9 +82,13 @@ pub fn to_take<'a>(
     bundle: &Bundle,
     cluster: u32,
 ) -> Option<IncomingWait<'a>> {
+    let mut cache = RemovalCache::new(fleet, facts);
     let (owner, old) = fleet.bundles().iter().find(|(owner, old)| {
-        let removals = || guard::removals_for(fleet, (owner.as_str(), &***old), cluster, facts);
-        !old.has_goal(cluster) && removals().is_some_and(|removals| removals.pending_owners.contains(name))
+        if old.has_goal(cluster) || cache.removes_objects(old, cluster) != Some(true) {
+            return false;
+        }
+        let removals = guard::removals_for(fleet, (owner.as_str(), old), cluster, facts);
+        removals.is_some_and(|removals| removals.pending_owners.contains(name))
     })?;
     Some(if is_step_back(fleet, old, name, bundle, cluster) {
         IncomingWait::NewerGoal

@@ -48,19 +48,18 @@ fn labels(cluster: &Cluster) -> impl PartialEq + '_ {
 /// Groups the clusters that have or should have a bundle by the waves of a policy.
 #[must_use]
 pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -> GroupMembers {
-    let clusters: RoaringBitmap = bundle.goal.keys().chain(bundle.assigned.keys()).copied().collect();
-    let choice = bundle.rollout.as_ref().map(|rollout| {
-        TakeChoice::new(
-            rollout,
-            &bundle.goal.changed_keys(&bundle.assigned).collect(),
-            &bundle.goal.keys().copied().collect(),
-        )
-    });
-    let mut waves = FleetWaves::default();
-    for (name, known) in clusters.iter().filter_map(|number| fleet.by_number(number)) {
-        waves.index.insert(known.number, name, &known.labels());
+    let targeted = bundle.goal.key_set();
+    let clusters = bundle.assigned.key_set() | &targeted;
+    let TakeChoice(preferences) = match &bundle.rollout {
+        Some(rollout) => TakeChoice::new(rollout, &bundle.goal.changed_set(&bundle.assigned), &targeted),
+        None => TakeChoice::default(),
+    };
+    let keys = preferences.label_keys(policy);
+    let mut index = WaveIndex::default();
+    for (name, cluster) in fleet.with_numbers(&clusters) {
+        index.insert(cluster.number, name, keys.iter().filter_map(|key| Some((*key, cluster.label(key)?))));
     }
-    waves.groups(&clusters, policy, &choice.unwrap_or_default())
+    index.groups(policy, &clusters, &preferences)
 }
 
 /// The inputs that select the clusters of waves with `take`. Updating a cluster does not change the choice.

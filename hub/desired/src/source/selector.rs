@@ -156,12 +156,13 @@ pub struct Index {
 
 impl Index {
     /// Adds a cluster that is not in the index yet.
-    pub fn insert(&mut self, cluster: u32, labels: &BTreeMap<String, String>) {
+    pub fn insert<'a>(&mut self, cluster: u32, labels: impl IntoIterator<Item = (impl AsRef<str>, &'a String)>) {
         self.all.insert(cluster);
         for (key, value) in labels {
+            let key = key.as_ref();
             match self.labels.get_mut(key).and_then(|values| values.get_mut(value)) {
                 Some(clusters) => drop(clusters.insert(cluster)),
-                None => drop(self.labels.entry(key.clone()).or_default().insert(value.clone(), [cluster].into())),
+                None => drop(self.labels.entry(key.to_owned()).or_default().insert(value.clone(), [cluster].into())),
             }
         }
     }

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 
 use super::failing::{Failing, FailingClusters, fleet_time};
 use super::rollout_progress::{
-    Availability, Progress, compare, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
+    Availability, Progress, assigned_to, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
 };
 use super::rollout_stop::{
     active_rollout, deciding_record, describe_failure, recorded_stop, records, stop_with_clusters,
@@ -93,7 +93,7 @@ impl Position<'_> {
         let mut assigned = RoaringBitmap::new();
         let rollout = bundle.rollout.as_deref();
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
-            assigned |= compare(bundle, bundle.goal.iter()).1;
+            assigned |= assigned_to(bundle, &bundle.goal);
         }
         let records = records(fleet, bundle);
         // A revert has no rollout if a rollback has already restored its content.
@@ -106,7 +106,7 @@ impl Position<'_> {
         }
         let last_done = records.into_iter().rfind(|record| record.state == State::Done);
         if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
-            let proven = compare(bundle, bundle.proven.iter()).1;
+            let proven = assigned_to(bundle, &bundle.proven);
             // A rollback leaves the clusters alone that its target had not reached.
             let target = done
                 .revision
@@ -198,7 +198,7 @@ impl<'a> Scope<'a> {
             ready |= settled & position.assigned_meanwhile(self.fleet, bundle);
             // A later commit does not count while it is being rolled back.
             if bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) {
-                ready &= compare(bundle, bundle.goal.iter()).1;
+                ready &= assigned_to(bundle, &bundle.goal);
             }
         }
         let all = all & &self.selected;

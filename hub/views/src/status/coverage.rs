@@ -129,7 +129,7 @@ impl<'a> Review<'a> {
     fn kinds(self, rollout: &Rollout, clusters: &RoaringBitmap) -> Vec<Kind> {
         let waves = &rollout.policy.waves;
         let covered_keys = Vec::from_iter(waves.iter().flat_map(|wave| wave.cover.iter().flatten()).cloned());
-        let targets: RoaringBitmap = self.bundle.goal.keys().copied().collect();
+        let targets: RoaringBitmap = self.bundle.goal.key_set();
         let mut covered: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
         let mut keys = BTreeSet::new();
         let mut index = Index::default();

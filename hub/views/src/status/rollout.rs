@@ -181,7 +181,7 @@ impl ViewBuilder<'_> {
             handed_over: &RoaringBitmap::new(),
             groups: &groups,
             off_goal: &off_goal,
-            targeted: &bundle.goal.keys().copied().collect(),
+            targeted: &bundle.goal.key_set(),
             holds: &self.turns.decision(self.memory, self.name, bundle).holds,
             connectivity: &inputs.connectivity,
             healthy: &healthy,

@@ -2,7 +2,7 @@
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet, stored_text};
+use hub_core::state::{Bundle, Column, Fleet, stored_text};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
 use proto_model::plural::counted;
@@ -73,8 +73,11 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
         let Availability { disconnected, unsynced, undeclared, .. } = availability;
-        let (mut all, at_goal) = compare(bundle, bundle.wanted().0.iter());
-        all |= &bundle.removing.0;
+        let (wanted, ..) = bundle.wanted();
+        let targeted = wanted.key_set();
+        let off_goal = wanted.changed_set(&bundle.assigned);
+        let at_goal = &targeted - &off_goal;
+        let mut all = targeted | off_goal | &bundle.removing.0;
         if bundle.declared {
             all -= undeclared;
         }
@@ -97,7 +100,7 @@ impl Progress {
         match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.queued.is_some()) {
             Some(rollout) => {
                 let ahead = rollout.turns.as_ref().map(|turns| turns.ahead.0.clone()).unwrap_or_default();
-                ((compare(bundle, bundle.goal.iter()).1 | ahead) & &self.settled) - stranded(bundle)
+                ((assigned_to(bundle, &bundle.goal) | ahead) & &self.settled) - stranded(bundle)
             }
             None => self.ready.clone(),
         }
@@ -143,26 +146,9 @@ pub(super) fn broken_earlier(bundle: &Bundle, availability: &Availability) -> Ro
     broken.into_iter().filter(had_release).collect()
 }
 
-/// Returns the clusters that are in `goal` or have an assignment, and those that are assigned their pair in `goal`.
-/// `goal` is sorted, so this takes one pass and no lookups.
-pub(super) fn compare<'a>(
-    bundle: &Bundle,
-    goal: impl Iterator<Item = (&'a u32, &'a u32)>,
-) -> (RoaringBitmap, RoaringBitmap) {
-    let (mut all, mut equal) = (Vec::new(), Vec::new());
-    let mut assigned = bundle.assigned.iter().peekable();
-    for (cluster, pair) in goal {
-        while let Some((other, current)) = assigned.next_if(|(other, _)| *other <= cluster) {
-            if other != cluster {
-                all.push(*other);
-            } else if current == pair {
-                equal.push(*cluster);
-            }
-        }
-        all.push(*cluster);
-    }
-    all.extend(assigned.map(|(cluster, _)| *cluster));
-    (all.into_iter().collect(), equal.into_iter().collect())
+/// The clusters that are assigned their pair in `goal`.
+pub(super) fn assigned_to(bundle: &Bundle, goal: &Column<u32>) -> RoaringBitmap {
+    goal.key_set() - goal.changed_set(&bundle.assigned)
 }
 
 /// The cause or state of the first of `clusters`; `None` if there is none.
@@ -223,7 +209,7 @@ pub(super) fn describe_coming_soak(
     if !rollout.is_in_progress() || rollout.skips_gates() || secs == 0 && !rollout.awaits_gates() {
         return None;
     }
-    let unhealthy: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
+    let unhealthy: RoaringBitmap = rollout.unhealthy.key_set();
     let awaited = unhealthy - &rollout.failed.0 - &rollout.skipped.0 - bundle.without_evidence();
     let is_coming = !awaited.is_subset(disconnected) || !awaited.is_empty() && now_millis < rollout.soak_end();
     let check =

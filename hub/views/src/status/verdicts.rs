@@ -159,7 +159,7 @@ fn rolled_back_clusters(bundle: &Bundle) -> RoaringBitmap {
     }
     match earlier.find(|record| !record.is_rollback) {
         Some(undone) if !undone.reached.is_empty() => undone.reached.0.clone(),
-        _ => bundle.assigned.keys().copied().collect(),
+        _ => bundle.assigned.key_set(),
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::{fmt, iter, mem, slice};
 
 use imbl::ordmap::DiffItem;
+use roaring::RoaringBitmap;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -38,6 +39,7 @@ fn bit(key: u32) -> u64 {
 
 impl<V> Block<V> {
     /// Like `binary_search`: the position of the key, or where it would be inserted.
+    #[inline]
     fn position(&self, key: u32) -> Result<usize, usize> {
         let before = (self.present & (bit(key) - 1)).count_ones() as usize;
         if self.present & bit(key) == 0 { Err(before) } else { Ok(before) }
@@ -64,6 +66,7 @@ impl<V: Clone> Block<V> {
     }
 }
 
+#[inline]
 fn find<V>(blocks: &[Block<V>], key: u32) -> Result<usize, usize> {
     let quotient = key / BLOCK_KEYS;
     // Without gaps, the quotient gives the position.
@@ -128,6 +131,12 @@ impl<V> Column<V> {
 
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &u32> {
         self.iter().map(|(key, _)| key)
+    }
+
+    /// The keys as a bitmap. Much faster than collecting them.
+    #[must_use]
+    pub fn key_set(&self) -> RoaringBitmap {
+        sorted_set(self.keys().copied())
     }
 
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
@@ -212,6 +221,17 @@ impl<V: PartialEq> Column<V> {
             DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
         })
     }
+
+    /// [`Self::changed_keys`] as a bitmap.
+    #[must_use]
+    pub fn changed_set(&self, new: &Self) -> RoaringBitmap {
+        sorted_set(self.changed_keys(new))
+    }
+}
+
+/// A column yields its keys in order, so appending cannot fail.
+fn sorted_set(keys: impl Iterator<Item = u32>) -> RoaringBitmap {
+    RoaringBitmap::from_sorted_iter(keys).unwrap_or_default()
 }
 
 /// Merges two sorted lists, and pairs the items that have the same key.
@@ -237,6 +257,7 @@ pub struct Iter<'a, V> {
 impl<'a, V> Iterator for Iter<'a, V> {
     type Item = (&'a u32, &'a V);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.entries.as_slice().is_empty() {
             self.entries = self.blocks.next()?.entries.iter();
@@ -369,6 +390,8 @@ mod tests {
                 }
                 prop_assert!(column.iter().eq(map.iter()) && old_column.iter().eq(old_map.iter()));
                 prop_assert!(old_column.diff(&column).eq(old_map.diff(&map)));
+                prop_assert!(column.key_set().iter().eq(map.keys().copied()));
+                prop_assert!(old_column.changed_set(&column).iter().eq(old_column.changed_keys(&column)));
                 prop_assert_eq!(column == old_column, map.iter().eq(old_map.iter()));
                 prop_assert_eq!((column.len(), column.last_key()), (map.len(), map.keys().next_back().copied()));
             }

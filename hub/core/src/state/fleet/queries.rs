@@ -61,6 +61,12 @@ impl Fleet {
         self.membership.by_number(number)
     }
 
+    /// The clusters with these numbers, in no particular order.
+    #[must_use]
+    pub fn with_numbers(&self, numbers: &RoaringBitmap) -> Vec<(&str, &Cluster)> {
+        self.membership.with_numbers(numbers)
+    }
+
     #[must_use]
     pub fn goal(&self, bundle: &Bundle, number: u32) -> Option<Pair> {
         self.delivery.goal(bundle, number)

@@ -92,6 +92,16 @@ impl Membership {
         let name = self.names.get(&number)?;
         Some((name, self.clusters.get(name)?))
     }
+
+    pub(super) fn with_numbers(&self, numbers: &RoaringBitmap) -> Vec<(&str, &Cluster)> {
+        /// How many clusters a scan passes in the time of one lookup.
+        const LOOKUP_COST: u64 = 10;
+        if numbers.len() * LOOKUP_COST < self.clusters.len() as u64 {
+            return numbers.iter().filter_map(|number| self.by_number(number)).collect();
+        }
+        let wanted = self.clusters.iter().filter(|(_, cluster)| numbers.contains(cluster.number));
+        wanted.map(|(name, cluster)| (name.as_str(), cluster)).collect()
+    }
 }
 
 impl MembershipHandler<'_> {
