@@ -207,9 +207,13 @@ fn pack(bytes: &[u8], prefix: &[u8]) -> std::io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-/// The revision and site annotations, which together identify an object's content.
+/// The revision and site annotations, which together identify an object's content. A team's Deployment has its image instead.
 #[must_use]
 pub(crate) fn payload(manifest: &Json) -> String {
+    let image = manifest.pointer("/spec/template/spec/containers/0/image").and_then(Json::as_str);
+    if let (None, Some(image)) = (object::annotation(manifest, REVISION), image) {
+        return image.to_owned();
+    }
     let text = |name| object::annotation(manifest, name).unwrap_or_default();
     format!("{}/{}", text(REVISION), text(SITE))
 }

@@ -1,9 +1,11 @@
-//! The lines of `tests/saved-seeds.jsonl`, which keeps every seed that a sweep has failed on.
+//! The lines of `tests/saved-seeds.jsonl` and `tests/saved-months.jsonl`, which keep everything that a sweep has failed on.
 
 use serde::{Deserialize, Serialize};
 
+use crate::guarantees::setup::Setup;
 use crate::invariants::Violation;
 use crate::run::{Settings, run, run_with_cut_offs, run_with_stages};
+use crate::team::{Action, Month};
 
 /// The kind of world in which a seed is run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -41,4 +43,25 @@ pub struct SavedSeed {
     pub seed: u64,
     /// The invariant that it still violates.
     pub fails: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, bound(deserialize = "'de: 'static"))]
+pub struct SavedMonth {
+    setup: Setup,
+    actions: Vec<Action>,
+    /// The rule that it still breaks first.
+    pub fails: Option<String>,
+}
+
+impl SavedMonth {
+    #[must_use]
+    pub fn month(&self) -> Month {
+        Month { setup: self.setup, actions: self.actions.clone() }
+    }
+}
+
+#[must_use]
+pub fn saved_month_name(index: usize) -> String {
+    format!("line_{:03}", index + 1)
 }

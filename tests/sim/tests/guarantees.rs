@@ -61,7 +61,7 @@ fn generated_months_keep_the_guarantees() {
         let month = Month::generate(seed);
         let breaches = month.play().breaches;
         for guarantee in Guarantee::ALL {
-            let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
+            let is_broken = breaches.iter().any(|breach| breach.guarantee == Some(guarantee));
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
         }
         // Later breaches often follow from the first.

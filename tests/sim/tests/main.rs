@@ -7,4 +7,5 @@ mod liveness;
 mod planner;
 mod planted;
 mod promotion;
+mod recording;
 mod sim;

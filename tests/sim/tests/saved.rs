@@ -6,20 +6,9 @@
 use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use serde::Deserialize;
-use tests_sim::guarantees::setup::Setup;
-use tests_sim::team::{Action, Month, report};
-use tests_sim::{SavedSeed, Settings};
-
-/// A line of `saved-months.jsonl`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, bound(deserialize = "'de: 'static"))]
-struct SavedMonth {
-    setup: Setup,
-    actions: Vec<Action>,
-    /// The rule that it still breaks first.
-    fails: Option<String>,
-}
+use tests_sim::recording::{self, RECORD_COMMAND};
+use tests_sim::team::report;
+use tests_sim::{SavedMonth, SavedSeed, Settings, saved_month_name};
 
 /// The first rule that a run broke.
 struct Failure {
@@ -38,13 +27,24 @@ fn judge(expected: Option<&str>, failure: Option<Failure>) -> Result<(), Failed>
     }
 }
 
-fn play_month(line: &'static str) -> Result<(), Failed> {
-    let SavedMonth { setup, actions, fails } = serde_json::from_str(line)?;
-    let month = Month { setup, actions };
+/// `recorded` is `None` for the months of another file.
+fn play_month(name: &str, line: &'static str, recorded: Option<&str>) -> Result<(), Failed> {
+    let saved: SavedMonth = serde_json::from_str(line)?;
+    let month = saved.month();
     let played = month.play();
     let breach = played.breaches.first();
     let failure = breach.map(|breach| Failure { rule: breach.rule, details: report(&month, &played.records, breach) });
-    judge(fails.as_deref(), failure)
+    judge(saved.fails.as_deref(), failure)?;
+    let found = recording::line(name, &played);
+    if recorded.is_some_and(|recorded| recording::find_line(recorded, name) != Some(&found)) {
+        let advice = format!("if that is intended, run `{RECORD_COMMAND} -- --saved`");
+        return Err(format!(
+            "its assignments or exemptions have changed to `{found}`; {advice}\n{}",
+            played.assignments
+        )
+        .into());
+    }
+    Ok(())
 }
 
 fn run_seed(saved: &SavedSeed) -> Result<(), Failed> {
@@ -54,13 +54,14 @@ fn run_seed(saved: &SavedSeed) -> Result<(), Failed> {
 }
 
 fn trials() -> Result<Vec<Trial>, Box<dyn std::error::Error>> {
-    let months = match std::env::var("DROVER_SIM_MONTHS") {
-        Ok(path) => std::fs::read_to_string(path)?.leak(),
-        Err(_) => include_str!("saved-months.jsonl"),
+    let (months, recorded) = match std::env::var("DROVER_SIM_MONTHS") {
+        Ok(path) => (&*std::fs::read_to_string(path)?.leak(), None),
+        Err(_) => (include_str!("saved-months.jsonl"), Some(include_str!("recorded-months.txt"))),
     };
     let mut trials = Vec::new();
-    for (line, number) in months.lines().zip(1..) {
-        trials.push(Trial::test(format!("saved_months::line_{number:03}"), move || play_month(line)));
+    for (index, line) in months.lines().enumerate() {
+        let name = saved_month_name(index);
+        trials.push(Trial::test(format!("saved_months::{name}"), move || play_month(&name, line, recorded)));
     }
     for line in include_str!("saved-seeds.jsonl").lines() {
         let saved: SavedSeed = serde_json::from_str(line)?;

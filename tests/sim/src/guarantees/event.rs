@@ -26,6 +26,8 @@ pub enum Event {
     PoliciesForbidden(bool),
     /// Whether Prometheus has stopped answering.
     MetricsDown(bool),
+    /// The hub renders the same files differently from now on. The revisions stay the same.
+    RenderingChanged,
     BackedUp,
     /// The hub was lost, and restored from the last backup.
     Restored,
@@ -53,6 +55,8 @@ pub enum SiteChange {
     StoppedObserving,
     /// The spoke lost its connection, and opens a new one at once.
     LostConnection,
+    /// Its nodes have the image of this revision.
+    Pulled(App, Revision),
 }
 
 /// An application's Deployment, as stored in a cluster.

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::command::Verb;
-use super::git::{App, Cluster};
+use super::git::{App, Cluster, Env, Region, Tree};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Period, Push, Run};
 use super::setup::{Bundle, Wave};
 use super::{Rule, Verdict};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery(
@@ -17,6 +18,9 @@ pub(super) const RULES: &[Rule] = &[
         |past, delivery| if is_update(past, delivery) { approval(past, delivery) } else { Ok(()) },
     ),
     Rule::Delivery("order", |past, delivery| if is_update(past, delivery) { order(past, delivery) } else { Ok(()) }),
+    Rule::Delivery("group-order", groups_go_in_order),
+    Rule::Delivery("cover", every_region_has_a_canary),
+    Rule::Delivery("prepull", images_come_first),
     Rule::Arrival("shared-commit", super::linked::part_waits_for_dependency),
     Rule::Delivery("freeze", freeze),
     Rule::Delivery("window", window),
@@ -43,6 +47,72 @@ fn window(past: &Past, delivery: &Delivery) -> Verdict {
     let earliest = delivery.sent_after.saturating_sub(LATENCY_MILLIS);
     if !is_waived && delivery.undoes.is_none() && (earliest..past.now).step_by(1_000).chain([past.now]).all(is_closed) {
         return Err(format!("{delivery} outside its maintenance window"));
+    }
+    Ok(())
+}
+
+/// With `groupBy: region`, the last wave updates `eu` before `us`.
+fn groups_go_in_order(past: &Past, delivery: &Delivery) -> Verdict {
+    if !past.setup.groups_by_region || !is_update(past, delivery) {
+        return Ok(());
+    }
+    for_some_commit(past, delivery, |push| {
+        let is_store_in = |region: Region, cluster: Cluster| {
+            let mut labels = past.trees_since(push).map(|tree| tree.labels(cluster));
+            labels.all(|labels| labels.env == Env::Prod && labels.region == region)
+        };
+        let is_in_last_group = is_store_in("us", delivery.cluster) && wave_of(past, delivery, push) == Wave::Rest;
+        if !is_in_last_group || past.was_all_at_once(delivery.bundle, push.at) {
+            return Ok(());
+        }
+        let mut earlier = push.tree.targets(delivery.bundle).filter(|cluster| is_store_in("eu", cluster));
+        match earlier.find(|cluster| is_awaited(past, delivery.bundle, cluster, push)) {
+            Some(cluster) => Err(format!("before {cluster} in an earlier group")),
+            None => Ok(()),
+        }
+    })
+}
+
+/// With `cover: [region]`, no region gets a second store before each has had one.
+fn every_region_has_a_canary(past: &Past, delivery: &Delivery) -> Verdict {
+    if !past.setup.covers_regions || !is_update(past, delivery) {
+        return Ok(());
+    }
+    let bundle = delivery.bundle;
+    for_some_commit(past, delivery, |push| {
+        if taken_canary(past, delivery, push).is_none() || past.was_all_at_once(bundle, push.at) {
+            return Ok(());
+        }
+        let own = past.labels(delivery.cluster);
+        let is_in_other_region =
+            |cluster: &Cluster| past.labels(cluster).env == Env::Prod && past.labels(cluster).region != own.region;
+        let others = Vec::from_iter(push.tree.targets(bundle).filter(is_in_other_region));
+        match others.first() {
+            Some(cluster)
+                if own.env == Env::Prod && others.iter().all(|other| is_awaited(past, bundle, other, push)) =>
+            {
+                Err(format!("before any store in the region of {cluster}"))
+            }
+            _ => Ok(()),
+        }
+    })
+}
+
+fn images_come_first(past: &Past, delivery: &Delivery) -> Verdict {
+    let is_pulled = past.pulls.contains(&(delivery.cluster, delivery.bundle.app, delivery.revision));
+    if !past.setup.prepulls || is_pulled || !is_update(past, delivery) || delivery.undoes.is_some() {
+        return Ok(());
+    }
+    let Some(previous) = delivery.previous else { return Ok(()) };
+    let Some(installed) = past.commits_of(&previous).next() else { return Ok(()) };
+    // Bundles that exchange objects are updated without a pre-pull.
+    let layout = |tree: &Tree| (tree.renames, tree.is_split, tree.content(App::Web).has_config_map);
+    let is_ordinary =
+        |tree: &Tree| tree.labels(delivery.cluster).env == Env::Prod && layout(tree) == layout(&installed.tree);
+    let is_waived = past.was_ordered(delivery.bundle, installed.at, Verb::expedites)
+        || past.was_all_at_once(delivery.bundle, installed.at);
+    if past.trees_since(installed).all(is_ordinary) && !is_waived {
+        return Err(format!("{delivery} before it had pulled the image"));
     }
     Ok(())
 }
@@ -148,12 +218,14 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
     let newest_tag = &past.pushes[revision.manifest.commit.max(revision.variable.commit)];
     let is_arriving = past.was(Condition::Relabelled(cluster), newest_tag.at)
         && past.current(cluster, bundle.app).is_some_and(|run| run.bundle != bundle);
+    // Its first installation does not test a commit that changes nothing for it.
+    let is_unaffected = newest_tag.at < since && past.runs_in(cluster, bundle.app).all(|run| run.from > push.at);
     !cannot_install
+        && !is_unaffected
         && !is_arriving
-        && needed
-            .into_iter()
-            .chain([cluster])
-            .all(|cluster| past.is_steady(cluster, since) && !past.was_cut_off(cluster, past.now))
+        && needed.into_iter().chain([cluster]).all(|cluster| {
+            !past.was_cut_off(cluster, past.now) && !past.was_absent(Exemption::OrderAfterAbsence, cluster, since)
+        })
         && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
 }
@@ -162,21 +234,30 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
 fn wave_of(past: &Past, delivery: &Delivery, push: &Push) -> Wave {
     let labels = past.trees_since(push).map(|tree| tree.labels(delivery.cluster));
     let waves = labels.filter(|labels| delivery.bundle.targets(labels.env)).map(|labels| past.setup.first_wave(labels));
-    match waves.min().unwrap_or(Wave::Lab) {
+    let earliest = waves.min().unwrap_or(Wave::Lab);
+    let latest = past.setup.first_wave(past.labels(delivery.cluster));
+    let is_settled = delivery.bundle.targets(past.labels(delivery.cluster).env)
+        && !past.was(Condition::Relabelled(delivery.cluster), delivery.sent_after);
+    let counts_earliest = !is_settled || past.exempts(Exemption::EarliestWave, earliest < latest);
+    match if counts_earliest { earliest } else { latest } {
         Wave::Canary if taken_canary(past, delivery, push).is_some() => Wave::Rest,
         wave => wave,
     }
 }
 
 /// The store that `take: 1` chose, which is the first whose Pods got the commit: a paused Deployment makes the wave choose
-/// another. Any other disturbance can change the choice too.
+/// another. Any other disturbance can change the choice too. With `cover`, it is the one of the cluster's own region.
 fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster> {
     let bundle = delivery.bundle;
     let is_undisturbed = past.setup.takes_canary
         && past.clusters.iter().all(|cluster| past.is_steady(cluster, push.at))
         && !past.was(Condition::HubPaused, push.at)
         && !past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
-    let is_store = |run: &&Run| past.setup.first_wave(past.labels(run.cluster)) == Wave::Canary;
+    let is_store = |run: &&Run| {
+        let labels = past.labels(run.cluster);
+        let has_own_canary = past.setup.covers_regions && labels.region != past.labels(delivery.cluster).region;
+        past.setup.first_wave(labels) == Wave::Canary && !has_own_canary
+    };
     // A store that was already broken gives no evidence, so the wave takes another.
     let stays_broken = |run: &Run| {
         !run.is_healthy()
@@ -225,8 +306,7 @@ fn freeze(past: &Past, delivery: &Delivery) -> Verdict {
             && scope.covers(delivery.cluster, past.labels(delivery.cluster))
             && !past.was_ordered(delivery.bundle, period.from, |verb| verb == Verb::ExpediteThroughFreeze)
     };
-    // A spoke that stops observing applies what it has without asking the hub.
-    let is_assigned_now = !delivery.has_just_stopped_observing(past);
+    let is_assigned_now = !past.exempts(Exemption::ObserverInFreeze, delivery.has_just_stopped_observing(past));
     if delivery.is_new && delivery.undoes.is_none() && is_assigned_now && past.periods.iter().any(holds) {
         return Err(format!("{delivery} during a freeze"));
     }

@@ -87,6 +87,8 @@ pub enum Quality {
     #[default]
     Good,
     BadInStores,
+    /// In all stores but `store1`, which is the first canary.
+    BadInMostStores,
     Bad,
     /// Healthy, but it fails the metric gates.
     Slow,
@@ -94,6 +96,11 @@ pub enum Quality {
     CutsOff,
     /// For `db`: healthy, but `web` fails beside it.
     BreaksWeb,
+}
+
+impl Quality {
+    const ALL: [Self; 7] =
+        [Self::Good, Self::BadInStores, Self::BadInMostStores, Self::Bad, Self::Slow, Self::CutsOff, Self::BreaksWeb];
 }
 
 pub const REMOTE_STORE: Cluster = "store3";
@@ -116,9 +123,7 @@ impl Tag {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let commit = text.strip_prefix('v')?.split('-').next()?.parse().ok()?;
-        let tags =
-            [Quality::Good, Quality::BadInStores, Quality::Bad, Quality::Slow, Quality::CutsOff, Quality::BreaksWeb]
-                .map(|quality| Self { commit, quality });
+        let tags = Quality::ALL.map(|quality| Self { commit, quality });
         tags.into_iter().find(|tag| tag.to_string() == text)
     }
 }
@@ -128,6 +133,7 @@ impl fmt::Display for Tag {
         let suffix = match self.quality {
             Quality::Good => "",
             Quality::BadInStores => "-bad-in-stores",
+            Quality::BadInMostStores => "-bad-in-most-stores",
             Quality::Bad => "-bad",
             Quality::Slow => "-slow",
             Quality::CutsOff => "-cuts-off",
@@ -153,6 +159,7 @@ impl Revision {
             Quality::Good | Quality::Slow | Quality::BreaksWeb => true,
             Quality::CutsOff => cluster != REMOTE_STORE,
             Quality::BadInStores => !cluster.starts_with("store"),
+            Quality::BadInMostStores => !cluster.starts_with("store") || cluster == "store1",
             Quality::Bad => false,
         })
     }

@@ -5,6 +5,7 @@ use super::event::{DeploymentRow, Views};
 use super::git::{App, Env, Quality};
 use super::past::{Condition, LATENCY_MILLIS, Past};
 use super::setup::{Bundle, Dependency};
+use crate::exemptions::Exemption;
 
 pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &str) -> bool {
     let bundle = Bundle::named(&row.bundle);
@@ -13,6 +14,7 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
     let rollout = views.rollouts.iter().find(|rollout| rollout.bundle == row.bundle).cloned().unwrap_or_default();
     let is_offline = past.is(Condition::Offline(cluster));
     let ever = |condition| past.was(condition, 0);
+    let by_feature = |has_feature| past.exempts(Exemption::HoldOfPresentFeature, has_feature);
     let is_behind = !row.is_up_to_date || rollout.state != "done";
     match kind {
         "offline" | "suspended" | "frozen" => super::views::is_true(past, cluster, kind) == Some(true),
@@ -31,14 +33,15 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         "wave" => {
             // Other clusters go first, or the rollout of another commit does.
             let has_peers = bundle.waves().len() > 1 || past.members(bundle).count() > 1;
-            let has_others = has_peers || rollout.commit != Some(past.head.number);
+            let has_others = has_peers || rollout.commit != Some(past.head.number) || ever(Condition::RenderingChanged);
             is_behind && !rollout.state.is_empty() && (has_others || rollout.is_rollback)
         }
-        "slot" => is_behind && rollout.state == "running" && has_other_update(views, row),
+        "slot" => is_behind && has_other_update(past, views, row),
         "window" => has_closed_window(past, row),
         "promotion" => bundle.previous_stage().is_some() && !row.is_up_to_date,
         "dependency" => setup.dependency.is_some() && (rollout.is_rollback || waits_for_db(past, views, row)),
-        "neighbour" => setup.is_linked() || setup.watches_all,
+        "neighbour" => by_feature(setup.is_linked() || setup.watches_all),
+        "images" => setup.prepulls && is_behind && bundle.targets(Env::Prod),
         "proofLapsed" => is_behind && super::lapse::may_have_lapsed(past, bundle),
         "owner" | "guard" => {
             has_moved_objects(past) || ever(Condition::Relabelled(cluster)) || !past.restores.is_empty()
@@ -61,23 +64,27 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
                     .any(|run| run.cluster == cluster && (run.fails() || run.revision.has(Quality::BreaksWeb)));
             was_broken || bundle.app == App::Web && ever(Condition::WorkloadPaused(cluster))
         }
-        "clusterValue" => setup.has_store_ids,
-        "rendering" => setup.has_generated_values || setup.has_late_values,
+        "clusterValue" => by_feature(setup.has_store_ids),
+        "rendering" => by_feature(setup.has_generated_values || setup.has_late_values),
         "forbiddenPolicy" => ever(Condition::PoliciesForbidden),
-        "defect" => ever(Condition::PoliciesForbidden) || setup.has_generated_values || setup.has_late_values,
+        "defect" => {
+            ever(Condition::PoliciesForbidden) || by_feature(setup.has_generated_values || setup.has_late_values)
+        }
         "impaired" => {
-            setup.runs_in_real_time
-                || !past.restores.is_empty()
-                || past.clusters.iter().any(|other| ever(Condition::Offline(other)))
+            let had_outage =
+                !past.restores.is_empty() || past.clusters.iter().any(|other| ever(Condition::Offline(other)));
+            past.exempts(Exemption::ImpairedAfterOutage, had_outage || setup.runs_in_real_time)
         }
         _ => false,
     }
 }
 
-fn has_other_update(views: &Views, row: &DeploymentRow) -> bool {
+fn has_other_update(past: &Past, views: &Views, row: &DeploymentRow) -> bool {
+    let app = Bundle::named(&row.bundle).app;
+    let is_failing = |other: &DeploymentRow| past.current(other.cluster, app).is_some_and(|run| !run.is_healthy());
     let mut others =
         views.deployments.iter().filter(|other| other.bundle == row.bundle && other.cluster != row.cluster);
-    others.any(|other| !matches!(other.hold, Some("slot" | "wave")))
+    others.any(|other| !matches!(other.hold, Some("slot" | "wave")) || is_failing(other))
 }
 
 /// The hub may still go by earlier labels.
@@ -94,7 +101,10 @@ fn waits_for_db(past: &Past, views: &Views, row: &DeploymentRow) -> bool {
     let is_unfinished =
         views.deployments.iter().any(|other| is_db(&other.bundle) && is_near(other) && !other.is_up_to_date);
     let is_rolling_out = views.rollouts.iter().any(|other| is_db(&other.bundle) && other.status != "succeeded");
-    !is_db(&row.bundle) && (is_unfinished || is_rolling_out)
+    // The parts of one commit stay together in all clusters, whichever of them a dependency selects.
+    let is_selected = row.message.contains("also changed")
+        || past.pushes.iter().any(|push| past.setup.selects_dependency(push.tree.labels(row.cluster)));
+    is_selected && !is_db(&row.bundle) && (is_unfinished || is_rolling_out)
 }
 
 /// Whether a release of the bundle, or of one that it follows, has failed or was taken back.

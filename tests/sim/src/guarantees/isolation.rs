@@ -4,10 +4,11 @@
 
 use super::command::Verb;
 use super::event::{DeploymentRow, Views};
-use super::git::{App, Cluster, Env, Labels};
+use super::git::{App, Cluster, Env, Labels, Scope};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
 use super::setup::{Bundle, DAY_MILLIS, Dependency, SOAK_MILLIS};
 use super::{Rule, Verdict, gates};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("first-install", first_install_gets_what_passed),
@@ -68,10 +69,15 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
     // A new store waits for its first window, and may have to wait for a slot there.
     let since = if past.setup.has_windows { since.saturating_sub(DAY_MILLIS) } else { since };
-    if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
+    if past.was(Condition::HubPaused, since) {
         return Ok(());
     }
     for cluster in past.clusters.iter().copied().filter(|cluster| past.is_steady(cluster, since)) {
+        // A cluster that loses its matching labels stays frozen.
+        let covers = |scope: Scope| past.pushes.iter().any(|push| scope.covers(cluster, push.tree.labels(cluster)));
+        if past.freezes(since).any(covers) || past.exempts(Exemption::EmptyBesideFreeze, past.had_freeze(since)) {
+            continue;
+        }
         for app in past.setup.apps() {
             let bundle = past.setup.bundle(*app, past.labels(cluster).env);
             let is_ready = |other| {
@@ -100,12 +106,12 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                     })
             };
             if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
-                || views.deployments.iter().any(is_unknown)
-                || lacks_people()
+                || past.exempts(Exemption::EmptyAfterRestore, views.deployments.iter().any(is_unknown))
+                || past.exempts(Exemption::EmptyWithoutApprovers, lacks_people())
                 // The site has undone the installation itself.
                 || past.runs_in(cluster, *app).next_back().is_some_and(|run| past.was_cut_off(cluster, run.until))
-                || past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle)
-                || past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster))
+                || past.exempts(Exemption::EmptyAfterFolderRename, past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle))
+                || past.exempts(Exemption::EmptyAfterSkip, past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)))
                 || !dependencies(past, cluster, *app).into_iter().all(is_ready)
             {
                 continue;
@@ -191,7 +197,7 @@ fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
 /// The clusters whose `db` an application in this cluster waits for.
 pub(super) fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Cluster> {
     let labels = past.labels(cluster);
-    match past.setup.dependency.filter(|_| app == App::Web) {
+    match past.setup.dependency.filter(|_| app == App::Web && past.setup.selects_dependency(labels)) {
         None => Vec::new(),
         Some(Dependency::UntilCurrent | Dependency::UntilInstalled) => vec![cluster],
         Some(Dependency::SameSite) => {
@@ -213,7 +219,9 @@ fn waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
     }
     for cluster in dependencies(past, delivery.cluster, delivery.bundle.app) {
         let has_change = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
-        let is_settled = |cluster| past.is_steady(cluster, push.at.saturating_sub(LATENCY_MILLIS));
+        let is_settled = |cluster| {
+            !past.was_absent(Exemption::DependencyAfterAbsence, cluster, push.at.saturating_sub(LATENCY_MILLIS))
+        };
         // Nor can db go first in a cluster of the site that has the transfer still ahead.
         let is_joint = past
             .current(cluster, App::Web)

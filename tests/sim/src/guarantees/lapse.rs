@@ -6,6 +6,7 @@ use super::gates::{earlier_clusters, for_some_commit, is_update, required_stage}
 use super::git::{App, Cluster, Quality};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push};
 use super::setup::Bundle;
+use crate::exemptions::Exemption;
 
 /// The time in which the hub learns of a crash, or measures a gate again.
 const NOTICE_MILLIS: u64 = 3 * LATENCY_MILLIS;
@@ -47,7 +48,9 @@ fn judge_unfinished(past: &Past, delivery: &Delivery, judge: impl Fn(&Push) -> V
     if delivery.bundle.app != App::Web || !is_update(past, delivery) || past.commits_of(delivery).next().is_none() {
         return Ok(());
     }
-    for_some_commit(past, delivery, |push| if past.is_steady(delivery.cluster, push.at) { judge(push) } else { Ok(()) })
+    for_some_commit(past, delivery, |push| {
+        if past.was_absent(Exemption::LapseAfterAbsence, delivery.cluster, push.at) { Ok(()) } else { judge(push) }
+    })
 }
 
 /// Whether a fault hit a cluster while it ran the commit, early enough for the hub to know.
@@ -61,7 +64,9 @@ fn has_failed(
 ) -> bool {
     let revision = push.tree.revision(App::Web, cluster);
     let run = past.runs_in(cluster, App::Web).rfind(|run| run.bundle == bundle && run.revision == revision);
-    let Some(run) = run.filter(|run| past.is_steady(cluster, run.from)) else { return false };
+    let Some(run) = run.filter(|run| !past.was_absent(Exemption::LapseAfterAbsence, cluster, run.from)) else {
+        return false;
+    };
     let mut faults = past.periods.iter().filter(|period| period.condition == fault(cluster));
     !past.was_skipped(bundle, cluster, push, push.at)
         && faults

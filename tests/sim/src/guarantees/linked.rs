@@ -8,6 +8,7 @@ use super::git::{App, Env, Quality};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Period, Push, Run};
 use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Verdict, gates};
+use crate::exemptions::Exemption;
 
 impl Past {
     /// The pushes that changed both applications in a cluster, if `dependsOn` joins them there or `db` has broken `web`.
@@ -76,7 +77,7 @@ impl Past {
                 |period: &Period| period.condition == Condition::Joined(run.cluster) && during.contains(&period.from);
             self.is_forgotten(run.from) || self.pushes.windows(2).any(is_rename) || self.periods.iter().any(is_join)
         };
-        bundle.app == App::Web && breaking.any(lacks_baseline)
+        self.exempts(Exemption::BlameWithoutBaseline, bundle.app == App::Web && breaking.any(lacks_baseline))
     }
 
     /// Whether `web` may have failed together with its dependency, which has been changed or retried since.
@@ -108,18 +109,19 @@ impl Past {
 
 /// `web` enters no later wave with a commit whose part for `db` the cluster has not had.
 pub(super) fn part_waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
-    let is_later =
-        past.setup.is_linked() && delivery.bundle.app == App::Web && past.labels(delivery.cluster).env == Env::Prod;
+    let labels = past.labels(delivery.cluster);
+    let is_linked = past.setup.is_linked() && past.setup.selects_dependency(labels);
+    let is_later = is_linked && delivery.bundle.app == App::Web && labels.env == Env::Prod;
     let Some(previous) = delivery.previous.filter(|_| is_later && gates::is_update(past, delivery)) else {
         return Ok(());
     };
     let tag = delivery.revision.manifest;
     let Some(push) = past.shared_pushes(delivery.cluster).find(|push| push.number == tag.commit) else { return Ok(()) };
     let is_waived = past.was_ordered(delivery.bundle, push.at, Verb::expedites)
-        || past.was_all_at_once(delivery.bundle, push.at)
-        || past.was(Condition::HubPaused, push.at)
-        || past.clusters.iter().any(|cluster| past.was(Condition::Relabelled(cluster), 0))
-        || !past.is_steady(delivery.cluster, push.at)
+        || past.exempts(Exemption::PartsAllAtOnce, past.was_all_at_once(delivery.bundle, push.at))
+        || past.exempts(Exemption::PartsAfterRestore, past.was(Condition::HubPaused, push.at))
+        || past.exempts(Exemption::PartsAfterRelabel, past.has_relabelled_any())
+        || past.was_absent(Exemption::PartsAfterAbsence, delivery.cluster, push.at)
         // Both sides of a transfer change together.
         || previous.revision.has_config_map != delivery.revision.has_config_map;
     let has_part = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
@@ -144,10 +146,11 @@ pub(super) fn rollback_splits_no_commit(past: &Past, views: &Views) -> Verdict {
             && row(web).is_some_and(|row| !row.is_rollback)
             && past.commits_of(web).next().is_some_and(|first| first.number == push.number)
             && past.trees_since(push).all(|tree| tree.apps == push.tree.apps);
+        let is_steered = past.was_ordered(web.bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
         let is_disturbed = db.is_site_revert
-            || !past.is_steady(cluster, push.at)
-            || past.was(Condition::HubPaused, push.at)
-            || past.was_ordered(web.bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
+            || past.was_absent(Exemption::SplitCommitAfterAbsence, cluster, push.at)
+            || past.exempts(Exemption::SplitCommitAfterRestore, past.was(Condition::HubPaused, push.at))
+            || past.exempts(Exemption::SplitCommitAfterCommand, is_steered);
         if is_split && !is_disturbed {
             return Err(format!("{cluster} keeps c{:03} in web, although it was rolled back in db", push.number));
         }

@@ -23,9 +23,13 @@ mod tests;
 mod views;
 mod withdrawn;
 
+use std::collections::BTreeSet;
+
 use event::{Event, Record};
 use past::{LATENCY_MILLIS, Past};
 use setup::Setup;
+
+use crate::exemptions::Exemption;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
@@ -68,16 +72,24 @@ enum Rule {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breach {
-    pub guarantee: Guarantee,
+    /// `None` for an invariant.
+    pub guarantee: Option<Guarantee>,
     pub rule: &'static str,
     pub message: String,
     /// The index of the offending record.
     pub record: usize,
 }
 
-/// The first breach of each rule, oldest first.
+#[derive(Debug)]
+pub struct Judgement {
+    /// The first breach of each rule, oldest first.
+    pub breaches: Vec<Breach>,
+    /// Those without which there would be more.
+    pub exemptions: BTreeSet<Exemption>,
+}
+
 #[must_use]
-pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
+pub fn check(setup: Setup, records: &[Record]) -> Judgement {
     let mut past = Past::new(setup);
     let mut breaches: Vec<Breach> = Vec::new();
     let mut arriving: Vec<past::Delivery> = Vec::new();
@@ -87,27 +99,27 @@ pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
         let arrived = Vec::from_iter(arriving.extract_if(.., |earlier| earlier.from + LATENCY_MILLIS < past.now));
         arriving.extend(delivery.clone());
         for guarantee in Guarantee::ALL {
-            let mut note = |rule: &'static str, verdict: Verdict| {
-                if let Err(message) = verdict
+            let mut note = |rule: &'static str, judge: &dyn Fn() -> Verdict| {
+                if let Err(message) = past.exemptions.judge(judge)
                     && breaches.iter().all(|breach| breach.rule != rule)
                 {
-                    breaches.push(Breach { guarantee, rule, message, record: index });
+                    breaches.push(Breach { guarantee: Some(guarantee), rule, message, record: index });
                 }
             };
             for rule in guarantee.rules() {
                 match (rule, &record.event, &delivery) {
-                    (Rule::Delivery(name, judge), _, Some(delivery)) => note(name, judge(&past, delivery)),
+                    (Rule::Delivery(name, judge), _, Some(delivery)) => note(name, &|| judge(&past, delivery)),
                     (Rule::Arrival(name, judge), ..) => {
-                        note(name, arrived.iter().try_for_each(|one| judge(&past, one)))
+                        note(name, &|| arrived.iter().try_for_each(|one| judge(&past, one)))
                     }
-                    (Rule::Answer(name, judge), Event::Answered(exchange), _) => note(name, judge(&past, exchange)),
-                    (Rule::Views(name, judge), Event::Viewed(views), _) => note(name, judge(&past, views)),
-                    (Rule::End(name, judge), Event::Ended, _) => note(name, judge(&past)),
+                    (Rule::Answer(name, judge), Event::Answered(exchange), _) => note(name, &|| judge(&past, exchange)),
+                    (Rule::Views(name, judge), Event::Viewed(views), _) => note(name, &|| judge(&past, views)),
+                    (Rule::End(name, judge), Event::Ended, _) => note(name, &|| judge(&past)),
                     _ => {}
                 }
             }
         }
         past.add(&record.event, delivery);
     }
-    breaches
+    Judgement { breaches, exemptions: past.exemptions.needed() }
 }

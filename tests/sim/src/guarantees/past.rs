@@ -10,7 +10,8 @@ use std::rc::Rc;
 use super::command::Verb;
 use super::event::{RolloutRow, Views};
 use super::git::{App, Cluster, Commit, Labels, Quality, Revision, Scope, Tree};
-use super::setup::{Bundle, Setup};
+use super::setup::{Bundle, DEADLINE_MILLIS, SOAK_MILLIS, Setup};
+use crate::exemptions::{Exemption, Exemptions};
 
 /// The longest time from the hub's decision to the change in a reachable cluster.
 pub(super) const LATENCY_MILLIS: u64 = 2_000;
@@ -29,6 +30,8 @@ pub(super) struct Past {
     pub(super) orders: Vec<Order>,
     pub(super) periods: Vec<Period>,
     pub(super) restores: Vec<Restore>,
+    pub(super) pulls: Vec<(Cluster, App, Revision)>,
+    pub(super) exemptions: Exemptions,
     readings: Vec<Reading>,
     backed_up_at: u64,
 }
@@ -88,7 +91,8 @@ pub(super) struct Delivery {
 impl Delivery {
     /// Whether a cluster applies the first release of a bundle because it has just stopped observing.
     pub(super) fn is_first_observed(&self, past: &Past) -> bool {
-        self.has_just_stopped_observing(past) && past.is_in_first_rollout(self.bundle)
+        let is_first = self.has_just_stopped_observing(past) && past.is_in_first_rollout(self.bundle);
+        past.exempts(Exemption::ObserverGetsFirstRelease, is_first)
     }
 
     pub(super) fn has_just_stopped_observing(&self, past: &Past) -> bool {
@@ -139,6 +143,8 @@ pub(super) enum Condition {
     FrozenInGit(Scope),
     PoliciesForbidden,
     MetricsDown,
+    /// Lasts only a moment.
+    RenderingChanged,
     Observing(Cluster),
     AllAtOnce,
     /// With the number at the end of the name, because each name of a renamed bundle has its own pin.
@@ -172,6 +178,10 @@ pub(super) struct Shown<'a> {
 }
 
 impl Past {
+    pub(super) fn exempts(&self, exemption: Exemption, condition: bool) -> bool {
+        self.exemptions.applies(exemption, condition)
+    }
+
     pub(super) fn labels(&self, cluster: Cluster) -> Labels {
         self.head.tree.labels(cluster)
     }
@@ -303,6 +313,16 @@ impl Past {
         disturbances.iter().all(|condition| !self.was(condition(cluster), from))
     }
 
+    pub(super) fn has_relabelled_any(&self) -> bool {
+        self.periods.iter().any(|period| matches!(period.condition, Condition::Relabelled(_)))
+    }
+
+    /// The opposite of [`Self::is_steady`]. A disturbance that has been over for a while counts only by the exemption.
+    pub(super) fn was_absent(&self, exemption: Exemption, cluster: Cluster, from: u64) -> bool {
+        let just_now = self.now.saturating_sub(2 * LATENCY_MILLIS);
+        !self.is_steady(cluster, from.max(just_now)) || self.exempts(exemption, !self.is_steady(cluster, from))
+    }
+
     /// Whether a workload kept the cluster from opening connections at a time, or just before.
     pub(super) fn was_cut_off(&self, cluster: Cluster, at: u64) -> bool {
         let mut runs = self.runs.iter().filter(|run| run.cluster == cluster && run.revision.cuts_off(cluster));
@@ -310,8 +330,15 @@ impl Past {
     }
 
     pub(super) fn had_freeze(&self, from: u64) -> bool {
-        let is_freeze = |period: &&Period| matches!(period.condition, Condition::Frozen(_) | Condition::FrozenInGit(_));
-        self.periods.iter().filter(is_freeze).any(|period| period.until >= from)
+        self.freezes(from).next().is_some()
+    }
+
+    /// The scopes of the freezes since `from`.
+    pub(super) fn freezes(&self, from: u64) -> impl Iterator<Item = Scope> {
+        self.periods.iter().filter(move |period| period.until >= from).filter_map(|period| match period.condition {
+            Condition::Frozen(scope) | Condition::FrozenInGit(scope) => Some(scope),
+            _ => None,
+        })
     }
 
     /// Whether a rollout of the bundle may have failed since `from`.
@@ -331,8 +358,21 @@ impl Past {
                 || self.was(Condition::Slowed(cluster), from)
                 || self.was_cut_off(cluster, self.now)
         };
-        self.runs_of(bundle).any(|run| run.until >= from && (run.fails() || is_lost(run.cluster)))
-            || self.members(bundle).any(is_lost)
+        let was_lost_soon = |run: &Run| {
+            let mut outages = self.periods.iter().filter(|period| period.condition == Condition::Offline(run.cluster));
+            outages.any(|outage| outage.until >= run.from && outage.from <= run.from + DEADLINE_MILLIS + SOAK_MILLIS)
+        };
+        let was_hit = |run: &Run| {
+            [Condition::Crashed, Condition::Slowed].iter().any(|fault| self.was(fault(run.cluster), from))
+                || self.was_cut_off(run.cluster, self.now)
+                || was_lost_soon(run) && is_lost(run.cluster)
+        };
+        let mut runs = self.runs_of(bundle).filter(|run| run.until >= from);
+        if runs.any(|run| run.fails() || was_hit(run)) {
+            return true;
+        }
+        let reached = self.runs_of(bundle).filter(|run| run.until >= from).map(|run| run.cluster);
+        self.exempts(Exemption::FailureBesideOfflineCluster, reached.chain(self.members(bundle)).any(is_lost))
     }
 
     pub(super) fn orders_for(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = &Order> {

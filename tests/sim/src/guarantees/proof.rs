@@ -12,6 +12,7 @@ use super::git::{App, Cluster, Env, Quality, Revision, Tag, Tree};
 use super::past::{Condition, Delivery, Past, Push, Run};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stage-proof", stage_proof),
@@ -90,9 +91,12 @@ fn emptied_wave_proves_nothing(past: &Past, delivery: &Delivery) -> Verdict {
             && past
                 .trees_since(push)
                 .all(|tree| Tree { clusters: push.tree.clusters.clone(), ..tree.clone() } == push.tree);
+        let is_judged = !is_overridden && !past.exempts(Exemption::EmptiedWaveInNewRollout, !is_same_rollout);
         let is_tester = |cluster| is_lab(push, cluster) && has_tag(push.tree.revision(bundle.app, cluster), tag);
         let lab = past.runs_of(bundle).find(|run| has_tag(run.revision, tag) && is_tester(run.cluster));
-        if let Some(lab) = lab.filter(|_| is_same_rollout && !is_overridden && !past.was_all_at_once(bundle, push.at))
+        if let Some(lab) = lab
+            && is_judged
+            && !past.was_all_at_once(bundle, push.at)
             && !has_failed_within_budget(past, bundle, lab.cluster, tag)
             && past.trees_since(push).all(|tree| tree.labels(delivery.cluster).env == Env::Prod)
             && !past.runs_of(bundle).any(|run| proves(past, run, tag))

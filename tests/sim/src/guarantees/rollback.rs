@@ -3,15 +3,17 @@
 use super::command::{Command, Verb};
 use super::event::{Exchange, Views};
 use super::git::Quality;
-use super::past::{Condition, Delivery, LATENCY_MILLIS, Order, Past, Period, Run};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Order, Past, Period, Run, Shown};
 use super::setup::{Bundle, DEADLINE_MILLIS};
 use super::{Rule, Verdict, gates};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("rollback-target", gives_only_what_ran_or_passed),
     Rule::Delivery("back-unasked", goes_back_only_when_asked),
     Rule::Delivery("rollback-reach", moves_only_what_the_failure_reached),
     Rule::Delivery("rollback-last", returns_to_the_last_good_revision),
+    Rule::Delivery("rollback-newest", undoes_only_the_newest_release),
     Rule::Delivery("rollback-order", restores_failing_clusters_first),
     Rule::Delivery("failed-there", gives_nothing_that_failed_there),
     Rule::Views("split-commit", super::linked::rollback_splits_no_commit),
@@ -82,12 +84,63 @@ fn returns_to_the_last_good_revision(past: &Past, delivery: &Delivery) -> Verdic
         || past
             .runs_of(bundle)
             .any(|run| may_have_failed(past, run) && run.from < previous.from && run.until >= last.from);
-    let has_worked = past.tried_from(last).saturating_add(3 * LATENCY_MILLIS) <= last.until
-        && past.is_steady(delivery.cluster, last.from);
-    if has_worked && !is_withdrawn && !past.was(Condition::HubPaused, last.from) && delivery.revision != last.revision {
+    if delivery.revision != last.revision && !is_withdrawn && is_known_to_work(past, last, last.until) {
         return Err(format!("{delivery} in an automatic rollback, although it last ran {}", last.revision));
     }
     Ok(())
+}
+
+/// Whether the hub must know that a run had worked by a time.
+fn is_known_to_work(past: &Past, run: &Run, at: u64) -> bool {
+    past.tried_from(run).saturating_add(3 * LATENCY_MILLIS) <= at
+        && !past.was_absent(Exemption::RollbackTargetAfterAbsence, run.cluster, run.from)
+        && !past.exempts(Exemption::RollbackTargetAfterRestore, past.was(Condition::HubPaused, run.from))
+}
+
+/// Without `--to`, an operator's rollback undoes the newest release that a cluster runs. It passes over no earlier one that
+/// has worked in the cluster, has got beyond its first wave, and that nobody has withdrawn.
+fn undoes_only_the_newest_release(past: &Past, delivery: &Delivery) -> Verdict {
+    let bundle = delivery.bundle;
+    let order = past.orders_for(bundle).rfind(|order| matches!(order.verb, Verb::RollBack(_)));
+    let Some(order) = order.filter(|order| order.verb == Verb::RollBack(None)) else { return Ok(()) };
+    if delivery.undoes.is_none()
+        || delivery.is_site_revert
+        || !past.was_pinned(bundle, past.now)
+        || past.may_follow_rollback(delivery)
+    {
+        return Ok(());
+    }
+    let first_commit = |run: &Run| past.commits_of(run).next().map_or(0, |push| push.number);
+    let running = past.runs_of(bundle).filter(|run| (run.from..run.until).contains(&order.at));
+    let undone = running.map(first_commit).max().unwrap_or_default();
+    let restored = past.commits_of(delivery).next_back().map_or(0, |push| push.number);
+    let is_good = |run: &&Run| {
+        let push = &past.pushes[first_commit(run)];
+        let is_stopped = |other: &Order| {
+            (push.at..order.at).contains(&other.at) && matches!(other.verb, Verb::Abort | Verb::RollBack(_))
+        };
+        let has_commit =
+            |other: &Run| past.commits_of(other).any(|own| past.commits_of(run).any(|push| push.number == own.number));
+        let has_failed = |other: &Run| has_commit(other) && may_have_failed(past, other);
+        let awaits_approval =
+            |shown: Shown<'_>| shown.rollout.status == "awaiting_approval" && (run.from..run.until).contains(&shown.at);
+        (restored + 1..undone).contains(&push.number)
+            // One rollout can deploy several commits.
+            && past.commits_of(run).all(|own| own.number != undone)
+            && (past.has_succeeded(run) || past.shown(bundle).any(awaits_approval))
+            && past.head.includes(push.number)
+            && !past.orders_for(bundle).any(is_stopped)
+            && !past.runs_of(bundle).any(has_failed)
+            && !past.may_share_fate(bundle, run.from)
+            && is_known_to_work(past, run, run.until.min(order.at))
+            && !past.exempts(Exemption::RollbackToFinishedRollout, !past.has_succeeded(run))
+    };
+    match past.runs_in(delivery.cluster, bundle.app).filter(|run| run.bundle == bundle).rfind(is_good) {
+        Some(good) => {
+            Err(format!("{delivery} in a rollback of c{undone:03}, although {} had worked there", good.revision))
+        }
+        None => Ok(()),
+    }
 }
 
 fn restores_failing_clusters_first(past: &Past, delivery: &Delivery) -> Verdict {
@@ -96,11 +149,11 @@ fn restores_failing_clusters_first(past: &Past, delivery: &Delivery) -> Verdict 
         |run: &&Run| run.undoes == delivery.undoes && run.from > previous.from && run.from + LATENCY_MILLIS < past.now;
     let was_healthy =
         |run: &&Run| past.runs_in(run.cluster, run.bundle.app).any(|left| left.until == run.from && left.is_healthy());
-    let is_free = past.is_steady(delivery.cluster, previous.from)
-        && !past.was(Condition::HubPaused, previous.from)
-        && !past.was_ordered(delivery.bundle, previous.from, |verb| {
-            matches!(verb, Verb::Pause | Verb::Abort | Verb::Skip(_))
-        });
+    let is_steered = past
+        .was_ordered(delivery.bundle, previous.from, |verb| matches!(verb, Verb::Pause | Verb::Abort | Verb::Skip(_)));
+    let is_free = !past.was_absent(Exemption::RollbackOrderAfterAbsence, delivery.cluster, previous.from)
+        && !past.exempts(Exemption::RollbackOrderAfterRestore, past.was(Condition::HubPaused, previous.from))
+        && !past.exempts(Exemption::RollbackOrderAfterCommand, is_steered);
     match past.runs_of(delivery.bundle).filter(is_earlier).find(was_healthy).filter(|_| is_free) {
         Some(run) => Err(format!("{delivery} in an automatic rollback, after the healthy {}", run.cluster)),
         None => Ok(()),
@@ -158,9 +211,10 @@ fn moves_a_cluster(past: &Past, views: &Views) -> Verdict {
         let is_first = !past.shown(order.bundle).any(|shown| shown.at <= order.at && shown.rollout.is_rollback);
         let has_moved =
             past.runs_of(order.bundle).any(|run| run.from >= order.at || run.undoes.is_some() && run.until > order.at);
-        // Undoing a rename changes no workload.
+        // Undoing a rename or a new rendering changes no revision.
         if order.verb == Verb::RollBack(None)
             && past.head.tree.names(order.bundle).len() == 1
+            && !past.was(Condition::RenderingChanged, 0)
             && is_first
             && !has_moved
             && has_way_back(past, order.bundle)

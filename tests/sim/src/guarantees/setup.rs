@@ -18,8 +18,18 @@ pub struct Setup {
     pub db: Option<Layout>,
     /// How `web` depends on `db`.
     pub dependency: Option<Dependency>,
+    /// Whether a dependency in the same cluster has a `selector` for the region `eu`.
+    pub depends_only_in_eu: bool,
     /// Whether the canary is chosen by `take: 1` instead of a label.
     pub takes_canary: bool,
+    /// Whether a canary wave with `take` has `cover: [region]`.
+    pub covers_regions: bool,
+    /// Whether the last wave has `groupBy: region`.
+    pub groups_by_region: bool,
+    /// Whether every wave has `maxConcurrent: 1`.
+    pub updates_one_at_a_time: bool,
+    /// Whether the waves of production have `prepull`.
+    pub prepulls: bool,
     pub approves_canary: bool,
     pub approves_rest: bool,
     /// `approval: {count: 2}` instead of `required`.
@@ -119,6 +129,12 @@ impl Setup {
     #[must_use]
     pub fn is_linked(&self) -> bool {
         matches!(self.dependency, Some(Dependency::UntilInstalled | Dependency::UntilCurrent))
+    }
+
+    /// Whether `web` waits for its dependency in a cluster with these labels, if it has one.
+    #[must_use]
+    pub fn selects_dependency(&self, labels: Labels) -> bool {
+        !self.is_linked() || !self.depends_only_in_eu || labels.region == "eu"
     }
 
     /// Whether `web` fails beside this revision of `db`.

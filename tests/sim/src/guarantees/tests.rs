@@ -121,7 +121,7 @@ impl Story {
 
     #[track_caller]
     fn breaks(&self, rules: &[&str]) {
-        let breaches = super::check(self.setup, &self.records);
+        let breaches = super::check(self.setup, &self.records).breaches;
         assert_eq!(breaches.iter().map(|breach| breach.rule).collect::<Vec<_>>(), rules, "{breaches:#?}");
     }
 

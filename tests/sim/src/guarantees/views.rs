@@ -5,6 +5,7 @@ use super::git::{App, Cluster, Env};
 use super::past::{Condition, Past, Run};
 use super::setup::Bundle;
 use super::{Rule, Verdict};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Views("true-cause", causes_are_true),
@@ -105,8 +106,8 @@ fn list_and_waves_agree(past: &Past, views: &Views) -> Verdict {
         .all(|cluster| past.is_steady(cluster, past.now.saturating_sub(super::past::LATENCY_MILLIS)));
     let has_removals = |row: &RolloutRow| {
         let bundle = Bundle::named(&row.bundle);
-        row.bundle != past.head.tree.name(bundle)
-            || bundle.stage.is_some() && past.clusters.iter().any(|cluster| past.was(Condition::Relabelled(cluster), 0))
+        past.exempts(Exemption::WaveCountAfterRename, row.bundle != past.head.tree.name(bundle))
+            || past.exempts(Exemption::WaveCountAfterRelabel, bundle.stage.is_some() && past.has_relabelled_any())
     };
     match views
         .rollouts
@@ -178,7 +179,9 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
                 // A later commit stands in for a change only if it deployed something. A revert may not have.
                 // A rename deploys without changing the revision, and a restore forgets the commits in between.
                 let is_renamed = *app == App::Web && past.head.tree.renames != push.tree.renames;
-                let needs_write = is_change && !is_renamed && !past.was(Condition::HubPaused, push.at);
+                let needs_write = is_change
+                    && !past.exempts(Exemption::WaitAfterRename, is_renamed)
+                    && !past.exempts(Exemption::WaitAfterRestore, past.was(Condition::HubPaused, push.at));
                 let has_commit = |run: &Run| {
                     run.revision == asked || (!needs_write || run.from >= push.at) && includes(past, run, wait.commit)
                 };

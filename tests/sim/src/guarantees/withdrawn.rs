@@ -6,9 +6,10 @@
 use super::command::{Command, Verb};
 use super::event::Exchange;
 use super::gates::for_some_commit;
-use super::past::{Delivery, Past, Push, Run};
+use super::past::{Condition, Delivery, Past, Push, Run};
 use super::setup::{Bundle, DEADLINE_MILLIS};
 use super::{Rule, Verdict};
+use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stopped", stopped_release_stays_out),
@@ -71,12 +72,32 @@ fn overrides(verb: Verb) -> bool {
     names_commit || verb.expedites() || matches!(verb, Verb::Retry(_) | Verb::Resume)
 }
 
+/// Whether an operator has asked for a commit since `from`, in spite of its withdrawal.
+fn is_overridden(past: &Past, bundle: Bundle, push: &Push, from: u64) -> bool {
+    let has_same_content =
+        |commit: usize| past.pushes[commit].tree.content(bundle.app) == push.tree.content(bundle.app);
+    let mut orders = past.orders_for(bundle).filter(|order| order.at >= from && overrides(order.verb));
+    let is_asked_for = orders.any(|order| match order.verb {
+        Verb::Hotfix(commit) | Verb::Approve { commit: Some(commit), .. } | Verb::RollBack(Some(commit)) => {
+            has_same_content(commit)
+        }
+        // A retry lifts every withdrawal of the bundle.
+        Verb::Retry(None) => true,
+        _ => order.rollout.commit.is_some_and(has_same_content),
+    });
+    is_asked_for || past.exempts(Exemption::OverrideOfAnotherCommit, past.was_ordered(bundle, from, overrides))
+}
+
 /// Whether the cluster only returns to a revision: in a rollback, or after it was replaced.
 fn is_return(past: &Past, delivery: &Delivery) -> bool {
     let last = past.runs_in(delivery.cluster, delivery.bundle.app).next_back();
     delivery.undoes.is_some()
-        || last.is_some_and(|run| run.revision == delivery.revision)
         || !delivery.is_new && past.was_pinned(delivery.bundle, past.now)
+        || last.is_some_and(|run| {
+            let is_replaced = past.current(delivery.cluster, delivery.bundle.app).is_none();
+            run.revision == delivery.revision
+                && (!is_replaced || past.exempts(Exemption::ReplacementGetsWithdrawn, true))
+        })
 }
 
 /// Whether a commit had passed all waves of the bundle. Late clusters then get what their peers run.
@@ -108,9 +129,17 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                 let applies = push.number >= commit
                     && (is_last || push.at < at)
                     && (is_repeated || only_updates_other_images(past, withdrawn, push, stage));
-                let is_lifted = [stage, delivery.bundle].iter().any(|bundle| past.was_ordered(*bundle, at, overrides));
+                let is_lifted = [stage, delivery.bundle].iter().any(|bundle| is_overridden(past, *bundle, push, at));
                 let is_lifted = is_lifted || cause != "was aborted" && past.has_fix_in_db(stage, withdrawn);
-                if applies && at < delivery.sent_after && !is_lifted && !past.is_forgotten(at) {
+                if applies
+                    && at < delivery.sent_after
+                    && !is_lifted
+                    && !past.exempts(Exemption::ForgottenWithdrawal, past.is_forgotten(at))
+                    && !past.exempts(
+                        Exemption::WithdrawalAfterRendering,
+                        past.was(Condition::RenderingChanged, withdrawn.at),
+                    )
+                {
                     return Err(format!("although c{commit:03} {cause} in {}", withdrawn.tree.name(stage)));
                 }
             }
@@ -158,9 +187,8 @@ fn reverted_change_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
         let takes_back = |later: &&Push| {
             let is_earlier = |number: &usize| past.pushes[*number].tree.content(app) == later.tree.content(app);
             let wanted = later.tree.revision(app, delivery.cluster);
-            let has_same_clusters = later.tree.clusters == push.tree.clusters;
             wanted != delivery.revision
-                && has_same_clusters
+                && !past.exempts(Exemption::RevertAfterRelabel, later.tree.clusters != push.tree.clusters)
                 && (wanted == previous.revision || push.ancestors.iter().any(is_earlier))
         };
         let Some(revert) = later.rfind(takes_back).map(|last| past.origin(last, app)) else { return Ok(()) };
@@ -179,7 +207,9 @@ fn removed_commit_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
     for_some_commit(past, delivery, |push| {
         let removal = past.pushes.iter().skip(push.number).find(|later| !later.includes(push.number));
         let Some(removal) = removal.filter(|removal| removal.at < delivery.sent_after) else { return Ok(()) };
-        if past.was_ordered(delivery.bundle, removal.at, overrides) || has_finished(past, delivery) {
+        if is_overridden(past, delivery.bundle, push, removal.at)
+            || past.exempts(Exemption::ForcePushOfFinishedCommit, has_finished(past, delivery))
+        {
             return Ok(());
         }
         Err(format!("although a force-push removed c{:03}", push.number))

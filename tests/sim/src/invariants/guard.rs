@@ -259,6 +259,10 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
             if after.by_number(*cluster).is_none_or(|(name, known)| leaves(known) || recounted.contains(name)) {
                 continue;
             }
+            // The hub takes a withdrawn release away from an observer, which has no objects of it.
+            if super::pacing::observers(after).contains(*cluster) && !bundle.installed.contains(*cluster) {
+                continue;
+            }
             let was = before.assigned(bundle, *cluster);
             let is = after.bundles().get(name).and_then(|bundle| after.assigned(bundle, *cluster));
             if was != is {

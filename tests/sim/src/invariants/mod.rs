@@ -19,7 +19,8 @@
 //! | – | [`recovery`] | a restored hub changes nothing until it is resumed |
 //! | – | [`suspended`] | suspended bundles are neither reassigned nor written |
 //! | – | [`object_policy`] | object annotations and ignore rules are honored |
-//! | – | [`pacing`] | rollouts respect concurrency, soak times and pauses; every waiting cluster has a hold |
+//! | – | [`pacing`] | rollouts respect soak times and pauses; every waiting cluster has a hold |
+//! | – | [`slots`] | no more clusters update at once than `maxConcurrent` allows |
 //! | – | [`budget`] | too many failures stop a rollout |
 //! | – | [`frozen`] | nothing but a rollback or an admin's order changes a frozen cluster |
 //! | – | [`windows`] | nothing is assigned outside a window |
@@ -47,17 +48,18 @@ pub mod planner;
 pub mod recovery;
 pub mod replay;
 pub mod reverts;
+pub mod slots;
 pub mod stale_health;
 pub mod suspended;
 pub mod windows;
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::Moves;
+use hub_core::planner::{Connectivity, Moves};
 use hub_core::state::Fleet;
 use hub_core::state::command::Entry;
 use hub_desired::goal::Pair;
-use hub_desired::source::catalog::Guard;
+use hub_desired::source::catalog::{Catalog, Guard};
 use proto_model::Identity;
 use proto_model::delta::{Delta, ToHub, ToSpoke};
 use serde_json::Value as Json;
@@ -65,6 +67,7 @@ use spoke_core::port::{Op, Outcome};
 use spoke_core::status::local::Suspended;
 
 use crate::bodies::Bodies;
+use crate::exemptions::Exemptions;
 use crate::history::History;
 
 /// An occurrence in the simulation that invariants can check.
@@ -161,6 +164,11 @@ pub struct Context<'a> {
     pub bodies: &'a Bodies,
     /// Ledgers, by cluster.
     pub ledgers: &'a BTreeMap<String, History>,
+    /// The declarations at the head, if a team writes them.
+    pub catalog: Option<&'a Catalog>,
+    /// As the leader sees it, if there is one.
+    pub connectivity: Option<&'a Connectivity>,
+    pub exemptions: &'a Exemptions,
 }
 
 impl Context<'_> {
@@ -207,6 +215,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<liveness::NoWritesWhenSettled>::default(),
         Box::<planner::Planner>::default(),
         Box::<pacing::Pacing>::default(),
+        Box::<slots::Slots>::default(),
         Box::<budget::Budget>::default(),
         Box::<windows::WindowsKept>::default(),
     ]

@@ -1,15 +1,12 @@
-//! Checks rollout pacing: a wave stays within its concurrency limit, a stopped rollout assigns nothing, a wave starts
-//! only after the previous one has soaked, and a pinned bundle keeps its goal.
+//! Checks rollout pacing: a stopped rollout assigns nothing, a wave starts only after the previous one has soaked,
+//! and a pinned bundle keeps its goal.
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::wave_groups;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
-use hub_desired::source::catalog::Amount;
 use hub_desired::source::catalog::spec::OnFailure;
-use hub_desired::waves::at_least_one;
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Occurrence};
@@ -45,12 +42,17 @@ fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
 }
 
 /// Clusters that are not updating: the spoke was suspended before it began, or cannot try the release.
-fn standing_still(fleet: &Fleet, name: &str) -> RoaringBitmap {
+pub(super) fn standing_still(fleet: &Fleet, name: &str) -> RoaringBitmap {
     fleet
         .bundles()
         .get(name)
         .map(|bundle| bundle.applied.not_started(&bundle.suspended.0) | &bundle.verdicts.no_evidence.0)
         .unwrap_or_default()
+}
+
+/// These clusters apply nothing.
+pub(super) fn observers(fleet: &Fleet) -> RoaringBitmap {
+    fleet.clusters().values().filter(|known| known.observing).map(|known| known.number).collect()
 }
 
 /// Applies the steps in `moves` to a rollout.
@@ -76,7 +78,8 @@ impl Pacing {
                     .copied()
                     .filter(|soak| soak.pair == pair)
                     .unwrap_or(Soak { pair, ..Soak::default() });
-                if bundle.is_passing(cluster) {
+                // A verdict of the hub about another bundle can end in the entry that ends the wave.
+                if bundle.is_passing(cluster) || bundle.finding(cluster).is_some() && bundle.is_settled(cluster) {
                     soak.since.get_or_insert(now_millis);
                 } else if bundle.failing().contains(cluster) {
                     continue;
@@ -110,7 +113,8 @@ impl Pacing {
             }
             let since =
                 self.soaks.get(&(name.to_owned(), cluster)).and_then(|soak| Some(soak.since? - soak.earlier_millis));
-            if since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
+            let is_doubted = rollout.application.clusters_where(|_| true).contains(cluster);
+            if is_doubted || since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
                 return Err(format!(
                     "the rollout of {name} left {at:?} before its soak of {soak} ms ended; cluster {cluster} \
                          has been settled since {since:?}"
@@ -120,14 +124,7 @@ impl Pacing {
         Ok(())
     }
 
-    fn check_moves(
-        &self,
-        moves: &BundleMoves,
-        together: &RoaringBitmap,
-        before: &Fleet,
-        after: &Fleet,
-        now_millis: u64,
-    ) -> Result<(), String> {
+    fn check_moves(&self, moves: &BundleMoves, before: &Fleet, after: &Fleet, now_millis: u64) -> Result<(), String> {
         let (Some(previous), Some(current)) = (before.bundles().get(&moves.bundle), after.bundles().get(&moves.bundle))
         else {
             return Ok(());
@@ -140,12 +137,17 @@ impl Pacing {
             }
             rollout.apply_step(step, after.clock_millis());
         }
-        let given = assigned_clusters(moves, before);
+        // A relabelled cluster leaves its former stage in any state.
+        let given = assigned_clusters(moves, before) - &previous.other_stages.0;
         if given.is_empty() {
             return Ok(());
         }
-        rollout.record_assigned(&given, after.clock_millis());
-        check_concurrency(&moves.bundle, before, previous, &rollout, &given, together)?;
+        if !matches!(rollout.state, State::Running | State::Done) {
+            return Err(format!(
+                "the rollout of {} is {:?}, but assigned its goal to {given:?}",
+                moves.bundle, rollout.state
+            ));
+        }
         check_pinned(&moves.bundle, previous, current)
     }
 }
@@ -168,45 +170,6 @@ pub(super) fn removed_by_transfer(entry: &Entry, moves: &BundleMoves, bundle: &B
     moved_jointly(entry, moves).into_iter().filter(|cluster| !bundle.goal.contains_key(cluster)).collect()
 }
 
-/// Checks that the rollout may assign the goal to these clusters.
-fn check_concurrency(
-    name: &str,
-    fleet: &Fleet,
-    bundle: &Bundle,
-    rollout: &Rollout,
-    given: &RoaringBitmap,
-    together: &RoaringBitmap,
-) -> Result<(), String> {
-    if !matches!(rollout.state, State::Running | State::Done) {
-        return Err(format!("the rollout of {name} is {:?}, but assigned its goal to {given:?}", rollout.state));
-    }
-    let places = wave_groups(fleet, bundle, &rollout.policy);
-    let late: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
-    // Skipped clusters count toward neither concurrency nor the failure budget.
-    let mut late =
-        late - &rollout.skipped.0 - standing_still(fleet, name) - fleet.interrupted(bundle, &rollout.blocked.0);
-    if rollout.is_rollback {
-        late -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
-        // Nor does an offline cluster take a slot. The log shows that only for one that was replaced and has not joined again.
-        late -= RoaringBitmap::from_iter(
-            fleet.clusters().values().filter(|known| known.key.is_none()).map(|known| known.number),
-        );
-    }
-    for (place, members) in &places {
-        // Clusters that match no wave are updated last, 25% at a time.
-        let wave = rollout.policy.waves.get(place.wave as usize);
-        let slots = at_least_one(wave.map_or(Amount::Percent(25), |wave| wave.max_concurrent), members.len());
-        // Clusters that move jointly with another bundle are exempt from the concurrency limit.
-        let in_progress = ((&late & members) - &rollout.failed.0 - together).len();
-        if !members.is_disjoint(&(given - together)) && in_progress > slots {
-            return Err(format!(
-                "{in_progress} clusters of {place:?} are updating {name} at once; the limit is {slots}"
-            ));
-        }
-    }
-    Ok(())
-}
-
 /// Checks that a pinned bundle keeps its goal until an operator unpins it.
 fn check_pinned(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), String> {
     if previous.pinned.is_none() || current.pinned.is_none() {
@@ -227,7 +190,7 @@ impl Invariant for Pacing {
             Occurrence::Applied { entry, before, after } => {
                 for command in &entry.commands {
                     if let Command::Move(moves) = command {
-                        self.check_moves(moves, &moved_jointly(entry, moves), before, after, context.now_millis)?;
+                        self.check_moves(moves, before, after, context.now_millis)?;
                     }
                 }
                 self.record_settled(after, context.now_millis);

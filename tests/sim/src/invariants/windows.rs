@@ -1,6 +1,6 @@
 //! Checks that nothing is assigned to a cluster while the windows of its wave are closed.
 
-use hub_core::planner::wave_groups;
+use hub_core::planner::{Maintenance, wave_groups};
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_desired::source::catalog::spec::{Window, Windows};
@@ -19,7 +19,7 @@ const PLANNED_MILLIS: u64 = 5_000;
 pub struct WindowsKept;
 
 /// Clusters for which other bundles in the entry have windows.
-fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBitmap {
+fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet, maintenance: &Maintenance) -> RoaringBitmap {
     let mut found = RoaringBitmap::new();
     for command in &entry.commands {
         let Command::Move(other) = command else { continue };
@@ -30,7 +30,7 @@ fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBi
         for (place, members) in wave_groups(before, bundle, &rollout.policy) {
             match rollout.policy.waves.get(place.wave as usize).and_then(|wave| wave.windows.as_ref()) {
                 Some(Windows::Own(_)) => found |= members,
-                Some(Windows::Cluster) => maintenance(before).iter().for_each(|(_, some)| found |= some & &members),
+                Some(Windows::Cluster) => maintenance.iter().for_each(|(_, some)| found |= some & &members),
                 None => {}
             }
         }
@@ -43,24 +43,25 @@ fn check_moves(
     entry: &Entry,
     before: &Fleet,
     after: &Fleet,
-    now_millis: u64,
+    context: &Context<'_>,
 ) -> Result<(), String> {
     let Some(bundle) = before.bundles().get(&moves.bundle) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
     pacing::apply_steps(&mut rollout, moves, after.clock_millis());
+    let maintenance = maintenance(before, context.catalog);
     // Leaving clusters and removals that follow a transfer are exempt.
     let mut given = pacing::assigned_clusters(moves, before) - pacing::removed_by_transfer(entry, moves, bundle);
     // A cluster that moves jointly with another bundle may use that bundle's window.
-    given -= pacing::moved_jointly(entry, moves) & with_windows(entry, moves, before);
+    given -= pacing::moved_jointly(entry, moves) & with_windows(entry, moves, before, &maintenance);
     moves.fallbacks.iter().for_each(|(_, clusters)| given |= &clusters.0);
+    given -= pacing::observers(before);
     if given.is_empty() || pacing::skips_gates(&rollout) {
         return Ok(());
     }
     let is_open = |windows: &[Window]| {
         let is_open = |at: u64| gate(windows, START_UNIX_MILLIS + at) == Gate::Open;
-        is_open(now_millis) || is_open(now_millis.saturating_sub(PLANNED_MILLIS))
+        is_open(context.now_millis) || is_open(context.now_millis.saturating_sub(PLANNED_MILLIS))
     };
-    let maintenance = maintenance(before);
     for (place, members) in wave_groups(before, bundle, &rollout.policy) {
         let wave = rollout.policy.waves.get(place.wave as usize);
         let closed = match wave.and_then(|wave| wave.windows.as_ref()) {
@@ -89,7 +90,7 @@ impl Invariant for WindowsKept {
     fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         let Occurrence::Applied { entry, before, after } = seen else { return Ok(()) };
         entry.commands.iter().try_for_each(|command| match command {
-            Command::Move(moves) => check_moves(moves, entry, before, after, context.now_millis),
+            Command::Move(moves) => check_moves(moves, entry, before, after, context),
             _ => Ok(()),
         })
     }

@@ -47,6 +47,8 @@ pub enum Action {
     ForbidPolicies(bool),
     Freeze(Scope),
     Unfreeze,
+    /// The hub begins to render the same files differently, as after an upgrade.
+    ChangeRendering,
     BackUp,
     Restore,
     ResumeHub,
@@ -55,6 +57,8 @@ pub enum Action {
     Settle,
     /// Like `Settle`, and grants every approval that comes up.
     Ship,
+    /// Like `Ship`, but nobody approves the last wave.
+    ShipUpToLastWave,
     /// Runs one of the commands that the views suggest.
     FollowAdvice(usize),
 }

@@ -134,6 +134,9 @@ fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
         Some(Dependency::SameSite) => spec["dependsOn"] = json!([{"bundle": db, "sameLabel": "site"}]),
         None => {}
     }
+    if setup.depends_only_in_eu && setup.is_linked() && bundle.app == App::Web {
+        spec["dependsOn"][0]["selector"] = selector(Scope::Region("eu"));
+    }
     declaration("Bundle", &name, spec)
 }
 
@@ -145,32 +148,8 @@ fn policy(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
     if tree.is_all_at_once && bundle.stage.is_none() {
         return declaration("RolloutPolicy", policy_name(bundle), json!({"waves": [{}]}));
     }
-    // A real cluster's change is noticed a moment late.
-    let soak = format!("{}s", setup.soak_millis() / 1_000 + u64::from(setup.runs_in_real_time));
-    let waves = bundle.waves().iter().map(|wave| {
-        let mut spec = match wave {
-            Wave::Lab => {
-                let outside_production = json!({"key": "env", "operator": "NotIn", "values": ["prod"]});
-                json!({"name": "lab", "soak": soak, "selector": {"matchExpressions": [outside_production]}})
-            }
-            Wave::Canary if setup.takes_canary => json!({"name": "canary", "soak": soak, "take": 1}),
-            Wave::Canary => json!({"name": "canary", "soak": soak, "selector": {"matchLabels": {"canary": "true"}}}),
-            Wave::Rest => json!({"name": "rest"}),
-        };
-        if setup.has_windows && *wave != Wave::Lab {
-            spec["windows"] = "cluster".into();
-        }
-        if setup.has_metric_gates && *wave != Wave::Rest {
-            spec["metrics"] =
-                json!([{"name": "errors", "query": "${bundle} ${clusters}", "max": 0.5, "failureLimit": 0}]);
-        }
-        if setup.needs_approval(*wave) || tree.has_added_approval && *wave == Wave::Rest {
-            spec["approval"] = if setup.needs_two_people { json!({"count": 2}) } else { "required".into() };
-        }
-        spec
-    });
     let mut spec = json!({
-        "waves": waves.collect::<Vec<_>>(),
+        "waves": Vec::from_iter(bundle.waves().iter().map(|wave| wave_spec(setup, tree, *wave))),
         "deadline": format!("{}s", DEADLINE_MILLIS / 1_000),
         "onFailure": if setup.rolls_back { "rollback" } else { "pause" },
     });
@@ -185,6 +164,40 @@ fn policy(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
         spec["failureBudget"] = "50%".into();
     }
     declaration("RolloutPolicy", policy_name(bundle), spec)
+}
+
+fn wave_spec(setup: &Setup, tree: &Tree, wave: Wave) -> Json {
+    // A real cluster's change is noticed a moment late.
+    let soak = format!("{}s", setup.soak_millis() / 1_000 + u64::from(setup.runs_in_real_time));
+    let mut spec = match wave {
+        Wave::Lab => {
+            let outside_production = json!({"key": "env", "operator": "NotIn", "values": ["prod"]});
+            json!({"name": "lab", "soak": soak, "selector": {"matchExpressions": [outside_production]}})
+        }
+        Wave::Canary if setup.takes_canary && setup.covers_regions => {
+            json!({"name": "canary", "soak": soak, "take": 1, "cover": ["region"]})
+        }
+        Wave::Canary if setup.takes_canary => json!({"name": "canary", "soak": soak, "take": 1}),
+        Wave::Canary => json!({"name": "canary", "soak": soak, "selector": {"matchLabels": {"canary": "true"}}}),
+        Wave::Rest if setup.groups_by_region => json!({"name": "rest", "groupBy": "region"}),
+        Wave::Rest => json!({"name": "rest"}),
+    };
+    if setup.updates_one_at_a_time {
+        spec["maxConcurrent"] = 1.into();
+    }
+    if setup.prepulls && wave != Wave::Lab {
+        spec["prepull"] = true.into();
+    }
+    if setup.has_windows && wave != Wave::Lab {
+        spec["windows"] = "cluster".into();
+    }
+    if setup.has_metric_gates && wave != Wave::Rest {
+        spec["metrics"] = json!([{"name": "errors", "query": "${bundle} ${clusters}", "max": 0.5, "failureLimit": 0}]);
+    }
+    if setup.needs_approval(wave) || tree.has_added_approval && wave == Wave::Rest {
+        spec["approval"] = if setup.needs_two_people { json!({"count": 2}) } else { "required".into() };
+    }
+    spec
 }
 
 /// The image names the whole revision: `web:MANIFEST_VARIABLE_HAS-CONFIG-MAP[_STORE]`.
@@ -204,15 +217,20 @@ fn deployment(setup: &Setup, tree: &Tree, app: App) -> Json {
     })
 }
 
-#[must_use]
-pub fn read_workload(deployment: &Json) -> Option<Workload> {
-    let image = deployment.pointer("/spec/template/spec/containers/0/image")?.as_str()?;
+/// The revision, and the store id if there is one.
+pub(crate) fn read_image(image: &str) -> Option<(Revision, Option<String>)> {
     let mut parts = image.rsplit(':').next()?.split('_');
     let revision = Revision {
         manifest: Tag::parse(parts.next()?)?,
         variable: Tag::parse(parts.next()?)?,
         has_config_map: parts.next()?.parse().ok()?,
     };
+    Some((revision, parts.next().map(str::to_owned)))
+}
+
+#[must_use]
+pub fn read_workload(deployment: &Json) -> Option<Workload> {
+    let (revision, store_id) = read_image(deployment.pointer("/spec/template/spec/containers/0/image")?.as_str()?)?;
     let owner = owners(deployment).pop()?.rsplit('/').next()?.to_owned();
-    Some(Workload { owner, revision, store_id: parts.next().map(str::to_owned) })
+    Some(Workload { owner, revision, store_id })
 }

@@ -29,6 +29,8 @@ const EPISODES: &[Episode] = &[
     Episode { weight: 2, add: Generator::image_updates },
     Episode { weight: 2, add: Generator::edit_policy },
     Episode { weight: 2, add: Generator::split },
+    Episode { weight: 2, add: Generator::outage },
+    Episode { weight: 1, add: Generator::change_rendering },
     Episode { weight: 1, add: Generator::observe },
     Episode { weight: 1, add: Generator::lose_connection },
     Episode { weight: 1, add: Generator::lose_metrics },
@@ -50,7 +52,9 @@ impl Month {
     #[must_use]
     pub fn generate(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
-        let setup = setup(&mut rng);
+        let mut setup = setup(&mut rng);
+        let seldom_approves_last_wave = rng.chance(150);
+        setup.approves_rest |= seldom_approves_last_wave;
         let episodes_left = rng.between(4, 9);
         let mut episodes: Vec<fn(&mut Generator)> = vec![Generator::release];
         for episode in EPISODES {
@@ -64,6 +68,9 @@ impl Month {
         let mut generator = Generator { rng, setup, actions: Vec::new(), episodes_left, episodes };
         while generator.episodes_left > 0 {
             generator.episode();
+        }
+        if seldom_approves_last_wave {
+            generator.withhold_last_approvals();
         }
         if generator.rng.chance(250) {
             generator.late_failure();
@@ -93,6 +100,11 @@ fn setup(rng: &mut Rng) -> Setup {
         has_metric_gates: rng.chance(200),
         reverts_at_site: rng.chance(150),
         has_assets: web == Layout::Plain && db.is_none() && rng.chance(600),
+        updates_one_at_a_time: rng.chance(300),
+        covers_regions: rng.chance(300),
+        groups_by_region: rng.chance(250),
+        prepulls: rng.chance(150),
+        depends_only_in_eu: false,
         web_needs_db: false,
         watches_all: false,
         runs_in_real_time: false,
@@ -102,6 +114,7 @@ fn setup(rng: &mut Rng) -> Setup {
         setup.dependency = (!setup.watches_all).then_some(Dependency::UntilInstalled);
     }
     setup.web_needs_db = setup.is_linked() && rng.chance(500);
+    setup.depends_only_in_eu = setup.is_linked() && !setup.web_needs_db && rng.chance(500);
     setup
 }
 
@@ -132,6 +145,14 @@ impl Generator {
         let moment = Action::WaitSecs(self.rng.between(1, 15));
         let longer = Action::WaitSecs(self.rng.between(15, 90));
         self.add_any(&[moment, longer, longer, Action::Settle, Action::Settle, Action::Ship, Action::Ship]);
+    }
+
+    fn withhold_last_approvals(&mut self) {
+        for action in &mut self.actions {
+            if *action == Action::Ship && self.rng.chance(850) {
+                *action = Action::ShipUpToLastWave;
+            }
+        }
     }
 
     fn app(&mut self) -> App {
@@ -201,7 +222,7 @@ impl Generator {
         } else if self.setup.reverts_at_site && self.rng.chance(350) {
             Quality::CutsOff
         } else if self.rng.chance(200) {
-            self.choose(&[Quality::Bad, Quality::BadInStores])
+            self.choose(&[Quality::Bad, Quality::Bad, Quality::BadInStores, Quality::BadInMostStores])
         } else {
             Quality::Good
         }
@@ -251,6 +272,28 @@ impl Generator {
             self.maybe_abort();
         }
         self.add_any(&[Edit::SplitOrMerge(true), Edit::SplitOrMerge(false), Edit::RenameFolder].map(Action::Commit));
+        self.pass_time();
+    }
+
+    /// Two stores miss a release that may not work there, and return while the next one is on its way.
+    fn outage(&mut self) {
+        let stores = ["store2", "store3"];
+        let quality = self.choose(&[Quality::Good, Quality::BadInMostStores]);
+        let missed = Edit::Release(self.app(), Place::Manifest, quality);
+        self.actions.extend(stores.map(Action::Disconnect));
+        self.actions.extend([Action::Commit(missed), Action::Ship]);
+        self.release();
+        self.actions.pop_if(|action| *action == Action::Ship);
+        self.actions.extend(stores.map(Action::Reconnect));
+        self.pass_time();
+    }
+
+    fn change_rendering(&mut self) {
+        if self.rng.chance(700) {
+            self.release();
+            self.maybe_abort();
+        }
+        self.actions.push(Action::ChangeRendering);
         self.pass_time();
     }
 

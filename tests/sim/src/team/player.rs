@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::{Action, CLUSTERS, Edit, advice};
 use crate::guarantees::command::{Command, Verb};
-use crate::guarantees::event::{Event, Views};
+use crate::guarantees::event::{Event, RolloutRow, Views};
 use crate::guarantees::git::{Cluster, Commit, EXTRAS, Env, Labels, Quality, Tree};
 use crate::guarantees::setup::{DAY_MILLIS, DEADLINE_MILLIS, SOAK_MILLIS, Setup};
 use crate::world::World;
@@ -109,12 +109,14 @@ impl Player {
             Action::ForbidPolicies(is_forbidden) => self.world.forbid_policies(is_forbidden),
             Action::Freeze(scope) => self.run(Command::Freeze(scope))?,
             Action::Unfreeze => self.run(Command::Unfreeze)?,
+            Action::ChangeRendering => self.world.change_rendering(),
             Action::BackUp => self.world.back_up()?,
             Action::Restore => self.world.restore()?,
             Action::ResumeHub => self.run(Command::ResumeHub)?,
             Action::WaitSecs(secs) => self.world.run_for(secs * 1_000),
             Action::Settle => self.world.run_until_quiet(SETTLED_MILLIS),
-            Action::Ship => self.ship(),
+            Action::Ship => self.ship(|_| true),
+            Action::ShipUpToLastWave => self.ship(|row| !row.message.contains("wave \"rest")),
             Action::FollowAdvice(choice) => {
                 let command = advice::suggestions(&self.views).into_iter().cycle().nth(choice)?;
                 self.world.run_as_colleague(command, true);
@@ -217,10 +219,10 @@ impl Player {
         }
     }
 
-    fn ship(&mut self) {
+    fn ship(&mut self, is_approved: fn(&RolloutRow) -> bool) {
         for _ in 0..self.repeats_max() * self.setup.apps().len() {
             self.look_after_windows();
-            let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval");
+            let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval" && is_approved(row));
             let commands = ["`drover rollout approve main/extras`", "`drover rollout approve main/extras --commit"];
             let extras = self.views.others.iter().any(|message| commands.iter().any(|one| message.contains(one)));
             let bundle = waiting.map(|row| row.bundle.clone()).or(extras.then(|| EXTRAS.to_owned()));

@@ -2,13 +2,14 @@
 
 use super::Month;
 use crate::guarantees::Breach;
-use crate::guarantees::event::{Event, Record, Views};
+use crate::guarantees::event::{Event, Record, SiteChange, Views};
 
 /// The setup, the events up to the breach, and what the views last showed.
 #[must_use]
 pub fn report(month: &Month, records: &[Record], breach: &Breach) -> String {
+    let guarantee = breach.guarantee.map(|guarantee| format!("guarantee {}, ", guarantee as u8)).unwrap_or_default();
     let mut lines = vec![
-        format!("guarantee {}, rule {}: {}", breach.guarantee as u8, breach.rule, breach.message),
+        format!("{guarantee}rule {}: {}", breach.rule, breach.message),
         format!("  {}", serde_json::to_string(month).unwrap_or_default()),
     ];
     let records = &records[..=breach.record];
@@ -43,11 +44,15 @@ fn describe(event: &Event) -> Option<String> {
                 Err(refusal) => format!("$ {} -> refused: {refusal}", exchange.command),
             }
         }
+        Event::Site(cluster, SiteChange::Pulled(app, revision)) => {
+            format!("    {cluster} has pulled {} {revision}", app.name())
+        }
         Event::Site(cluster, change) => format!("{cluster}: {change:?}"),
         Event::Deployed(cluster, workload) => format!("    {cluster} runs {} {}", workload.owner, workload.revision),
         Event::Deleted(cluster, app) => format!("    {cluster} loses {}", app.name()),
         Event::PoliciesForbidden(is_forbidden) => format!("the team's policies are forbidden: {is_forbidden}"),
         Event::MetricsDown(is_down) => format!("Prometheus is down: {is_down}"),
+        Event::RenderingChanged => "the hub renders differently".into(),
         Event::BackedUp => "the hub is backed up".into(),
         Event::Restored => "the hub is lost and restored".into(),
         Event::Viewed(_) | Event::Ended => return None,

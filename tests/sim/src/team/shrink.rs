@@ -3,7 +3,12 @@
 use super::Month;
 use crate::guarantees::setup::Setup;
 
-const SIMPLIFICATIONS: [fn(Setup) -> Setup; 14] = [
+const SIMPLIFICATIONS: [fn(Setup) -> Setup; 19] = [
+    |setup| Setup { prepulls: false, ..setup },
+    |setup| Setup { covers_regions: false, ..setup },
+    |setup| Setup { groups_by_region: false, ..setup },
+    |setup| Setup { updates_one_at_a_time: false, ..setup },
+    |setup| Setup { depends_only_in_eu: false, ..setup },
     |setup| Setup { has_windows: false, ..setup },
     |setup| Setup { has_late_values: false, ..setup },
     |setup| Setup { has_generated_values: false, ..setup },

@@ -219,6 +219,16 @@ impl World {
         self.schedule_election();
     }
 
+    /// Replays the whole log, as a replica does when it starts.
+    pub(crate) fn check_replay(&mut self) {
+        match self.hub.replay(false, self.hub.log.len()) {
+            Ok(fleet) => {
+                self.check_invariants(&Occurrence::Replayed { before: &self.hub.committed.clone(), after: &fleet })
+            }
+            Err(error) => self.record_violation("replay", error),
+        }
+    }
+
     /// Kills a replica's process. If it was the leader, its in-flight entry may or may not be committed.
     pub(super) fn kill_replica(&mut self, replica: usize) {
         if self.hub.node(replica).is_none() {
@@ -355,6 +365,9 @@ impl World {
             let after = self.hub.committed.clone();
             self.log(|| format!("hub: revision {}: {}", after.revision(), super::leader::describe_entry(&entry)));
             self.check_invariants(&Occurrence::Applied { entry: &entry, before: &before, after: &after });
+            if self.script.is_active {
+                self.note_assignments(&before, &after);
+            }
             if after.bundles().values().any(|bundle| !bundle.held.is_empty()) {
                 self.counts.event(Event::Held);
             }

@@ -159,9 +159,6 @@ impl World {
         let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
         let known = thawed.as_ref().unwrap_or(&node.fleet);
         let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
-            if self.invariants.is_empty() {
-                return;
-            }
             let all = node.fleet.bundles().keys();
             let everything = planner::plan(
                 &mut planner::PlannerIndex::default(),

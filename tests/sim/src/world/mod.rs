@@ -37,6 +37,7 @@ use spoke_memory::State;
 use crate::bodies::Bodies;
 use crate::bug::Bug;
 use crate::counts::Counts;
+use crate::exemptions::Exemptions;
 use crate::history::History;
 use crate::invariants::{self, Context, Invariant, Occurrence, Violation};
 use crate::queue::Queue;
@@ -283,6 +284,7 @@ pub struct World {
     operators: operators::Operators,
     histories: BTreeMap<String, History>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
+    pub(crate) exemptions: Exemptions,
     violation: Option<Violation>,
     /// Whether faults and random commits are being injected.
     is_injecting_faults: bool,
@@ -318,6 +320,7 @@ impl World {
             operators: operators::Operators::default(),
             histories: BTreeMap::new(),
             invariants: invariants::all(),
+            exemptions: Exemptions::default(),
             violation: None,
             is_injecting_faults: true,
             has_freezes: seed >= freezes::FIRST_FREEZE_SEED,
@@ -415,7 +418,15 @@ impl World {
         if self.violation.is_some() {
             return;
         }
-        let context = Context { now_millis: self.now, bodies: &self.bodies, ledgers: &self.histories };
+        let leader = self.hub.leader().and_then(|leader| self.hub.node(leader)?.leader_state.as_ref());
+        let context = Context {
+            now_millis: self.now,
+            bodies: &self.bodies,
+            ledgers: &self.histories,
+            catalog: self.script.source.catalog(),
+            connectivity: leader.map(|lead| &lead.queue.inputs().connectivity),
+            exemptions: &self.exemptions,
+        };
         for invariant in &mut self.invariants {
             if let Err(message) = invariant.see(occurrence, &context) {
                 self.violation = Some(Violation { invariant: invariant.name(), message, at_millis: self.now });

@@ -10,6 +10,7 @@ use hub_core::planner::{Maintenance, PlannerInputs};
 use hub_core::state::Fleet;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
+use hub_desired::source::catalog::Catalog;
 use hub_views::status::{self, BundleView, Connection, StatusSource};
 use proto_model::Digest;
 use proto_model::variant::Dependency;
@@ -18,8 +19,11 @@ use super::World;
 use crate::bug::Bug;
 use crate::repo;
 
-/// Odd-numbered clusters have a maintenance window every second minute.
-pub(crate) fn maintenance(fleet: &Fleet) -> Maintenance {
+/// The windows that a team's catalog declares. Without one, odd-numbered clusters have a window every second minute.
+pub(crate) fn maintenance(fleet: &Fleet, catalog: Option<&Catalog>) -> Maintenance {
+    if let Some(catalog) = catalog {
+        return hub_core::planner::maintenance(fleet, [catalog]);
+    }
     let clusters = fleet.clusters().values().map(|known| known.number).filter(|number| number % 2 == 1);
     vec![(vec![repo::window("*/2 * * * *")], clusters.collect())]
 }
@@ -54,10 +58,7 @@ impl World {
         let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied()).collect();
         let reachable = lead.liveness.sample(contacts, explained, running < super::hub::REPLICAS, now);
-        let windows = match &head {
-            Some(head) => hub_core::planner::maintenance(fleet, [&head.catalog]),
-            None => maintenance(fleet),
-        };
+        let windows = maintenance(fleet, head.as_ref().map(|head| &head.catalog));
         lead.queue.update_inputs(fleet, reachable, Arc::new(windows), Some(minute));
     }
 

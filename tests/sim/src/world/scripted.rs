@@ -1,16 +1,19 @@
 //! A world without random faults, commits or operators, which a [team](crate::team) drives step by step. It records
 //! the events that the [checker](crate::guarantees) may see.
 
+mod assignments;
 mod backfill;
 mod commands;
 mod metrics;
 mod notifications;
+mod prepulls;
 mod publisher;
 mod sites;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::prepull::PrepullScheduler;
 use hub_core::state::command::Command;
 use hub_core::state::rollout::State;
 
@@ -18,6 +21,7 @@ use super::World;
 use crate::guarantees::event::{Event, Record, Workload};
 use crate::guarantees::git::{App, Cluster};
 use crate::guarantees::setup::Setup;
+use crate::invariants::Occurrence;
 
 /// The interval at which the leader looks at its timers and connections.
 pub(super) const TICK_MILLIS: u64 = 2_000;
@@ -32,6 +36,7 @@ pub(super) struct Script {
     pub(super) is_active: bool,
     setup: Setup,
     records: Vec<Record>,
+    assignments: assignments::Assignments,
     pub(super) source: publisher::Source,
     pub(super) offline: BTreeSet<Cluster>,
     suspended_on_site: BTreeSet<Cluster>,
@@ -42,6 +47,7 @@ pub(super) struct Script {
     /// Whether someone has opened a way to the hub at that site.
     is_visited: bool,
     metrics: metrics::Prometheus,
+    prepulls: prepulls::Prepulls,
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
     pub(super) answer: Option<Result<String, String>>,
@@ -68,7 +74,6 @@ impl World {
         let mut world = Self::empty(0, None, false);
         world.script = Script { is_active: true, setup, ..Script::default() };
         world.is_injecting_faults = false;
-        world.invariants.clear();
         world.start_hub();
         world.run_for(START_MILLIS);
         world
@@ -120,8 +125,17 @@ impl World {
             self.serve_backfills();
         }
         self.measure_gates();
-        if is_changed || is_due || self.now.is_multiple_of(IDLE_TICK_MILLIS) {
+        self.poll_prepulls();
+        let has_commands = self.leader_state().is_some_and(|lead| lead.has_commands());
+        if is_changed || is_due || has_commands || self.now.is_multiple_of(IDLE_TICK_MILLIS) {
             self.wake_hub();
+        }
+    }
+
+    /// Queues a command that the leader itself has made.
+    fn push_command(&mut self, command: Command) {
+        if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
+            lead.push(command);
         }
     }
 
@@ -151,9 +165,12 @@ impl World {
     /// Restores the last backup, and enrolls the clusters that joined since.
     pub(crate) fn restore(&mut self) -> Option<()> {
         let backup = self.hub.backup.take()?;
+        self.check_replay();
         self.record(Event::Restored);
         self.kill_hub();
         self.hub.restore(backup.recovered(self.unix_millis()));
+        self.check_invariants(&Occurrence::Recovered);
+        self.script.prepulls.scheduler = PrepullScheduler::default();
         self.repair_hub();
         self.run_for(START_MILLIS);
         self.publish_head();

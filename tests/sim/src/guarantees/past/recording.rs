@@ -81,6 +81,7 @@ impl Past {
             Event::PoliciesForbidden(false) => self.end(Condition::PoliciesForbidden),
             Event::MetricsDown(true) => self.begin(Condition::MetricsDown, OPEN),
             Event::MetricsDown(false) => self.end(Condition::MetricsDown),
+            Event::RenderingChanged => self.begin(Condition::RenderingChanged, self.now),
             Event::BackedUp => self.backed_up_at = self.now,
             Event::Restored => self.add_restore(),
             Event::Answered(_) | Event::Deployed(..) | Event::Ended => {}
@@ -159,6 +160,7 @@ impl Past {
             SiteChange::Observing => self.begin(Condition::Observing(cluster), OPEN),
             SiteChange::StoppedObserving => self.end(Condition::Observing(cluster)),
             SiteChange::LostConnection => self.begin(Condition::Offline(cluster), self.now + LATENCY_MILLIS),
+            SiteChange::Pulled(app, revision) => self.pulls.push((cluster, app, revision)),
             SiteChange::Disconnected => self.begin(Condition::Offline(cluster), OPEN),
             SiteChange::Reconnected => self.end(Condition::Offline(cluster)),
             SiteChange::SuspendedOnSite => self.begin(Condition::SuspendedOnSite(cluster), OPEN),

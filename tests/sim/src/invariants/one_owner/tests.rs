@@ -80,7 +80,15 @@ impl Script {
     }
 
     fn see(&mut self, seen: &Occurrence<'_>) -> Result<(), String> {
-        self.invariant.see(seen, &Context { now_millis: self.now_millis, bodies: &self.bodies, ledgers: &self.ledgers })
+        let context = Context {
+            now_millis: self.now_millis,
+            bodies: &self.bodies,
+            ledgers: &self.ledgers,
+            catalog: None,
+            connectivity: None,
+            exemptions: &crate::exemptions::Exemptions::default(),
+        };
+        self.invariant.see(seen, &context)
     }
 
     fn live(&self) -> Json {

@@ -25,9 +25,7 @@ impl World {
                 .filter_map(|goal| Some((goal.id, self.earlier_pairs(request, &goal.commit)?)))
                 .collect();
             let commands = request.commands(|goal, cluster| pairs.get(&goal.id)?.get(&cluster).copied());
-            if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
-                commands.into_iter().for_each(|command| lead.push(command));
-            }
+            commands.into_iter().for_each(|command| self.push_command(command));
         }
     }
 

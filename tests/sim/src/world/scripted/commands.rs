@@ -12,6 +12,7 @@ use super::views::Replica;
 use crate::guarantees::command::{Command, Verb};
 use crate::guarantees::event::{Event, Exchange};
 use crate::guarantees::git::commit_id;
+use crate::invariants::Occurrence;
 use crate::repo::SOURCE;
 use crate::team::files;
 use crate::world::World;
@@ -66,6 +67,9 @@ impl World {
             }
             _ => None,
         };
+        if let OperatorAction::ApproveDeletions { bundle, .. } = &action {
+            self.announce_approved_deletions(bundle);
+        }
         self.script.answer = None;
         self.commit_commands([LogCommand::Operator(OperatorRequest {
             groups: Vec::new(),
@@ -76,6 +80,14 @@ impl World {
         })]);
         let stored = self.script.answer.take().ok_or("the hub did not answer")??;
         Ok(CommandResult::decode(&stored).message + &warning.map(|text| format!("; {text}")).unwrap_or_default())
+    }
+
+    fn announce_approved_deletions(&mut self, name: &str) {
+        let fleet = self.hub.committed.clone();
+        let Some(bundle) = fleet.bundles().get(name) else { return };
+        for (cluster, _) in guard::held(&fleet, bundle) {
+            self.check_invariants(&Occurrence::Approved { bundle: name, cluster, goal: fleet.goal(bundle, cluster) });
+        }
     }
 
     pub(crate) fn operator_freezes(&self) -> Vec<String> {

@@ -35,10 +35,8 @@ impl World {
         for check in self.script.metrics.scheduler.due(&self.hub.committed, now_millis) {
             let measurements: Vec<Measurement> = check.gates.iter().map(|gate| self.measure(&gate.query)).collect();
             let result = self.script.metrics.scheduler.finish(&self.hub.committed, check, &measurements);
-            if let Some((lead, result)) =
-                self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()).zip(result)
-            {
-                lead.push(Command::MetricGate(result));
+            if let Some(result) = result {
+                self.push_command(Command::MetricGate(result));
             }
         }
     }

@@ -38,6 +38,8 @@ pub(in crate::world) struct Source {
     computed: Option<Computed>,
     /// The cluster whose late values are not checked for now.
     delayed: Option<Cluster>,
+    /// How often the hub has begun to render the same files differently.
+    renderer_changes: u32,
 }
 
 /// The inputs of the last goals.
@@ -59,6 +61,10 @@ pub(in crate::world) struct ParsedCommit {
 impl Source {
     pub(in crate::world) fn parsed_head(&self) -> Rc<ParsedCommit> {
         self.commits.last().cloned().unwrap_or_default()
+    }
+
+    pub(in crate::world) fn catalog(&self) -> Option<&Catalog> {
+        self.commits.last().map(|head| &head.catalog)
     }
 }
 
@@ -105,6 +111,16 @@ impl World {
             self.render_manifests(&parsed.snapshot, &checks[..checks.len().div_ceil(2)]);
         }
         self.commit_commands(freezes::removals(&self.hub.committed, &parsed.catalog));
+    }
+
+    /// Renders every Deployment with another annotation from now on, as after an upgrade of the hub or of Helm.
+    pub(crate) fn change_rendering(&mut self) {
+        let source = &mut self.script.source;
+        source.renderer_changes += 1;
+        source.renderings = Renderings::default();
+        source.computed = None;
+        self.record(Event::RenderingChanged);
+        self.publish_head();
     }
 
     pub(crate) fn delay_late_checks(&mut self, cluster: Option<Cluster>) -> Option<()> {
@@ -206,6 +222,7 @@ impl World {
     }
 
     pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
+        let renderer_changes = self.script.source.renderer_changes;
         for input in inputs {
             let files =
                 input.files.iter().filter(|file| !file.path.ends_with("Chart.yaml") && !is_declaration(&file.path));
@@ -214,6 +231,9 @@ impl World {
             let manifests = manifests.map(|mut manifest: serde_json::Value| {
                 if let Some(instance) = instance.filter(|_| manifest["kind"] == "Secret") {
                     manifest["metadata"]["annotations"] = serde_json::json!({"password-of": instance.cluster});
+                }
+                if renderer_changes > 0 && manifest["kind"] == "Deployment" {
+                    manifest["metadata"]["annotations"] = serde_json::json!({"renderer": renderer_changes.to_string()});
                 }
                 manifest
             });

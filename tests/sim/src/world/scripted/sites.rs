@@ -13,7 +13,7 @@ use crate::guarantees::command::Command;
 use crate::guarantees::event::{Event, SiteChange, Workload};
 use crate::guarantees::git::{App, Cluster, Env, Labels, REMOTE_STORE};
 use crate::guarantees::setup::{Bundle, Setup};
-use crate::invariants::written;
+use crate::invariants::{Occurrence, written};
 use crate::team::files;
 use crate::world::{SimEvent, World, operators};
 
@@ -110,6 +110,7 @@ impl World {
     pub(crate) fn resume_on_site(&mut self, cluster: Cluster) -> Option<()> {
         self.script.suspended_on_site.take(cluster)?;
         self.record(Event::Site(cluster, SiteChange::ResumedOnSite));
+        self.check_invariants(&Occurrence::Resumed { cluster });
         self.ask_spoke(cluster, SuspensionRequest::Resume { bundle: None })
     }
 

@@ -79,7 +79,7 @@ pub(super) fn play(setup: Setup, steps: &[Step]) -> Result<()> {
         .try_for_each(|(index, step)| player.step(*step).context(format!("step {index}: {step:?}")));
     let played = played.and_then(|()| player.finish());
     player.records.sort_by_key(|record| record.at_millis);
-    if let Some(breach) = tests_sim::guarantees::check(setup, &player.records).first() {
+    if let Some(breach) = tests_sim::guarantees::check(setup, &player.records).breaches.first() {
         bail!("{}", team::report(&Month { setup, actions: Vec::new() }, &player.records, breach));
     }
     played

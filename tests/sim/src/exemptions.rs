@@ -1,0 +1,225 @@
+//! The cases that the guarantee checker and the invariants excuse. Each is an exception to a guarantee, so it has a name,
+//! and `docs/test-coverage.md` publishes how many months need it.
+//!
+//! A check wraps the excusing condition in [`Exemptions::applies`]. [`Exemptions::judge`] repeats a check that has passed
+//! without the exemptions, and so learns whether one made the difference.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+macro_rules! exemptions {
+    ($($check:literal { $(#[doc = $case:literal] $name:ident,)+ })+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Exemption { $($(#[doc = $case] $name,)+)+ }
+
+        impl Exemption {
+            /// With the check that each relaxes, and the case that it leaves out.
+            pub const ALL: &[(Self, &str, &str)] = &[$($((Self::$name, $check, $case),)+)+];
+        }
+    };
+}
+
+exemptions! {
+    "Approvals and the order of waves" {
+        /// A relabelled cluster is judged by the earliest wave that it has had since the commit
+        EarliestWave,
+        /// An earlier cluster is not awaited if it was offline, suspended, new or relabelled at any time since the commit
+        OrderAfterAbsence,
+        /// A cluster that stops observing may apply a bundle's first release before its wave
+        ObserverGetsFirstRelease,
+    }
+    "Freezes" {
+        /// A cluster that stops observing applies what it was assigned
+        ObserverInFreeze,
+    }
+    "A wave that has lost its clusters waits" {
+        /// After a rename, a hub restore or another release
+        EmptiedWaveInNewRollout,
+    }
+    "A lapsed proof holds the release" {
+        /// Where either cluster was offline, suspended, new or relabelled at any time since the commit
+        LapseAfterAbsence,
+    }
+    "A dependency goes first" {
+        /// Where either cluster was offline, suspended, new or relabelled at any time since the commit
+        DependencyAfterAbsence,
+    }
+    "The parts of one commit keep their order" {
+        /// After any relabel
+        PartsAfterRelabel,
+        /// After a hub restore
+        PartsAfterRestore,
+        /// Under `waves: [{}]`
+        PartsAllAtOnce,
+        /// In a cluster that was offline, suspended or new at any time since the commit
+        PartsAfterAbsence,
+    }
+    "The parts of one commit go back together" {
+        /// After a hub restore
+        SplitCommitAfterRestore,
+        /// After any command for the dependent but `approve`
+        SplitCommitAfterCommand,
+        /// In a cluster that was offline, suspended, new or relabelled at any time since the commit
+        SplitCommitAfterAbsence,
+    }
+    "A rollback reaches the newest good revision" {
+        /// After a hub restore
+        RollbackTargetAfterRestore,
+        /// In a cluster that was offline, suspended, new or relabelled since it got that revision
+        RollbackTargetAfterAbsence,
+        /// `drover rollback` passes over a revision whose rollout has not finished
+        RollbackToFinishedRollout,
+    }
+    "A rollback restores failing clusters first" {
+        /// After a hub restore
+        RollbackOrderAfterRestore,
+        /// After a pause, an abort or a skip
+        RollbackOrderAfterCommand,
+        /// For a cluster that was offline, suspended, new or relabelled since it got the release
+        RollbackOrderAfterAbsence,
+    }
+    "A withdrawn release stays out" {
+        /// A hub restore has erased the withdrawal
+        ForgottenWithdrawal,
+        /// Any later `retry --cluster`, `resume`, `expedite`, `hotfix`, `approve --commit` or `rollback --to`, also for another commit
+        OverrideOfAnotherCommit,
+        /// The commit has been rendered differently since
+        WithdrawalAfterRendering,
+        /// A replaced cluster gets what its predecessor ran
+        ReplacementGetsWithdrawn,
+        /// A force-push has removed a commit that had passed all waves
+        ForcePushOfFinishedCommit,
+        /// The clusters or their labels have changed between a commit and its revert
+        RevertAfterRelabel,
+    }
+    "A good release does not fail" {
+        /// Any cluster of the bundle was offline, also one that the release had not reached
+        FailureBesideOfflineCluster,
+        /// A dependency broke the bundle around a hub restore, a rename or a new installation
+        BlameWithoutBaseline,
+    }
+    "A new cluster gets what its peers run" {
+        /// During a freeze of other clusters
+        EmptyBesideFreeze,
+        /// After any `rollout skip` of that cluster
+        EmptyAfterSkip,
+        /// The bundle may have changed between a hub's backup and its restore
+        EmptyAfterRestore,
+        /// Several people have to approve, and the hub has no record that they did
+        EmptyWithoutApprovers,
+        /// The folder was renamed without `replaces`, and its first rollout has not finished
+        EmptyAfterFolderRename,
+    }
+    "`maxConcurrent`" {
+        /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot
+        BrokenClusterTakesNoSlot,
+        /// Catch-ups, first installations and head starts take no slot
+        CatchUpTakesNoSlot,
+        /// A wave's limit counts only its own clusters
+        WavesCountApart,
+        /// Clusters in which two bundles exchange objects take no slot
+        TransferTakesNoSlot,
+    }
+    "`drover wait` succeeds only for what was deployed" {
+        /// After a rename, an unchanged workload counts
+        WaitAfterRename,
+        /// After a hub restore, an unchanged workload counts
+        WaitAfterRestore,
+    }
+    "The list and the waves count the same clusters" {
+        /// After a rename
+        WaveCountAfterRename,
+        /// In a stage, after any relabel
+        WaveCountAfterRelabel,
+    }
+    "Every hold is true" {
+        /// `neighbour`, `clusterValue`, `rendering` and `defect` count as true whenever the month has the feature
+        HoldOfPresentFeature,
+        /// `impaired` counts as true after any outage or restore, and always with real processes
+        ImpairedAfterOutage,
+    }
+}
+
+/// The exemptions of one run.
+#[derive(Debug, Default)]
+pub struct Exemptions {
+    switched_off: RefCell<BTreeSet<Exemption>>,
+    /// Those whose condition has held in the current check.
+    applied: RefCell<BTreeSet<Exemption>>,
+    needed: RefCell<BTreeSet<Exemption>>,
+}
+
+impl Exemptions {
+    /// Whether an exemption excuses a case. Call it only within [`Self::judge`].
+    pub fn applies(&self, exemption: Exemption, condition: bool) -> bool {
+        if !condition || self.switched_off.borrow().contains(&exemption) {
+            return false;
+        }
+        self.applied.borrow_mut().insert(exemption);
+        true
+    }
+
+    /// Runs a check, which must have no side effects, and notes the exemptions without which it would have failed.
+    ///
+    /// # Errors
+    /// The check's own.
+    pub fn judge(&self, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
+        self.applied.borrow_mut().clear();
+        check()?;
+        let applied = self.applied.take();
+        if applied.is_subset(&self.needed.borrow()) {
+            return Ok(());
+        }
+        let fails_without = |exemptions: BTreeSet<Exemption>| {
+            self.switched_off.replace(exemptions);
+            let has_failed = check().is_err();
+            self.switched_off.take();
+            has_failed
+        };
+        if !fails_without(Exemption::ALL.iter().map(|(exemption, ..)| *exemption).collect()) {
+            return Ok(());
+        }
+        let alone: BTreeSet<Exemption> = applied.iter().copied().filter(|one| fails_without([*one].into())).collect();
+        // If none is needed alone, several excuse the same case.
+        self.needed.borrow_mut().extend(if alone.is_empty() { applied } else { alone });
+        Ok(())
+    }
+
+    /// The exemptions without which a check would have failed.
+    #[must_use]
+    pub fn needed(&self) -> BTreeSet<Exemption> {
+        self.needed.borrow().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Exemption::{EarliestWave, EmptyAfterSkip, WaitAfterRename};
+    use super::Exemptions;
+
+    fn verdict(has_passed: bool) -> Result<(), String> {
+        if has_passed { Ok(()) } else { Err("failed".into()) }
+    }
+
+    #[test]
+    fn an_exemption_counts_only_if_the_check_fails_without_it() {
+        let all = Exemptions::default();
+        assert_eq!(all.judge(|| verdict(all.applies(EarliestWave, true) || all.needed().is_empty())), Ok(()));
+        assert!(all.judge(|| verdict(all.applies(EarliestWave, false))).is_err());
+        assert_eq!(all.needed(), [].into());
+
+        let check = || {
+            all.applies(EarliestWave, true);
+            verdict(all.applies(WaitAfterRename, true))
+        };
+        assert_eq!(all.judge(check), Ok(()));
+        assert_eq!(all.needed(), [WaitAfterRename].into());
+    }
+
+    #[test]
+    fn two_exemptions_for_one_case_do_not_hide_each_other() {
+        let all = Exemptions::default();
+        assert_eq!(all.judge(|| verdict(all.applies(EarliestWave, true) || all.applies(EmptyAfterSkip, true))), Ok(()));
+        assert_eq!(all.needed(), [EarliestWave].into());
+    }
+}
