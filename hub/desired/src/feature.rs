@@ -186,6 +186,7 @@ features! {
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",
         fields: ["RolloutPolicy.watch", "RolloutPolicy.pauseAfterHooks"]
     }
+    Decisions { level: 12, text: "the leader's decisions in the log" }
 }
 
 impl Feature {

@@ -7,6 +7,7 @@
 //! from.
 
 pub(crate) mod clock;
+mod decisions;
 mod entry_size;
 mod failure_reports;
 mod report_queue;
@@ -32,6 +33,7 @@ use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, store
 use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
+use crate::leader::proposals::decisions::Decider;
 use crate::leader::proposals::entry_size::{encoded_bytes, moves_bytes, shrink};
 use crate::leader::proposals::failure_reports::FailureReports;
 use crate::leader::proposals::report_queue::ReportQueue;
@@ -59,6 +61,7 @@ pub struct ProposalQueue {
     /// Bundles that wait for a transfer or a body. Any other change may unblock them.
     waiting: BTreeSet<String>,
     turns: Turns,
+    decider: Decider,
     stopped: bool,
     suspension_timers: SuspensionTimers,
     deadlocks: DeadlockBreaker,
@@ -196,7 +199,7 @@ impl ProposalQueue {
         let request = Command::Operator(self.requests.pop_front_if(|_| is_first)?);
         self.mark_dirty(fleet, &request);
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
-        Some(Entry { parent: fleet.revision(), at_unix_millis, commands: vec![request] })
+        Some(fleet.decide(Entry { parent: fleet.revision(), at_unix_millis, commands: vec![request] }))
     }
 
     /// The commands that bring the freezes and the log's time in line with the wall clock.
@@ -224,6 +227,7 @@ impl ProposalQueue {
             && self.commands.is_empty()
             && self.requests.is_empty()
             && nothing_to_plan
+            && !self.decider.is_review_due
             && self.suspension_timers.is_empty()
             && !self.clock.is_due()
     }
@@ -231,6 +235,17 @@ impl ProposalQueue {
     /// The next entry to propose, if any. Commands and moves take turns and never share an entry, because moves must be
     /// planned from a `Fleet` that already includes the commands.
     pub fn next(&mut self, fleet: &Fleet, facts: &dyn Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
+        let Proposal { entry, invalid_moves } = self.next_commands(fleet, facts, hub, now_unix_millis)?;
+        Some(Proposal { entry: self.decider.complete(fleet, entry), invalid_moves })
+    }
+
+    fn next_commands(
+        &mut self,
+        fleet: &Fleet,
+        facts: &dyn Facts,
+        hub: &Guard,
+        now_unix_millis: u64,
+    ) -> Option<Proposal> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
         // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
         // the guard's counts from then have expired.
@@ -242,6 +257,10 @@ impl ProposalQueue {
         if !transitions.is_empty() {
             self.all_dirty = true;
             return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, transitions)), invalid_moves });
+        }
+        if let Some(review) = self.decider.review(fleet) {
+            self.all_dirty = true;
+            return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, vec![review])), invalid_moves });
         }
         let moves_first = self.turns.moves_go_first(!self.requests.is_empty());
         if moves_first {

@@ -15,8 +15,8 @@ use proto_model::stored::is_default;
 use proto_model::{Digest, Health, Permit, Sync};
 use serde::{Deserialize, Serialize};
 
-use crate::state::GateResult;
 use crate::state::rollout::Step;
+use crate::state::{Decision, GateResult};
 
 mod access;
 mod ca;
@@ -56,6 +56,13 @@ pub enum EntryDecodeError {
 }
 
 impl Entry {
+    pub fn decisions(&self) -> impl Iterator<Item = &Decision> {
+        self.commands.iter().flat_map(|command| match command {
+            Command::Decided(decisions) => decisions.as_slice(),
+            _ => &[],
+        })
+    }
+
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
@@ -259,6 +266,12 @@ pub enum Command {
     Departed(Vec<Departure>),
     /// Records that a backup was sent in full. From level 11.
     BackedUp,
+    /// Asks whether these bundles start their next rollout, after entries that the leader made no decisions for. From level 12.
+    Review {
+        bundles: Vec<String>,
+    },
+    /// The answers to the questions that the entry's other commands ask. From level 12.
+    Decided(Vec<Decision>),
 }
 
 /// The end of a session. It is ignored once the spoke has opened another.
@@ -286,7 +299,9 @@ impl Command {
     pub fn is_leader_generated(&self) -> bool {
         match self {
             Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
-            Self::Freeze(FreezeCommand::Enter { .. } | FreezeCommand::Unpark) => true,
+            Self::Freeze(FreezeCommand::Enter { .. } | FreezeCommand::Unpark)
+            | Self::Review { .. }
+            | Self::Decided(_) => true,
             _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_) | Self::SetClock(_)),
         }
     }

@@ -61,6 +61,7 @@ pub use delivery::assignments::moves::{HeldDeletion, held_digest};
 pub use delivery::assignments::parking::Frozen;
 pub use delivery::assignments::track_record::TrackRecord;
 pub use delivery::bundle::Bundle;
+pub use delivery::decisions::{Answer, Decision, Rollback};
 pub use delivery::links::{Links, Named, is_same_source};
 pub use delivery::releases::backfill;
 pub use delivery::releases::changed_content::ChangedContent;

@@ -9,7 +9,8 @@
 //! | `Observe`: `canary` fails | `assignments` | 2, 2 | 2, 1 | runs the deadline |
 //! | `Move` that stops the wave | `rollouts` | 1, 1 | 2, 1 | is a rollback, with `onFailure: rollback` |
 //!
-//! `restores` handles what a restored hub or cluster has forgotten, and `legacy` what only older fleet levels need.
+//! `decisions` has the rules by which the leader chooses the next goal. `restores` handles what a restored hub or cluster has
+//! forgotten, and `legacy` what only older fleet levels need.
 //!
 //! These folders are **one owner**, because they change the same [`Bundle`] in one step: a new goal starts a rollout, and
 //! a rollback replaces the goal. No other part can change a stored bundle.
@@ -25,6 +26,7 @@
 
 pub(super) mod assignments;
 pub(super) mod bundle;
+pub(super) mod decisions;
 mod garbage;
 mod legacy;
 pub(super) mod links;
@@ -68,6 +70,7 @@ pub(super) struct DeliveryView<'a> {
 
 pub(super) struct DeliveryHandler<'a> {
     pub(super) delivery: &'a mut Delivery,
+    pub(super) answers: &'a mut decisions::Answers,
     pub(super) header: &'a Header,
     pub(super) membership: &'a Membership,
     pub(super) sources: &'a Sources,
@@ -121,7 +124,7 @@ impl DeliveryHandler<'_> {
     }
 
     fn view(&self) -> DeliveryView<'_> {
-        let Self { delivery, header, membership, sources, holds, recovery } = self;
+        let Self { delivery, header, membership, sources, holds, recovery, .. } = self;
         DeliveryView { delivery, header, membership, sources, holds, recovery }
     }
 

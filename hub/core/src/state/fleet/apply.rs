@@ -3,8 +3,8 @@
 //! A part that is called later sees what the earlier ones have stored. For example, `sources` takes the staged goals
 //! of a `Publish` and accepts the new head, and `delivery` then finds that head among the source's commits.
 //!
-//! **Invariant:** an entry takes effect completely or not at all. Nothing is planned here; the leader plans before it
-//! proposes the entry.
+//! **Invariant:** an entry takes effect completely or not at all. The leader plans and decides before it proposes the
+//! entry.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,7 @@ use proto_model::Digest;
 
 use super::Fleet;
 use crate::state::command::{Command, Entry, FreezeCommand, Publish, RestoreFinding, ResyncedCluster};
+use crate::state::delivery::decisions::Answers;
 use crate::state::{Cluster, CommandOutput, Refused, SessionId, stored_text};
 
 impl Fleet {
@@ -24,20 +25,41 @@ impl Fleet {
         }
         // Work on a clone, which only copies reference counts, so that a refusal leaves no changes behind.
         let mut next = self.clone();
-        next.header.advance_wall_clock(entry.at_unix_millis);
-        let mut answers = Vec::with_capacity(entry.commands.len());
-        let mut moved = BTreeSet::new();
-        next.delivery_handler().prepare_transfers(&entry.commands);
-        for command in &entry.commands {
-            answers.push(next.apply_command(command, &mut moved)?);
-        }
-        next.delivery_handler().link_rollbacks();
-        next.delivery_handler().advance_stages();
-        next.follow_freezes(self, &mut moved);
-        next.membership_handler().raise_generations(moved);
-        next.header.raise_revision();
+        next.answers = Answers::logged(entry.decisions().cloned());
+        let outputs = next.run(entry, self)?;
+        std::mem::take(&mut next.answers).check()?;
         *self = next;
-        Ok(answers)
+        Ok(outputs)
+    }
+
+    /// Adds the decisions that an entry needs in this state. The leader calls it before it proposes the entry.
+    #[must_use]
+    pub fn decide(&self, mut entry: Entry) -> Entry {
+        let mut copy = self.clone();
+        // With the decisions so far, every replica reaches the same refusal.
+        let _ = copy.run(&entry, self);
+        let decisions = copy.answers.into_decisions();
+        if !decisions.is_empty() {
+            entry.commands.push(Command::Decided(decisions));
+        }
+        entry
+    }
+
+    /// Applies an entry to this copy of `before`.
+    fn run(&mut self, entry: &Entry, before: &Self) -> Result<Vec<CommandOutput>, Refused> {
+        self.header.advance_wall_clock(entry.at_unix_millis);
+        let mut outputs = Vec::with_capacity(entry.commands.len());
+        let mut moved = BTreeSet::new();
+        self.delivery_handler().prepare_transfers(&entry.commands);
+        for command in &entry.commands {
+            outputs.push(self.apply_command(command, &mut moved)?);
+        }
+        self.delivery_handler().link_rollbacks();
+        self.delivery_handler().advance_stages();
+        self.follow_freezes(before, &mut moved);
+        self.membership_handler().raise_generations(moved);
+        self.header.raise_revision();
+        Ok(outputs)
     }
 
     /// Applies a command to this scratch copy and returns whether it succeeded.
@@ -111,6 +133,8 @@ impl Fleet {
             Command::SetClock(unix_millis) => self.set_clock(*unix_millis),
             Command::Departed(departures) => self.membership_handler().record_departures(departures),
             Command::BackedUp => self.recovery.record_backup(&self.header),
+            Command::Review { bundles } => self.delivery_handler().review(bundles),
+            Command::Decided(_) => {}
             Command::Operator(request) => return self.apply_operator_request(request, moved),
         }
         Ok(CommandOutput::Done)

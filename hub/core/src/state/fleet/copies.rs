@@ -9,6 +9,7 @@ use proto_model::Digest;
 
 use super::Fleet;
 use crate::state::command::RolloutAction;
+use crate::state::delivery::decisions::Answers;
 use crate::state::rollout::Attribution;
 use crate::state::stored_form::StoredFleet;
 use crate::state::{Bundle, Source, stored_text};
@@ -52,6 +53,7 @@ impl Fleet {
         let mut next = self.clone();
         next.delivery_handler().apply_rollout_action(name, goal, action, by, &groups).ok()?;
         next.delivery_handler().link_rollbacks();
+        next.answers = Answers::default();
         Some(next)
     }
 

@@ -48,6 +48,7 @@ impl Fleet {
     pub(super) fn delivery_handler(&mut self) -> DeliveryHandler<'_> {
         DeliveryHandler {
             delivery: &mut self.delivery,
+            answers: &mut self.answers,
             header: &self.header,
             membership: &self.membership,
             sources: &self.sources,

@@ -20,6 +20,7 @@ mod spoke_commands;
 mod testing;
 
 use crate::state::audit::{AuditLog, Requests};
+use crate::state::delivery::decisions::Answers;
 use crate::state::header::Header;
 use crate::state::notifications::Outbox;
 use crate::state::recovery::RecoveryState;
@@ -43,6 +44,8 @@ pub struct Fleet {
     audit: AuditLog,
     requests: Requests,
     outbox: Outbox,
+    /// Empty between entries, and not stored.
+    answers: Answers,
 }
 
 impl Fleet {

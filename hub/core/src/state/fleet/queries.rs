@@ -22,6 +22,11 @@ use crate::state::{
 };
 
 impl Fleet {
+    /// The bundles for which a decision may be due. `reviewed` are the bundles as of the last call.
+    pub(crate) fn bundles_to_review(&self, reviewed: &imbl::OrdMap<String, std::sync::Arc<Bundle>>) -> Vec<String> {
+        self.delivery_view().bundles_to_review(reviewed)
+    }
+
     /// Whether every replica has a feature.
     #[must_use]
     pub fn supports(&self, feature: Feature) -> bool {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Fleet;
 use crate::state::audit::{AuditLog, Requests};
+use crate::state::delivery::decisions::Answers;
 use crate::state::header::Header;
 use crate::state::notifications::Outbox;
 use crate::state::recovery::RecoveryState;
@@ -54,6 +55,7 @@ impl Fleet {
             audit: AuditLog::from_stored(stored),
             requests: Requests::from_stored(stored),
             outbox: Outbox::from_stored(stored),
+            answers: Answers::default(),
         }
     }
 

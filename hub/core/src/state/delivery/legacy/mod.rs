@@ -6,6 +6,8 @@
 //! **Invariant:** what these rules store never changes, because every replica must reach the state that older ones did.
 
 mod rollback;
+mod rollback_targets;
+mod succession;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +16,50 @@ use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
-use super::{Delivery, DeliveryHandler};
+use super::decisions::{RollbackPlan, Rules, Succession};
+use super::{Delivery, DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{ApprovalScope, Bundle, Relapses, Turns};
+use crate::state::{ApprovalScope, Bundle, Relapses, RollbackTarget, Turns};
+
+/// The rules by which every replica decides for itself, below level 12.
+pub(super) struct OldRules;
+
+impl Rules for OldRules {
+    fn succession(&self, view: &DeliveryView<'_>, before: &Bundle, now: &Bundle) -> Succession {
+        succession::for_new_goal(view, before, now)
+    }
+
+    fn starts_queued_goal(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> bool {
+        succession::starts_queued_goal(view.delivery, bundle)
+    }
+
+    fn promotion(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<u64> {
+        let next = view.delivery.next_candidate(bundle)?;
+        succession::accepts_promotion(view.delivery, bundle, next).then_some(next.number)
+    }
+
+    fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
+        rollback_targets::automatic(view, bundle)
+    }
+
+    fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+        rollback_targets::manual(view, bundle, to)
+    }
+
+    fn dependent_rollback(
+        &self,
+        view: &DeliveryView<'_>,
+        bundle: &Bundle,
+        dependency: &Bundle,
+    ) -> Option<RollbackPlan> {
+        rollback_targets::dependent(view, bundle, dependency)
+    }
+}
 
 impl Delivery {
     /// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
     /// their variables do not count.
-    pub(super) fn skips_no_wave_by_variant(
+    fn skips_no_wave_by_variant(
         &self,
         before: &Bundle,
         rollout: &Rollout,

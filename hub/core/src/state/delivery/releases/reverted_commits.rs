@@ -95,29 +95,6 @@ impl Delivery {
             })
         })
     }
-
-    /// Whether a stage's rollout gives way to `next`, because it would go on to deploy a reverted change without asking.
-    /// From level 11, the planner decides that.
-    pub(super) fn yields_to_revert(&self, bundle: &Bundle, next: &Candidate) -> bool {
-        if bundle.turns().is_some() {
-            return false;
-        }
-        let is_unasked = bundle.rollout.as_ref().is_some_and(|rollout| {
-            !rollout.is_awaiting_approval()
-                && rollout.approval_scope.as_ref().is_some_and(|scope| !scope.ignores_revert)
-        });
-        // This runs after every entry, and comparing the goals costs a pass over the clusters.
-        let is_recorded = |change: &RevertedChange| {
-            bundle
-                .stage
-                .iter()
-                .flat_map(|stage| stage.waiting())
-                .any(|candidate| candidate.has_commit(&change.reverted_by))
-        };
-        is_unasked
-            && bundle.reverted_changes.iter().any(is_recorded)
-            && self.reverting_candidate(bundle).is_some_and(|revert| revert.number <= next.number)
-    }
 }
 
 impl DeliveryHandler<'_> {

@@ -12,6 +12,7 @@
 mod legacy;
 mod rewrite;
 mod undo;
+mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -19,7 +19,7 @@ use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, Column, Delivery, Refused, Release, results};
 
-fn rollout_changed(bundle: &str) -> Refused {
+pub(super) fn rollout_changed(bundle: &str) -> Refused {
     Refused::Invalid(format!(
         "the rollout of {bundle} has changed since it was shown; check it again with `drover rollout \
              describe {bundle}`"
@@ -121,8 +121,8 @@ impl DeliveryHandler<'_> {
         groups: &[String],
     ) -> Result<String, Refused> {
         let is_reviewed = self.delivery.bundles.get(name).is_some_and(|bundle| {
-            bundle.stage.is_some()
-                && (*action == RolloutAction::Unpin || goal == self.view().action_digest(bundle, action))
+            let is_current = goal == bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default();
+            bundle.stage.is_some() && (*action == RolloutAction::Unpin || is_current)
         });
         if is_reviewed && let Some(result) = self.prepare_stage_action(name, action)? {
             return Ok(result);
@@ -130,10 +130,7 @@ impl DeliveryHandler<'_> {
         let known = self.delivery.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
         let bundle = (**known).clone();
         match action {
-            RolloutAction::RollBack { .. } if goal != self.view().action_digest(&bundle, action) => {
-                Err(rollout_changed(name))
-            }
-            RolloutAction::RollBack { to } => self.roll_back(name, bundle, *to, by),
+            RolloutAction::RollBack { to } => self.roll_back(name, bundle, *to, goal, by),
             RolloutAction::Promote { commit, wave } => self.promote_commit(name, commit, *wave, by, groups),
             RolloutAction::Hotfix { commit } => self.hotfix(name, commit, by),
             RolloutAction::Unpin => self.unpin(name, bundle),

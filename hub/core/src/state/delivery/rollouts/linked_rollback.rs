@@ -65,11 +65,11 @@ impl Bundle {
         self.past_transfers.iter().map(|transfer| transfer.other.as_str())
     }
 
-    pub(super) fn was_installed_by_transfer(&self, cluster: u32) -> bool {
+    pub(in crate::state::delivery) fn was_installed_by_transfer(&self, cluster: u32) -> bool {
         self.past_transfers.iter().any(|transfer| transfer.installed.contains(cluster))
     }
 
-    pub(super) fn is_origin(&self, revision: &Digest) -> bool {
+    pub(in crate::state::delivery) fn is_origin(&self, revision: &Digest) -> bool {
         self.past_transfers.iter().any(|transfer| transfer.origin.as_ref() == Some(revision))
     }
 

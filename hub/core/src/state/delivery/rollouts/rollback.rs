@@ -6,21 +6,24 @@
 //!
 //! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as applied and passing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::OnFailure;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::actions::rollout_changed;
+use super::supersede::digest_of;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::decisions::RollbackPlan;
 use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, Column, Delivery, QueuedGoal, Refused, results, stored_text};
 
 impl Delivery {
     /// The newest revision that has what `goal` gives the first cluster that it changes.
-    pub(super) fn revision_of(&self, bundle: &Bundle, goal: &Column<u32>) -> Option<Digest> {
+    pub(in crate::state::delivery) fn revision_of(&self, bundle: &Bundle, goal: &Column<u32>) -> Option<Digest> {
         let cluster = goal.changed_keys(&bundle.assigned).next()?;
         let wanted = self.pair_of(goal.get(&cluster).copied());
         let current = bundle.current_revision()?.id;
@@ -48,15 +51,28 @@ impl Delivery {
 }
 
 impl DeliveryHandler<'_> {
-    /// Rolls a bundle back to a retained revision or release, and pins it there.
+    /// Rolls a bundle back to a retained revision or release, and pins it there. `reviewed` is the digest of the goal that
+    /// the operator has seen.
     pub(super) fn roll_back(
         &mut self,
         name: &str,
         mut bundle: Bundle,
         to: Digest,
+        reviewed: Digest,
         by: Attribution,
     ) -> Result<String, Refused> {
-        let Some(target) = self.view().rollback_target(&bundle, &to) else {
+        let plan = self.ask_rollback(&bundle, |rules, view| {
+            Some(RollbackPlan::for_target(view.delivery, &bundle, rules.manual_rollback(view, &bundle, &to)?))
+        });
+        let goal = plan.as_ref().map(|plan| plan.goal(self.delivery, &bundle)).unwrap_or_default();
+        let pairs = Vec::from_iter(
+            goal.iter().filter_map(|(cluster, pair)| Some((*cluster, self.delivery.pairs.pair(*pair)?))),
+        );
+        if reviewed != digest_of(pairs.iter().map(|(cluster, pair)| (*cluster, Some(*pair)))) {
+            return Err(rollout_changed(name));
+        }
+        let target = bundle.release_and_commit(&to).map(|(release, commit)| (release, commit.to_owned()));
+        let (Some(plan), Some((release, commit))) = (plan, target) else {
             let short = to.short();
             let reason = format!(
                 "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
@@ -67,11 +83,9 @@ impl DeliveryHandler<'_> {
         let Some(last) = bundle.rollout.clone() else {
             return Err(Refused::Invalid(format!("{name}: {}", bundle.without_rollout())));
         };
-        let goal: Column<u32> =
-            target.pairs.iter().map(|(cluster, pair)| (*cluster, self.delivery.pairs.intern(*pair))).collect();
         let is_pinned = bundle.pinned_rollback().is_some();
         let revision = (!bundle.revisions.is_empty()).then_some(to);
-        let release_name = stored_text::release_name(target.release, &target.commit);
+        let release_name = stored_text::release_name(release, &commit);
         if bundle.is_pinned_to(to) {
             return Ok(results::already_pinned(name, release_name));
         }
@@ -87,83 +101,41 @@ impl DeliveryHandler<'_> {
         }
         if revision.is_some() {
             if bundle.revisions.get(&to).is_none() {
-                self.delivery.adopt_release(&mut bundle, to, &target.commit, &target.pairs);
+                self.delivery.adopt_release(&mut bundle, to, &commit, &pairs);
             }
             if let Some(undone) = bundle.current_revision().map(|revision| revision.id).filter(|_| !last.is_rollback) {
                 bundle.unmark_completed(undone);
             }
-            if target.unreached.is_empty() {
+            if plan.is_cleared_everywhere {
                 bundle.mark_completed(to);
             }
         }
         let is_repeated =
             is_pinned && bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to) && bundle.goal == goal;
         if !is_repeated || !self.header.supports(Feature::RepeatedRollbacks) {
-            self.start_rollback(&mut bundle, goal, revision, &target.stranded);
+            self.start_rollback(&mut bundle, goal, revision, &plan.stranded);
         }
-        bundle.pinned = Some((target.release, by));
+        bundle.pinned = Some((release, by));
         self.delivery.bundles.insert(name.into(), Arc::new(bundle));
         Ok(match revision {
             Some(_) if was_rejected => results::rolling_back_to_rejected(name, release_name),
             Some(_) => results::rolling_back(name, release_name),
-            None => results::rolling_back_without_revision(name, to.short(), &target.commit),
+            None => results::rolling_back_without_revision(name, to.short(), &commit),
         })
     }
 
     /// Rolls each cluster back to its previous content. The goal from Git is queued and not retried automatically. If no
     /// cluster has anything to return to, the rollout stays failed.
-    pub(super) fn roll_back_failed(&self, bundle: &mut Bundle) {
+    pub(super) fn roll_back_failed(&mut self, bundle: &mut Bundle) {
         let Some(rollout) = bundle.rollout.clone() else { return };
         let mut next = bundle.clone();
         self.delivery.reject(&mut next, &bundle.goal, &rollout);
         self.extend_withdrawal_to_queue(&mut next);
-        // A cluster with no previous content keeps the failed content until there is a fix.
-        let mut goal = next.assigned.clone();
-        let mut stranded = RoaringBitmap::new();
-        let is_in_fleet = |cluster: &u32| {
-            !next.is_in_other_stage(*cluster)
-                && self.membership.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none())
-        };
-        for cluster in self.reached_by_failure(&next, &rollout).iter().filter(is_in_fleet) {
-            match next.way_back_after_failure(cluster) {
-                Some(pair) => drop(goal.insert(cluster, pair)),
-                None if next.was_installed_by_transfer(cluster) => drop(goal.remove(&cluster)),
-                None => stranded.extend(goal.contains_key(&cluster).then_some(cluster)),
-            }
-        }
-        if goal != next.assigned || !self.header.supports(Feature::Revisions) {
-            let restored = rollout.turns.as_ref().and_then(|_| self.delivery.revision_of(&next, &goal));
-            for cluster in next.assigned.keys().filter(|cluster| next.is_in_other_stage(**cluster)) {
-                goal.remove(cluster);
-            }
-            let completed = next.revisions.completed().map(|revision| revision.id).next();
-            let superseded = || next.history.iter().rev().find(|record| record.state == State::Running)?.revision;
-            let revision = restored.or(completed).or_else(superseded);
-            self.start_rollback(&mut next, goal, revision, &stranded);
+        if let Some(plan) = self.ask_rollback(&next, |rules, view| rules.automatic_rollback(view, &next)) {
+            let goal = plan.goal(self.delivery, &next);
+            self.start_rollback(&mut next, goal, plan.revision, &plan.stranded);
             *bundle = next;
         }
-    }
-
-    /// The clusters that have the change which failed. That leaves out those with an earlier release that is still waiting
-    /// for an approval, say. Below level 11, it is every cluster that an unfinished rollout has updated.
-    fn reached_by_failure(&self, bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
-        let updated: RoaringBitmap = rollout.previous_pairs.keys().copied().collect();
-        if rollout.turns.is_none() {
-            return updated;
-        }
-        let failed = &rollout.failed.0 & &rollout.moved.0;
-        let age = |commit: &str| bundle.changes.position(self.sources, commit);
-        let commits: BTreeSet<&str> =
-            failed.iter().filter_map(|cluster| bundle.commits.get(cluster)).map(String::as_str).collect();
-        let first = commits.into_iter().map(age).min().unwrap_or_else(|| age(&rollout.commit));
-        let older = bundle.commits.clusters_where(|commit| age(commit) < first);
-        let has_change = |cluster: &u32| match bundle.assigned.get(cluster) {
-            Some(pair) => {
-                !older.contains(*cluster) && bundle.proven.get(cluster) != Some(pair) && !rollout.is_ahead(*cluster)
-            }
-            None => rollout.moved.contains(*cluster),
-        };
-        (updated | &rollout.moved.0).into_iter().filter(has_change).chain(failed).collect()
     }
 
     /// Replaces the goal with an older one and queues the goal from Git.
@@ -245,6 +217,15 @@ impl DeliveryHandler<'_> {
 }
 
 impl Bundle {
+    /// Whether its rollout has failed under `onFailure: rollback`.
+    pub(in crate::state::delivery) fn may_roll_back(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| {
+            matches!(rollout.state, State::Failed(_))
+                && rollout.policy.on_failure == OnFailure::Rollback
+                && !rollout.is_rollback
+        })
+    }
+
     /// Whether `pauseAfterHooks` forbids an automatic rollback of the release.
     #[must_use]
     pub fn pauses_after_hook(&self) -> bool {
@@ -253,16 +234,6 @@ impl Bundle {
                 && !rollout.is_rollback
                 && !self.verdicts.with_unreverted_hook.0.is_disjoint(&rollout.moved.0)
         })
-    }
-
-    fn way_back_after_failure(&self, cluster: u32) -> Option<u32> {
-        if self.keeps_track_record() {
-            return self.way_back(cluster);
-        }
-        let before = self.rollout.as_ref().and_then(|rollout| *rollout.previous_pairs.get(&cluster)?);
-        before
-            .filter(|pair| !self.rejected_in.contains(&(cluster, *pair)))
-            .or_else(|| self.proven.get(&cluster).copied())
     }
 
     /// An operator's rollback that is running or done.

@@ -7,14 +7,11 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
-use crate::state::delivery::releases::peers::Peers;
-use crate::state::delivery::releases::revisions::Goal;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Delivery, Revision};
 
@@ -47,7 +44,7 @@ impl RollbackTarget {
 
 impl Delivery {
     /// The clusters that would change to a pair which has failed there.
-    fn failed_before(&self, bundle: &Bundle, pairs: &[(u32, Pair)]) -> RoaringBitmap {
+    pub(in crate::state::delivery) fn failed_before(&self, bundle: &Bundle, pairs: &[(u32, Pair)]) -> RoaringBitmap {
         let has_failed = |(cluster, pair): &&(u32, Pair)| {
             // A site that has undone the pair by itself is still assigned it.
             let is_change =
@@ -203,102 +200,7 @@ impl DeliveryView<'_> {
     }
 
     pub(in crate::state) fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
-        let Some(revision) = bundle.revisions.get(to) else {
-            let release = bundle.retained_release(to)?;
-            let pairs = self.delivery.rollback_pairs(bundle, release);
-            let stranded = RoaringBitmap::new();
-            return Some(RollbackTarget {
-                id: *to,
-                release: *to,
-                commit: release.commit.clone(),
-                pairs,
-                stranded,
-                unreached: RoaringBitmap::new(),
-                spared: RoaringBitmap::new(),
-            });
-        };
-        let goal = self.delivery.goal_at(bundle, to)?;
-        let earlier = goal.iter().filter(|_| !bundle.has_late_checks).map(|(cluster, (pair, _))| (*cluster, *pair));
-        let newer = bundle.rollback_clusters().iter().filter(|cluster| !goal.contains_key(cluster)).collect();
-        let peers = Peers::new(self.delivery, (bundle.wanted().0, &newer), earlier);
-        let cleared = self.cleared_for(bundle, revision, &goal);
-        let mut unreached = RoaringBitmap::new();
-        let mut pairs = Vec::new();
-        let mut stranded = RoaringBitmap::new();
-        for cluster in &bundle.rollback_clusters() {
-            let Some((_, known)) = self.membership.by_number(cluster).filter(|(_, known)| known.leaving.is_none())
-            else {
-                continue;
-            };
-            let wanted = self.delivery.pair_of(bundle.wanted().0.get(&cluster).copied());
-            let assigned = self.delivery.assigned(bundle, cluster);
-            let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| peers.earlier_pair(wanted?));
-            let has_record = assigned.is_some() && bundle.keeps_track_record();
-            let kept = || self.delivery.kept_during(bundle, to, cluster).filter(|_| has_record);
-            let restored = restored.or_else(kept).filter(|_| !known.is_undeclared());
-            // Its objects return to the bundle that had them then.
-            if restored.is_none() && bundle.is_origin(to) && bundle.was_installed_by_transfer(cluster) {
-                continue;
-            }
-            if restored.is_some()
-                && restored != assigned
-                && cleared.as_ref().is_some_and(|cleared| !cleared.contains(cluster))
-            {
-                unreached.insert(cluster);
-                stranded.extend(
-                    (assigned.is_some() && !bundle.is_older_than(cluster, &revision.commit)).then_some(cluster),
-                );
-                let kept = assigned.or_else(|| self.delivery.pair_of(bundle.proven.get(&cluster).copied()));
-                pairs.extend(kept.map(|pair| (cluster, pair)));
-                continue;
-            }
-            if restored.is_none() && wanted.is_some() && assigned.is_some() && !known.is_undeclared() {
-                stranded.insert(cluster);
-            }
-            pairs.extend(restored.or(assigned).map(|pair| (cluster, pair)));
-        }
-        Some(RollbackTarget {
-            id: *to,
-            release: revision.release,
-            commit: revision.commit.clone(),
-            spared: self.delivery.failed_before(bundle, &pairs),
-            pairs,
-            stranded,
-            unreached,
-        })
-    }
-
-    /// The clusters in which the content of `target` has run or has passed their wave; `None` if that is all of them.
-    fn cleared_for(&self, bundle: &Bundle, target: &Revision, goal: &Goal<'_>) -> Option<RoaringBitmap> {
-        let current = bundle.rollout.as_ref().map(|rollout| self.rollout_record(bundle, rollout, 0));
-        let rollouts_of = |id: Digest| {
-            bundle
-                .history
-                .iter()
-                .chain(&current)
-                .filter(move |record| record.revision == Some(id) && !record.is_rollback)
-        };
-        let has_completed = |id: Digest| {
-            bundle.revisions.completed().any(|revision| revision.id == id)
-                || rollouts_of(id).any(|record| record.state == State::Done && record.moved > 0)
-        };
-        let unapproved = &bundle.revisions.unapproved;
-        if !self.header.supports(Feature::Guarantees)
-            || has_completed(target.id) && !unapproved.contains_key(&target.id)
-        {
-            return None;
-        }
-        let mut cleared = RoaringBitmap::new();
-        for revision in bundle.revisions.iter() {
-            let is_complete = has_completed(revision.id);
-            let reached = rollouts_of(revision.id).fold(RoaringBitmap::new(), |all, record| all | &record.reached.0);
-            for (cluster, (pair, _)) in self.delivery.goal_at(bundle, &revision.id).into_iter().flatten() {
-                let is_same = goal.get(&cluster).is_some_and(|(wanted, _)| *wanted == pair);
-                let has_passed = is_complete && unapproved.get(&revision.id).is_none_or(|own| own.contains(cluster));
-                cleared.extend((is_same && (has_passed || reached.contains(cluster))).then_some(cluster));
-            }
-        }
-        Some(cleared)
+        self.rules().manual_rollback(self, bundle, to)
     }
 }
 

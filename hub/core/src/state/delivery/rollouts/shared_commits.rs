@@ -10,10 +10,10 @@
 //!
 //! **Invariant:** following undoes no finished release of the dependent alone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::goal::{Bits, Pair};
+use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::links::is_same_source;
@@ -50,7 +50,7 @@ impl DeliveryView<'_> {
     }
 
     /// The index of the bundle's last change that a pair of this cluster has.
-    fn index_of_pair(&self, bundle: &Bundle, cluster: u32, pair: u32) -> Option<usize> {
+    pub(in crate::state::delivery) fn index_of_pair(&self, bundle: &Bundle, cluster: u32, pair: u32) -> Option<usize> {
         let commit = match bundle.assigned.get(&cluster) == Some(&pair) {
             true => self.delivery.assigned_commit(bundle, cluster),
             false => {
@@ -122,7 +122,7 @@ impl DeliveryView<'_> {
     }
 
     /// The oldest commit that a cluster keeps in `bundle`, although `stopped` has gone back to before it or never got it.
-    fn split_in<'a>(
+    pub(in crate::state::delivery) fn split_in<'a>(
         &self,
         shared: &'a [SharedChange<'a>],
         [bundle, stopped]: [&Bundle; 2],
@@ -152,55 +152,6 @@ impl DeliveryView<'_> {
         samples
             .find_map(|cluster| Some((self.split_in(&shared, [bundle, stopped], cluster)?.commit.to_owned(), cluster)))
     }
-
-    /// `None` if the rollback of `leader` leaves no cluster with a part that can follow it.
-    fn way_back_with(&self, bundle: &Bundle, leader: &Bundle) -> Option<WayBack> {
-        let shared = Vec::from_iter(bundle.changes.shared_with(&leader.changes));
-        let mut way_back: Option<WayBack> = None;
-        let mut completed = BTreeMap::new();
-        for (&cluster, &pair) in bundle.lasting_pairs().iter().filter(|_| !shared.is_empty()) {
-            let Some(split) = self.split_in(&shared, [bundle, leader], cluster) else { continue };
-            let is_shared = |index: usize| shared.iter().any(|shared| shared.own == index);
-            let finished = if bundle.rollout.is_some() { bundle.proven.get(&cluster).copied() } else { Some(pair) };
-            let finished = finished.and_then(|pair| self.index_of_pair(bundle, cluster, pair)).unwrap_or_default();
-            if (split.own..=finished).any(|index| !is_shared(index) && bundle.changes.reaches(index, cluster)) {
-                continue;
-            }
-            let is_earlier = |pair: &u32| self.index_of_pair(bundle, cluster, *pair).is_some_and(|own| own < split.own);
-            let earlier = self.delivery.pair_of(bundle.way_back(cluster).filter(is_earlier)).or_else(|| {
-                completed
-                    .entry(split.own)
-                    .or_insert_with(|| self.completed_before(bundle, split.own))
-                    .get(&cluster)
-                    .copied()
-            });
-            let way_back =
-                way_back.get_or_insert_with(|| WayBack { commit: split.commit.into(), ..WayBack::default() });
-            way_back.pairs.extend(earlier.map(|pair| (cluster, pair)));
-            way_back.stranded.extend(earlier.is_none().then_some(cluster));
-        }
-        way_back
-    }
-
-    /// The pairs that an operator's rollback to the last completed revision before a change would restore.
-    fn completed_before(&self, bundle: &Bundle, index: usize) -> BTreeMap<u32, Pair> {
-        let mut completed = bundle.revisions.completed();
-        let revision = completed.find(|revision| bundle.changes.index_at(self.sources, &revision.commit) < index);
-        let Some(target) = revision.and_then(|revision| self.rollback_target(bundle, &revision.id)) else {
-            return BTreeMap::new();
-        };
-        let kept = target.stranded | target.unreached | target.spared;
-        target.pairs.into_iter().filter(|(cluster, _)| !kept.contains(*cluster)).collect()
-    }
-}
-
-/// How a dependent follows a rollback.
-#[derive(Default)]
-struct WayBack {
-    commit: String,
-    pairs: BTreeMap<u32, Pair>,
-    /// The clusters that have nothing to return to.
-    stranded: RoaringBitmap,
 }
 
 impl Bundle {
@@ -211,7 +162,7 @@ impl Bundle {
     }
 
     /// The assignments, once a running rollback has ended.
-    fn lasting_pairs(&self) -> &Column<u32> {
+    pub(in crate::state::delivery) fn lasting_pairs(&self) -> &Column<u32> {
         if self.is_rolling_back() { &self.goal } else { &self.assigned }
     }
 
@@ -237,11 +188,12 @@ impl DeliveryHandler<'_> {
         });
         for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone())))
         {
-            if let Some(WayBack { commit, pairs, stranded }) = self.view().way_back_with(&bundle, partner) {
-                let mut goal = bundle.lasting_pairs().clone();
-                goal.extend(pairs.into_iter().map(|(cluster, pair)| (cluster, self.delivery.pairs.intern(pair))));
-                self.begin_following(&mut bundle, goal, &stranded, leader, rollback);
-                bundle.edit_turns(|turns| turns.shared_commit = Some(commit));
+            if let Some(plan) =
+                self.ask_rollback(&bundle, |rules, view| rules.dependent_rollback(view, &bundle, partner))
+            {
+                let goal = plan.goal(self.delivery, &bundle);
+                self.begin_following(&mut bundle, goal, &plan.stranded, leader, rollback);
+                bundle.edit_turns(|turns| turns.shared_commit = plan.shared_commit);
             }
             if is_automatic {
                 bundle.link_withdrawal(name, partner);

@@ -1,18 +1,7 @@
-//! Decides what a new goal does to the current rollout: continue it, supersede it, or queue behind it. Also
-//! tracks which content is proven.
-//!
-//! Example: release 2 is being rolled out through the waves `canary` and `prod`, and a commit arrives.
-//!
-//! | the rollout is in | the commit | result |
-//! |---|---|---|
-//! | `prod` | only adds a cluster | the rollout continues, with that cluster |
-//! | `canary` | has release 3 | release 3 supersedes it, and starts in `canary` |
-//! | `prod` | has release 3 | release 3 is queued until release 2 has finished, or is stuck |
+//! Continues, queues and starts rollouts as `decisions` says, and tracks which content is proven.
 //!
 //! **Invariant:** content from a rollout that did not complete stays unproven, whichever rollout follows
 //! ([`Bundle::unproven`]).
-//!
-//! **Invariant:** content that no cluster has run starts at the first wave.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +16,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::RolloutAction;
+use crate::state::delivery::decisions::Succession;
 use crate::state::delivery::rollouts::withdrawal::{refused, single_wave};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State, Step};
@@ -74,15 +64,6 @@ impl Delivery {
         bundle.is_rolling_back() && bundle.pinned.is_none() && (is_queued() || self.next_candidate(bundle).is_some())
     }
 
-    /// Whether offline clusters still run rolled-back content while Git offers no fix. The rollback stays active so
-    /// that they are rolled back when they reconnect.
-    fn rollback_awaits_offline_clusters(&self, bundle: &Bundle, rollout: &Rollout) -> bool {
-        let is_rejected = |next: &Arc<QueuedGoal>| self.is_rejected(bundle, &next.goal);
-        let has_goal = rollout.deferred.0.iter().any(|cluster| bundle.assigned.contains_key(&cluster));
-        let is_unfinished = has_goal || bundle.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
-        rollout.is_rollback && is_unfinished && bundle.queued.as_ref().is_some_and(is_rejected)
-    }
-
     #[must_use]
     pub fn goal_digest(&self, bundle: &Bundle) -> Digest {
         digest_of(bundle.goal.iter().map(|(cluster, pair)| (*cluster, self.pairs.pair(*pair))))
@@ -113,48 +94,27 @@ impl DeliveryHandler<'_> {
         let goal = bundle.goal.clone();
         self.extend_withdrawal(&mut bundle, &goal, commit);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
-        let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
-        let can_continue = |before: &Bundle, rollout: &Rollout| {
-            let is_same = |cluster: u32| before.goal.get(&cluster) == bundle.goal.get(&cluster);
-            let is_compatible = before.pinned.is_none() && !rollout.is_rollback && rollout.moved.0.iter().all(is_same);
-            let is_compatible =
-                is_compatible && (!must_finish || changed(self.delivery, before, &bundle).next().is_none());
-            is_compatible
-                && self.skips_no_wave(before, rollout, &bundle)
-                && !self.delivery.is_rejected(&bundle, &bundle.goal)
-        };
-        let is_stuck = |before: &Bundle| {
-            // The clusters may be past the goal of a recovered rollout.
-            let is_recovered = before.stale && !before.is_rolling_back() && self.header.supports(Feature::Guarantees);
-            is_recovered || before.is_held_up() || before.goal.values().any(|pair| self.delivery.is_pending(Some(pair)))
-        };
-        let is_held_back = |before: &Bundle| before.pinned.is_some() || before.followed_rollback().is_some();
-        match current.filter(|(before, rollout)| rollout.is_in_progress() || is_held_back(before)) {
-            Some((before, rollout)) if can_continue(before, rollout) => {
-                self.continue_rollout(&mut bundle, before, rollout, commit);
-            }
-            Some((before, rollout))
-                if is_held_back(before) || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
-            {
-                let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
-                let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
-                let policy = std::mem::replace(&mut bundle.policy, before.policy.clone());
-                bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into() }));
-                // Not during an automatic rollback, whose goal can include failed content for clusters with nothing to
-                // return to.
-                if before.pinned.is_some() && !before.is_pinned_to_unproven() || !rollout.is_rollback {
-                    self.delivery.add_new_clusters(&mut bundle);
+        let open = current.filter(|(before, rollout)| {
+            rollout.is_in_progress() || before.pinned.is_some() || before.followed_rollback().is_some()
+        });
+        match open {
+            Some((before, rollout)) => match self.ask_succession(before, &bundle) {
+                Succession::Continue => self.continue_rollout(&mut bundle, before, rollout, commit),
+                Succession::Queue { adds_new_clusters } => {
+                    queue_goal(&mut bundle, before, commit);
+                    if adds_new_clusters {
+                        self.delivery.add_new_clusters(&mut bundle);
+                    }
                 }
-            }
-            superseded => {
-                if let Some((before, rollout)) = superseded
-                    && let Some(failed) = rollout.as_failed()
-                {
-                    self.delivery.reject(&mut bundle, &before.goal, &failed);
-                    self.extend_withdrawal(&mut bundle, &goal, commit);
+                Succession::Replace => {
+                    if let Some(failed) = rollout.as_failed() {
+                        self.delivery.reject(&mut bundle, &before.goal, &failed);
+                        self.extend_withdrawal(&mut bundle, &goal, commit);
+                    }
+                    self.begin_rollout(&mut bundle, commit);
                 }
-                self.begin_rollout(&mut bundle, commit);
-            }
+            },
+            None => self.begin_rollout(&mut bundle, commit),
         }
         self.delivery.update_exemptions(&mut bundle);
         bundle.update_metric_gates();
@@ -193,22 +153,6 @@ impl DeliveryHandler<'_> {
         }
         bundle.rollout = Some(Arc::new(next));
         bundle.queued = None;
-    }
-
-    /// Whether the new goal brings nothing new to clusters whose wave has passed, or that a wave with `take` would
-    /// have chosen.
-    fn skips_no_wave(&self, before: &Bundle, rollout: &Rollout, now: &Bundle) -> bool {
-        let mut changed = changed(self.delivery, before, now).peekable();
-        if changed.peek().is_none() {
-            return true;
-        }
-        if !self.header.supports(Feature::Guarantees) {
-            return self.delivery.skips_no_wave_by_variant(before, rollout, changed);
-        }
-        let begun = rollout.current.as_ref().map_or(0, |group| group.wave as usize + 1);
-        let has_chosen = rollout.policy.waves.iter().take(begun).any(|wave| wave.take.is_some());
-        let is_ahead = changed.all(|(cluster, _)| !rollout.passed.contains(cluster));
-        !rollout.moved.is_empty() && !has_chosen && is_ahead
     }
 
     /// Starts rolling out the bundle's goal from the first wave of its policy.
@@ -374,25 +318,15 @@ impl DeliveryHandler<'_> {
 
     /// Starts an automatic rollback or the queued goal, if either is due. Call it after the entry's moves, which were
     /// planned for the previous goal.
-    pub(in crate::state::delivery) fn start_next_rollout(&self, bundle: &mut Bundle) {
+    pub(in crate::state::delivery) fn start_next_rollout(&mut self, bundle: &mut Bundle) {
         if let Some(stage) = self.stage_with_progress(bundle) {
             bundle.stage = Some(stage);
         }
-        let failed = bundle.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_)));
-        if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback)
-            && !bundle.pauses_after_hook()
-        {
+        if bundle.may_roll_back() {
             self.roll_back_failed(bundle);
         }
         self.extend_withdrawal_to_queue(bundle);
-        let allows_next = |rollout: &Arc<Rollout>| {
-            (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_held_up())
-                && !self.delivery.rollback_awaits_offline_clusters(bundle, rollout)
-        };
-        let is_over = bundle.rollout.as_ref().is_none_or(allows_next)
-            && bundle.pinned.is_none()
-            && bundle.followed_rollback().is_none();
-        if is_over {
+        if bundle.queued.is_some() && self.ask_to_start_queued(bundle) {
             self.start_queued(bundle);
         }
     }
@@ -413,9 +347,21 @@ impl DeliveryHandler<'_> {
     }
 }
 
+/// Moves the new goal to the queue, and puts the one of `before` back in force.
+fn queue_goal(bundle: &mut Bundle, before: &Bundle, commit: &str) {
+    let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
+    let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
+    let policy = std::mem::replace(&mut bundle.policy, before.policy.clone());
+    bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into() }));
+}
+
 /// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out, and so are
 /// withheld goals, unless they are pending, and the first values of a joining cluster.
-fn changed<'a>(delivery: &'a Delivery, before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
+pub(in crate::state::delivery) fn changed<'a>(
+    delivery: &'a Delivery,
+    before: &'a Bundle,
+    now: &'a Bundle,
+) -> impl Iterator<Item = (u32, u32)> + 'a {
     let lacks_value = |pair: &u32| delivery.is_withheld(Some(pair)) && !delivery.is_pending(Some(pair));
     before.goal.diff(&now.goal).filter_map(move |change| {
         let DiffItem::Update { old: (cluster, old), new: (_, pair) } = change else { return None };
@@ -425,7 +371,7 @@ fn changed<'a>(delivery: &'a Delivery, before: &'a Bundle, now: &'a Bundle) -> i
 }
 
 /// Equal for the same content in the same clusters.
-fn digest_of(goal: impl Iterator<Item = (u32, Option<Pair>)>) -> Digest {
+pub(in crate::state::delivery) fn digest_of(goal: impl Iterator<Item = (u32, Option<Pair>)>) -> Digest {
     let mut parts = Vec::with_capacity(goal.size_hint().0 * 68);
     for (cluster, pair) in goal {
         parts.extend(cluster.to_be_bytes());
@@ -557,13 +503,7 @@ impl Bundle {
     /// Whether the rollout cannot progress until an operator acts, a freeze ends, an image is fixed or a cluster returns.
     pub(in crate::state::delivery) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
-        if self.makes_way() && rollout.state == State::Running
-            || self.may_be_rolled_back()
-            || self.awaits_only_absent_clusters()
-            || self.awaits_evidence()
-            || self.awaits_other_bundle()
-            || self.awaits_passed_gate()
-        {
+        if self.is_stalled() {
             return true;
         }
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
@@ -573,6 +513,16 @@ impl Bundle {
         let is_frozen = |cluster: u32| self.stage.is_none() && self.is_frozen(cluster);
         let lacks_image = |cluster: u32| rollout.prepulls.problem(cluster).is_some();
         is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster) || lacks_image(cluster))
+    }
+
+    /// Whether the rollout waits for something that a newer commit may bring, or need not wait for.
+    pub(in crate::state::delivery) fn is_stalled(&self) -> bool {
+        self.makes_way() && self.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running)
+            || self.may_be_rolled_back()
+            || self.awaits_only_absent_clusters()
+            || self.awaits_evidence()
+            || self.awaits_other_bundle()
+            || self.awaits_passed_gate()
     }
 
     /// Whether no cluster has tried the goal, and all that could are offline or suspended. From level 10.
@@ -660,23 +610,8 @@ impl Rollout {
         self.is_in_progress() || self.in_flight() > 0
     }
 
-    /// Whether a newer goal supersedes this rollout immediately, because it is still in its first wave or is not
-    /// progressing.
-    #[must_use]
-    fn can_be_superseded(&self) -> bool {
-        let is_first = self.is_in_first_wave() || self.moved.is_empty();
-        !self.is_rollback && (self.state != State::Running || is_first || self.is_awaiting_approval())
-    }
-
     pub(crate) fn is_in_first_wave(&self) -> bool {
         let first = self.entered.first().map(|(group, _)| group.wave);
         self.entered.iter().all(|(group, _)| Some(group.wave) == first)
-    }
-
-    /// Whether a queued goal may start. Never while paused, because the operator wants no changes.
-    fn allows_queued_goal(&self) -> bool {
-        let is_stuck =
-            matches!(self.state, State::Failed(_)) || self.state == State::Running && self.is_awaiting_approval();
-        !self.is_in_progress() || !self.is_rollback && is_stuck
     }
 }

@@ -45,25 +45,6 @@ impl Bundle {
         let rollout = self.rollout.as_ref().filter(|_| self.promoted_from().is_some() && !self.is_withdrawn());
         rollout.is_some_and(|own| own.is_rollback || matches!(own.state, State::Failed(_) | State::Aborted(_)))
     }
-
-    fn accepts_promotion(&self, delivery: &Delivery, candidate: &Candidate) -> bool {
-        let is_suspect = self.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate));
-        let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
-        let has_no_holds =
-            self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
-        let is_stalled = self.makes_way()
-            || self.may_be_rolled_back()
-            || self.awaits_only_absent_clusters()
-            || self.awaits_evidence()
-            || self.awaits_other_bundle()
-            || self.awaits_passed_gate()
-            || delivery.lapse_of(self, candidate).is_none() && delivery.awaited_proof(self).is_some();
-        let is_busy = self.must_finish_rollout()
-            && !is_stalled
-            && (has_no_holds || !self.is_held_up())
-            && !delivery.yields_to_revert(self, candidate);
-        self.stale || !(is_paused || is_suspect || is_busy || self.is_held_back())
-    }
 }
 
 impl Delivery {
@@ -154,11 +135,7 @@ impl DeliveryHandler<'_> {
             stage.stopped_at = is_stopped.then(|| stage.candidates.last().map_or(0, |newest| newest.number));
             return true;
         }
-        let Some(next) =
-            self.delivery.next_candidate(bundle).filter(|next| bundle.accepts_promotion(self.delivery, next))
-        else {
-            return false;
-        };
+        let Some(next) = self.ask_promotion(bundle) else { return false };
         self.promote(name, bundle, next);
         true
     }

@@ -37,7 +37,11 @@ impl Bundle {
 }
 
 impl Delivery {
-    pub(super) fn lapse_of<'a>(&'a self, bundle: &'a Bundle, candidate: &'a Candidate) -> Option<LapsedProof<'a>> {
+    pub(in crate::state::delivery) fn lapse_of<'a>(
+        &'a self,
+        bundle: &'a Bundle,
+        candidate: &'a Candidate,
+    ) -> Option<LapsedProof<'a>> {
         let parent = self.ancestors(bundle, candidate).next()?;
         let previous = parent.bundle;
         previous.has_lapsed(parent.candidate).then(|| {

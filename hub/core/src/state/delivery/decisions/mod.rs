@@ -1,0 +1,197 @@
+//! The choices that a command leaves open. The leader makes them, and the log entry has its answers.
+//!
+//! | question | answers |
+//! |---|---|
+//! | What does a new goal do to the running rollout? | continue it, queue behind it, or replace it |
+//! | Does the queued goal start now? | replace the rollout |
+//! | Does a stage take a candidate? | promote it |
+//! | Does a rollback start, and to what? | each cluster's target |
+//!
+//! The leader applies an entry to a copy of its state, answers each question by [`CurrentRules`], and appends the answers.
+//! Replicas read those instead of the rules, so a change to the rules needs no fleet level. Entries of the levels
+//! below 12 have no answers, and `legacy` has the rules that they were written for.
+//!
+//! **Invariant:** an answer holds only for the state that it was made on. An entry is refused at any other revision, so no
+//! decision overtakes an abort or a freeze.
+
+mod answers;
+mod promotion;
+mod rollback_targets;
+mod succession;
+
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use imbl::OrdMap;
+use proto_model::Digest;
+
+pub(in crate::state) use answers::Answers;
+pub use answers::{Answer, Decision};
+pub use rollback_targets::Rollback;
+pub(super) use rollback_targets::{RollbackPlan, changes_to};
+
+use super::legacy::OldRules;
+use super::{DeliveryHandler, DeliveryView};
+use crate::state::{Bundle, Candidate, RollbackTarget};
+
+/// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Succession {
+    Continue,
+    Queue {
+        /// Whether new clusters get what their peers have in the running rollout.
+        adds_new_clusters: bool,
+    },
+    Replace,
+}
+
+pub(super) trait Rules {
+    /// `now` has the new goal, and `before` the previous one.
+    fn succession(&self, view: &DeliveryView<'_>, before: &Bundle, now: &Bundle) -> Succession;
+
+    fn starts_queued_goal(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> bool;
+
+    /// The number of the candidate that a stage takes now.
+    fn promotion(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<u64>;
+
+    /// The bundle's rollout has failed, and its content is withdrawn.
+    fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan>;
+
+    /// `None` if the revision or release is not retained.
+    fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget>;
+
+    /// How a dependent gives up its part of the commits that its dependency is rolling back.
+    fn dependent_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, dependency: &Bundle)
+    -> Option<RollbackPlan>;
+}
+
+struct CurrentRules;
+
+impl Rules for CurrentRules {
+    fn succession(&self, view: &DeliveryView<'_>, before: &Bundle, now: &Bundle) -> Succession {
+        succession::for_new_goal(view.delivery, before, now)
+    }
+
+    fn starts_queued_goal(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> bool {
+        succession::starts_queued_goal(view.delivery, bundle)
+    }
+
+    fn promotion(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<u64> {
+        promotion::next(view.delivery, bundle)
+    }
+
+    fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
+        OldRules.automatic_rollback(view, bundle)
+    }
+
+    fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+        OldRules.manual_rollback(view, bundle, to)
+    }
+
+    fn dependent_rollback(
+        &self,
+        view: &DeliveryView<'_>,
+        bundle: &Bundle,
+        dependency: &Bundle,
+    ) -> Option<RollbackPlan> {
+        OldRules.dependent_rollback(view, bundle, dependency)
+    }
+}
+
+impl DeliveryView<'_> {
+    fn logs_decisions(&self) -> bool {
+        self.header.supports(Feature::Decisions)
+    }
+
+    pub(super) fn rules(&self) -> &'static dyn Rules {
+        if self.logs_decisions() { &CurrentRules } else { &OldRules }
+    }
+
+    /// The bundles that have changed since `reviewed`, and for which the rules may have a new answer.
+    pub(in crate::state) fn bundles_to_review(&self, reviewed: &OrdMap<String, Arc<Bundle>>) -> Vec<String> {
+        if !self.logs_decisions() || reviewed.ptr_eq(&self.delivery.bundles) {
+            return Vec::new();
+        }
+        let mut due = Vec::new();
+        for (name, bundle) in &self.delivery.bundles {
+            let is_changed = reviewed.get(name).is_none_or(|earlier| !Arc::ptr_eq(earlier, bundle));
+            let may_start_rollout =
+                bundle.may_roll_back() || bundle.queued.is_some() && self.rules().starts_queued_goal(self, bundle);
+            // A stage's turn comes with a change to an earlier one.
+            if is_changed && may_start_rollout
+                || self.recovery.pending().is_none() && self.rules().promotion(self, bundle).is_some()
+            {
+                due.push(name.clone());
+            }
+        }
+        due
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// The leader's answer to the entry's next question.
+    fn ask(&mut self, rule: impl FnOnce(&dyn Rules, &DeliveryView<'_>) -> Option<Answer>) -> Option<Answer> {
+        let view = self.view();
+        if !view.logs_decisions() {
+            return rule(view.rules(), &view);
+        }
+        if self.answers.are_logged() {
+            return self.answers.take();
+        }
+        let answer = rule(view.rules(), &view);
+        self.answers.add(answer.clone());
+        answer
+    }
+
+    pub(super) fn ask_succession(&mut self, before: &Bundle, now: &Bundle) -> Succession {
+        let answer = self.ask(|rules, view| {
+            Some(match rules.succession(view, before, now) {
+                Succession::Continue => Answer::Continue,
+                Succession::Queue { adds_new_clusters } => Answer::Queue { adds_new_clusters },
+                Succession::Replace => Answer::Replace,
+            })
+        });
+        match answer {
+            Some(Answer::Continue) => Succession::Continue,
+            Some(Answer::Queue { adds_new_clusters }) => Succession::Queue { adds_new_clusters },
+            Some(Answer::Replace) => Succession::Replace,
+            _ => self.answers.refuse().unwrap_or(Succession::Replace),
+        }
+    }
+
+    pub(super) fn ask_to_start_queued(&mut self, bundle: &Bundle) -> bool {
+        match self.ask(|rules, view| rules.starts_queued_goal(view, bundle).then_some(Answer::Replace)) {
+            None => false,
+            Some(Answer::Replace) => true,
+            Some(_) => self.answers.refuse().unwrap_or(false),
+        }
+    }
+
+    pub(super) fn ask_promotion<'b>(&mut self, bundle: &'b Bundle) -> Option<&'b Candidate> {
+        let answer = self.ask(|rules, view| Some(Answer::Promote { candidate: rules.promotion(view, bundle)? }))?;
+        let Answer::Promote { candidate: number } = answer else { return self.answers.refuse() };
+        let mut waiting = bundle.stage.iter().flat_map(|stage| stage.waiting());
+        waiting.rfind(|candidate| candidate.number == number).or_else(|| self.answers.refuse())
+    }
+
+    pub(super) fn ask_rollback(
+        &mut self,
+        bundle: &Bundle,
+        rule: impl FnOnce(&dyn Rules, &DeliveryView<'_>) -> Option<RollbackPlan>,
+    ) -> Option<RollbackPlan> {
+        let answer =
+            self.ask(|rules, view| Some(Answer::RollBack(rule(rules, view)?.to_stored(view.delivery, bundle))))?;
+        let Answer::RollBack(stored) = answer else { return self.answers.refuse() };
+        stored.to_plan(self.delivery, bundle).or_else(|| self.answers.refuse())
+    }
+
+    /// Asks whether each bundle's next rollout starts. The stages are asked at the end of every entry.
+    pub(in crate::state) fn review(&mut self, names: &[String]) {
+        for name in names {
+            let Some(mut bundle) = self.delivery.bundles.get(name).map(|known| Bundle::clone(known)) else { continue };
+            self.start_next_rollout(&mut bundle);
+            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+            self.tidy_bundle(name);
+        }
+    }
+}
