@@ -110,7 +110,7 @@ pub fn parse_within(
     cache.searched_files =
         ignored_files::keep_moved(&mut builder.catalog, builder.last, snapshot, source, &mut builder.defects);
     builder.keep_generated(&expansion);
-    builder.hold_without_default_policy();
+    builder.hold_with_invalid_default_policy();
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     builder.defects.extend(super::freeze::notes(&builder.catalog));
@@ -469,12 +469,9 @@ impl<'a> CatalogBuilder<'a> {
         }
     }
 
-    /// If the `default` policy has never been valid, its bundles would be updated everywhere at once.
-    fn hold_without_default_policy(&mut self) {
-        let is_missing = !self.catalog.policies.contains_key(&self.qualify(DEFAULT_POLICY));
-        let Some(Defect { file, line, message, .. }) =
-            self.invalid_policies.get(DEFAULT_POLICY).cloned().filter(|_| is_missing)
-        else {
+    /// The invalid change may have been meant to add a gate, so the last valid version must not ship another release.
+    fn hold_with_invalid_default_policy(&mut self) {
+        let Some(Defect { file, line, message, .. }) = self.invalid_policies.get(DEFAULT_POLICY).cloned() else {
             return;
         };
         let message = &format!("{message} (in the bundle's rollout policy, `default`)");
@@ -557,6 +554,10 @@ impl<'a> CatalogBuilder<'a> {
         for (qualified, item) in &last.policies {
             if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(qualified) {
                 self.keep_policy(qualified);
+                // Beside clusters, the error is far more likely to be theirs.
+                let has_clusters = last.clusters.values().any(|cluster| cluster.file == item.file);
+                let cause = files.get(&*item.file).filter(|_| !has_clusters);
+                self.invalid_policies.extend(cause.map(|cause| (item.name.clone(), cause.clone())));
             }
         }
         for (qualified, item) in &last.bundles {

@@ -79,7 +79,7 @@ fn check_policy(
     let Some(name) = &item.spec.rollout else {
         return;
     };
-    if catalog.policy_of(item).is_none() && !catalog.uses_root_policies() {
+    if (catalog.policy_of(item).is_none() || invalid.contains_key(name)) && !catalog.uses_root_policies() {
         let known: Vec<&str> = catalog.policies.values().map(|item| &*item.name).collect();
         let message = match invalid.get(name) {
             Some(Defect { file, line, message, .. }) => {
