@@ -63,7 +63,9 @@ pub use live_fields::{LiveField, ReceivedFields};
 pub use message::Message;
 pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use problem::cause_of_status;
-pub use review::{action_warning, approval_warning, linked_rollback_note, newer_commit_note, review_notes};
+pub use review::{
+    action_warning, approval_warning, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
+};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};

@@ -31,6 +31,8 @@ pub struct Preview<'a> {
     pub release: Digest,
     /// Empty if unknown.
     pub commit: &'a str,
+    /// Older than `commit` if a rollback takes some clusters further back.
+    pub oldest_commit: &'a str,
     /// The commits that it replaces, of which the newest counts. None for a first release.
     pub bases: Vec<&'a str>,
     pub is_rollback: bool,
@@ -89,7 +91,14 @@ pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'
         transitions.retain(|one| !bundle.is_spared_by_rollback(one.cluster));
     }
     let bases = if transitions.is_empty() { vec![commit] } else { bases };
-    Preview { release, commit, bases, is_rollback, transitions, unreached }
+    let oldest_commit = match subject {
+        Subject::Rollback(target) => {
+            let mut commits = bundle.revisions.iter().map(|revision| revision.commit.as_str());
+            commits.find(|commit| target.further_back.contains_key(*commit)).unwrap_or(commit)
+        }
+        _ => commit,
+    };
+    Preview { release, commit, oldest_commit, bases, is_rollback, transitions, unreached }
 }
 
 /// The commit of the last release before the current one that completed, or that a rollback returned to.

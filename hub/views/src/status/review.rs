@@ -2,7 +2,7 @@
 
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::Rollout;
-use hub_core::state::{Bundle, Candidate, Fleet};
+use hub_core::state::{Bundle, Candidate, Fleet, RollbackTarget};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
@@ -88,7 +88,25 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
         Some(format!("warning: still deployed as {old_name} in {listed}"))
     });
     let linked = linked_rollback_note(fleet, name, to);
-    linked.into_iter().chain(spared).chain(unreached).chain(renamed).reduce(|all, next| format!("{all}; {next}"))
+    let further_back = further_back_warnings(fleet, &target);
+    linked
+        .into_iter()
+        .chain(further_back)
+        .chain(spared)
+        .chain(unreached)
+        .chain(renamed)
+        .reduce(|all, next| format!("{all}; {next}"))
+}
+
+/// Names the clusters that a rollback takes to an earlier commit than its target.
+pub fn further_back_warnings(fleet: &Fleet, target: &RollbackTarget) -> impl Iterator<Item = String> {
+    target.further_back.iter().filter_map(|(commit, clusters)| {
+        Some(format!(
+            "warning: commit {:.8} has failed or never passed its wave in {}, so the rollback there goes to commit {commit:.8}",
+            target.commit,
+            list_clusters(fleet, clusters)?
+        ))
+    })
 }
 
 /// Names the other bundles that a rollback to `to` would take back too, or leave with half a commit, and a target

@@ -9,7 +9,9 @@ use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_views::status::coverage::Review;
 use hub_views::status::preview::{Preview, Subject, preview, released_waves};
-use hub_views::status::{RollbackCheck, UnrestoredCluster, linked_rollback_note, newer_commit_note, review_notes};
+use hub_views::status::{
+    RollbackCheck, UnrestoredCluster, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
+};
 use proto_model::hook::Event;
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
@@ -107,7 +109,7 @@ impl<'a> CommitLog<'a> {
     }
 
     fn range(&self, bundle: &str, preview: &Preview<'_>) -> wire::CommitRange {
-        let found = range::between(&self.notes, bundle, &preview.bases, preview.commit);
+        let found = range::between(&self.notes, bundle, &preview.bases, preview.oldest_commit);
         // Only a rollback goes backwards. For a rollout, it means that its own commit has no note.
         let is_unknown = found.is_undone && !preview.is_rollback;
         wire::CommitRange {
@@ -245,7 +247,10 @@ fn notes(
             .chain(coverage_notes(caller, status, name))
             .chain(newer_commit_note(fleet, name, bundle))
             .collect(),
-        Subject::Rollback(target) => Vec::from_iter(linked_rollback_note(fleet, name, &target.id).map(mask)),
+        Subject::Rollback(target) => {
+            let linked = linked_rollback_note(fleet, name, &target.id);
+            linked.into_iter().chain(further_back_warnings(fleet, target)).map(mask).collect()
+        }
         Subject::Queued | Subject::Candidate { .. } => Vec::new(),
     }
 }

@@ -16,8 +16,11 @@
 
 mod answers;
 mod promotion;
-mod rollback_targets;
+mod rollback_plan;
+mod rollbacks;
+mod standing;
 mod succession;
+mod target;
 
 use std::sync::Arc;
 
@@ -27,12 +30,12 @@ use proto_model::Digest;
 
 pub(in crate::state) use answers::Answers;
 pub use answers::{Answer, Decision};
-pub use rollback_targets::Rollback;
-pub(super) use rollback_targets::{RollbackPlan, changes_to};
+pub use rollback_plan::Rollback;
+pub(super) use rollback_plan::{RollbackPlan, changes_to};
 
 use super::legacy::OldRules;
 use super::{DeliveryHandler, DeliveryView};
-use crate::state::{Bundle, Candidate, RollbackTarget};
+use crate::state::{Bundle, Candidate, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +59,9 @@ pub(super) trait Rules {
 
     /// The bundle's rollout has failed, and its content is withdrawn.
     fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan>;
+
+    /// The revision that an operator's rollback goes to unless another is named.
+    fn default_rollback<'a>(&self, view: &DeliveryView<'a>, bundle: &'a Bundle) -> Option<&'a Revision>;
 
     /// `None` if the revision or release is not retained.
     fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget>;
@@ -81,11 +87,15 @@ impl Rules for CurrentRules {
     }
 
     fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
-        OldRules.automatic_rollback(view, bundle)
+        rollbacks::automatic(view, bundle)
+    }
+
+    fn default_rollback<'a>(&self, view: &DeliveryView<'a>, bundle: &'a Bundle) -> Option<&'a Revision> {
+        rollbacks::default_ceiling(view, bundle)
     }
 
     fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
-        OldRules.manual_rollback(view, bundle, to)
+        rollbacks::manual(view, bundle, to)
     }
 
     fn dependent_rollback(
@@ -94,7 +104,7 @@ impl Rules for CurrentRules {
         bundle: &Bundle,
         dependency: &Bundle,
     ) -> Option<RollbackPlan> {
-        OldRules.dependent_rollback(view, bundle, dependency)
+        rollbacks::dependent(view, bundle, dependency)
     }
 }
 

@@ -19,7 +19,7 @@ use proto_model::Digest;
 use super::decisions::{RollbackPlan, Rules, Succession};
 use super::{Delivery, DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{ApprovalScope, Bundle, Relapses, RollbackTarget, Turns};
+use crate::state::{ApprovalScope, Bundle, Relapses, Revision, RollbackTarget, Turns};
 
 /// The rules by which every replica decides for itself, below level 12.
 pub(super) struct OldRules;
@@ -40,6 +40,10 @@ impl Rules for OldRules {
 
     fn automatic_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
         rollback_targets::automatic(view, bundle)
+    }
+
+    fn default_rollback<'a>(&self, view: &DeliveryView<'a>, bundle: &'a Bundle) -> Option<&'a Revision> {
+        rollback_targets::default_target(view, bundle)
     }
 
     fn manual_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {

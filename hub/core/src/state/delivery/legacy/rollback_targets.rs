@@ -12,7 +12,7 @@ use crate::state::delivery::decisions::{RollbackPlan, changes_to};
 use crate::state::delivery::releases::peers::Peers;
 use crate::state::delivery::releases::revisions::Goal;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Revision, RollbackTarget};
+use crate::state::{Bundle, Delivery, Revision, RollbackTarget};
 
 pub(super) fn automatic(view: &DeliveryView<'_>, next: &Bundle) -> Option<RollbackPlan> {
     let rollout = next.rollout.as_deref()?;
@@ -79,21 +79,58 @@ fn way_back_after_failure(bundle: &Bundle, cluster: u32) -> Option<u32> {
         .or_else(|| bundle.proven.get(&cluster).copied())
 }
 
-pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
-    let Some(revision) = bundle.revisions.get(to) else {
-        let release = bundle.retained_release(to)?;
-        let pairs = view.delivery.rollback_pairs(bundle, release);
-        let stranded = RoaringBitmap::new();
-        return Some(RollbackTarget {
-            id: *to,
-            release: *to,
-            commit: release.commit.clone(),
-            pairs,
-            stranded,
-            unreached: RoaringBitmap::new(),
-            spared: RoaringBitmap::new(),
-        });
+pub(super) fn default_target<'a>(view: &DeliveryView<'_>, bundle: &'a Bundle) -> Option<&'a Revision> {
+    let revisions = &bundle.revisions;
+    let current = bundle.current_revision().or(revisions.newest())?;
+    // Without a completed rollout, one that was superseded before anything failed is the best there is.
+    let tried = bundle.history.iter().rev().filter(|record| {
+        record.moved > 0 && record.failed.is_empty() && matches!(record.state, State::Running | State::Paused(_))
+    });
+    let tried = tried.filter_map(|record| revisions.get(record.revision.as_ref()?));
+    let tried = tried.filter(|revision| {
+        let is_rejected = |(cluster, (pair, _)): (u32, (Pair, &str))| {
+            let rejected = bundle.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
+            rejected.into_iter().any(|(_, number)| view.delivery.pairs.pair(*number) == Some(pair))
+        };
+        !view.delivery.goal_at(bundle, &revision.id).into_iter().flatten().any(is_rejected)
+    });
+    // A revision is no way back if it differs only in clusters that have come or gone, or that are still behind it.
+    let clusters = bundle.rollback_clusters();
+    let undoes_something = |target: &&Revision| {
+        view.delivery.goal_at(bundle, &target.id).into_iter().flatten().any(|(cluster, (pair, _))| {
+            let is_served = view
+                .membership
+                .by_number(cluster)
+                .is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
+            let goes_back = match view.delivery.assigned(bundle, cluster) {
+                Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &target.commit),
+                None => !bundle.goal.contains_key(&cluster),
+            };
+            is_served && clusters.contains(cluster) && goes_back
+        })
     };
+    let is_way_back = |other: &&Revision| other.id != current.id && undoes_something(other);
+    let completed = revisions.completed().find(is_way_back);
+    completed.or_else(|| bundle.revision_before_first_transfer()).or_else(|| tried.into_iter().find(is_way_back))
+}
+
+impl Delivery {
+    /// The target for a release from before level 9.
+    pub(in crate::state::delivery) fn target_without_revision(
+        &self,
+        bundle: &Bundle,
+        to: &Digest,
+    ) -> Option<RollbackTarget> {
+        let release = bundle.retained_release(to)?;
+        Some(RollbackTarget {
+            pairs: self.rollback_pairs(bundle, release),
+            ..RollbackTarget::of(*to, *to, &release.commit)
+        })
+    }
+}
+
+pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+    let Some(revision) = bundle.revisions.get(to) else { return view.delivery.target_without_revision(bundle, to) };
     let goal = view.delivery.goal_at(bundle, to)?;
     let earlier = goal.iter().filter(|_| !bundle.has_late_checks).map(|(cluster, (pair, _))| (*cluster, *pair));
     let newer = bundle.rollback_clusters().iter().filter(|cluster| !goal.contains_key(cluster)).collect();
@@ -133,13 +170,12 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         pairs.extend(restored.or(assigned).map(|pair| (cluster, pair)));
     }
     Some(RollbackTarget {
-        id: *to,
-        release: revision.release,
-        commit: revision.commit.clone(),
         spared: view.delivery.failed_before(bundle, &pairs),
+        is_cleared_everywhere: unreached.is_empty(),
         pairs,
         stranded,
         unreached,
+        ..RollbackTarget::of(*to, revision.release, &revision.commit)
     })
 }
 

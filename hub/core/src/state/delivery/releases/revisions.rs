@@ -29,6 +29,7 @@ use crate::state::delivery::DeliveryHandler;
 use crate::state::{Bundle, Column, Delivery, Grouped};
 
 pub(in crate::state::delivery) use undo::Goal;
+pub(in crate::state::delivery) use walk::RevisionWalk;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

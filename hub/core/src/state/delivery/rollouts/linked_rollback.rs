@@ -73,7 +73,7 @@ impl Bundle {
         self.past_transfers.iter().any(|transfer| transfer.origin.as_ref() == Some(revision))
     }
 
-    pub(super) fn revision_before_first_transfer(&self) -> Option<&Revision> {
+    pub(in crate::state::delivery) fn revision_before_first_transfer(&self) -> Option<&Revision> {
         self.past_transfers.iter().find_map(|transfer| self.revisions.get(transfer.origin.as_ref()?))
     }
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
-use hub_desired::goal::Bits;
+use hub_desired::goal::{Bits, Pair};
 use hub_desired::source::catalog::spec::OnFailure;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -25,7 +25,16 @@ impl Delivery {
     /// The newest revision that has what `goal` gives the first cluster that it changes.
     pub(in crate::state::delivery) fn revision_of(&self, bundle: &Bundle, goal: &Column<u32>) -> Option<Digest> {
         let cluster = goal.changed_keys(&bundle.assigned).next()?;
-        let wanted = self.pair_of(goal.get(&cluster).copied());
+        self.revision_with(bundle, cluster, self.pair_of(goal.get(&cluster).copied()))
+    }
+
+    /// The newest revision before the current one that has this content for a cluster.
+    pub(in crate::state::delivery) fn revision_with(
+        &self,
+        bundle: &Bundle,
+        cluster: u32,
+        wanted: Option<Pair>,
+    ) -> Option<Digest> {
         let current = bundle.current_revision()?.id;
         let earlier = bundle
             .revisions

@@ -1,22 +1,18 @@
-//! Finds the revision that an operator wants to roll back to, and the pairs that restore it.
-//!
-//! Example: the target is commit A. Store `a` gets the pair that it had then. Store `b` joined later, and gets the pair
-//! that its peers had. Store `c` joined later too and has no peers, so it is *stranded* and keeps what it has.
+//! Finds the revision that an operator names for a rollback, and describes what the clusters would get.
 //!
 //! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
-use crate::state::rollout::State;
 use crate::state::{Bundle, Delivery, Revision};
 
 /// The content that a rollback would deploy.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RollbackTarget {
     /// The revision, or the release if it has none.
     pub id: Digest,
@@ -32,13 +28,22 @@ pub struct RollbackTarget {
     pub unreached: RoaringBitmap,
     /// Clusters that keep what they have, because the target failed there or cut them off.
     pub spared: RoaringBitmap,
+    /// Clusters that get an earlier revision for either of those causes, by its commit.
+    pub further_back: BTreeMap<String, RoaringBitmap>,
+    /// Whether the target has run in every cluster, or has passed its wave.
+    pub(in crate::state::delivery) is_cleared_everywhere: bool,
 }
 
 impl RollbackTarget {
-    /// Whether the rollback would only pin each cluster to what it has, under the name of another release.
+    /// Without clusters.
+    pub(in crate::state::delivery) fn of(id: Digest, release: Digest, commit: &str) -> Self {
+        Self { id, release, commit: commit.into(), is_cleared_everywhere: true, ..Self::default() }
+    }
+
+    /// Whether no cluster would get the release that the rollback is named after.
     fn reaches_none(&self) -> bool {
-        let keeps = |(cluster, _): &(u32, Pair)| self.unreached.contains(*cluster) || self.stranded.contains(*cluster);
-        !self.unreached.is_empty() && self.pairs.iter().all(keeps)
+        let others = self.further_back.values().fold(&self.unreached | &self.stranded, |all, clusters| all | clusters);
+        !self.is_cleared_everywhere && self.pairs.iter().all(|(cluster, _)| others.contains(*cluster))
     }
 }
 
@@ -63,8 +68,8 @@ impl Delivery {
     }
 }
 
-impl DeliveryView<'_> {
-    pub(in crate::state) fn find_rollback_target(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
+impl<'a> DeliveryView<'a> {
+    pub(in crate::state) fn find_rollback_target(&self, bundle: &'a Bundle, text: &str) -> Result<Digest, String> {
         if bundle.rollout.is_none() {
             return Err(bundle.without_rollout().into());
         }
@@ -91,6 +96,13 @@ impl DeliveryView<'_> {
                     None => "no cluster has been assigned the bundle yet, so there is nothing to roll back".into(),
                 });
             }
+            if text.is_empty() && bundle.may_be_rolled_back() {
+                return Err(
+                    "the clusters may have been rolled back already, to a release that the restored hub does not \
+                            know; they keep it until you push a fix. To go further back, name a release with --to"
+                        .into(),
+                );
+            }
             return self.delivery.find_old_release(bundle, &text);
         };
         if !text.is_empty() && self.rollback_target(bundle, &revision.id).is_some_and(|target| target.reaches_none()) {
@@ -102,7 +114,7 @@ impl DeliveryView<'_> {
         Ok(revision.id)
     }
 
-    fn previous_revision<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
+    fn previous_revision(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
         let last = bundle.last_rollback_target();
         // From level 11, an automatic rollback can return to a revision that still lacks its approval.
         let is_repeated = |target: &&Revision| {
@@ -110,45 +122,10 @@ impl DeliveryView<'_> {
                 || !bundle.keeps_track_record()
                 || bundle.revisions.completed().any(|completed| completed.id == target.id)
         };
-        last.filter(is_repeated).or_else(|| self.revision_before_current(bundle)).or(last)
+        last.filter(is_repeated).or_else(|| self.rules().default_rollback(self, bundle)).or(last)
     }
 
-    fn revision_before_current<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
-        let revisions = &bundle.revisions;
-        let current = bundle.current_revision().or(revisions.newest())?;
-        // Without a completed rollout, one that was superseded before anything failed is the best there is.
-        let tried = bundle.history.iter().rev().filter(|record| {
-            record.moved > 0 && record.failed.is_empty() && matches!(record.state, State::Running | State::Paused(_))
-        });
-        let tried = tried.filter_map(|record| revisions.get(record.revision.as_ref()?));
-        let tried = tried.filter(|revision| {
-            let is_rejected = |(cluster, (pair, _)): (u32, (Pair, &str))| {
-                let rejected = bundle.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
-                rejected.into_iter().any(|(_, number)| self.delivery.pairs.pair(*number) == Some(pair))
-            };
-            !self.delivery.goal_at(bundle, &revision.id).into_iter().flatten().any(is_rejected)
-        });
-        // A revision is no way back if it differs only in clusters that have come or gone, or that are still behind it.
-        let clusters = bundle.rollback_clusters();
-        let undoes_something = |target: &&Revision| {
-            self.delivery.goal_at(bundle, &target.id).into_iter().flatten().any(|(cluster, (pair, _))| {
-                let is_served = self
-                    .membership
-                    .by_number(cluster)
-                    .is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
-                let goes_back = match self.delivery.assigned(bundle, cluster) {
-                    Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &target.commit),
-                    None => !bundle.goal.contains_key(&cluster),
-                };
-                is_served && clusters.contains(cluster) && goes_back
-            })
-        };
-        let is_way_back = |other: &&Revision| other.id != current.id && undoes_something(other);
-        let completed = revisions.completed().find(is_way_back);
-        completed.or_else(|| bundle.revision_before_first_transfer()).or_else(|| tried.into_iter().find(is_way_back))
-    }
-
-    fn find_revision<'a>(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
+    fn find_revision(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
         let revisions = &bundle.revisions;
         let matches = |digest: &Digest| digest.to_string().starts_with(text);
         // Leave out the removal of the bundle, and a goal that is only queued: no cluster has run it.

@@ -1,6 +1,7 @@
 //! Visits the goals of all revisions, newest first. Each step costs only as much as its commit changed.
 
 use hub_desired::goal::Pair;
+use proto_model::Digest;
 
 use super::{Goal, Revision};
 use crate::state::{Bundle, Delivery};
@@ -28,6 +29,21 @@ impl<'a> RevisionWalk<'a> {
         }
         self.current = self.remaining.pop();
         self.current
+    }
+
+    /// `None` if there is no such revision before the current one.
+    pub(in crate::state::delivery) fn step_back_to(&mut self, id: &Digest) -> Option<&'a Revision> {
+        while self.step_back()?.id != *id {}
+        self.current
+    }
+
+    /// Whether the current revision targets a cluster. It may have had no content for it.
+    pub(in crate::state::delivery) fn has_cluster(&self, cluster: u32) -> bool {
+        self.goal.contains_key(&cluster)
+    }
+
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = (u32, Pair)> {
+        self.goal.iter().map(|(cluster, (pair, _))| (*cluster, *pair)).filter(|(_, pair)| !pair.is_withheld())
     }
 
     /// A cluster's content in the current revision.

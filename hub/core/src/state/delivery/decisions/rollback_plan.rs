@@ -63,7 +63,7 @@ impl RollbackPlan {
             changes,
             stranded: target.stranded,
             revision: Some(target.id),
-            is_cleared_everywhere: target.unreached.is_empty(),
+            is_cleared_everywhere: target.is_cleared_everywhere,
             shared_commit: None,
         }
     }
@@ -121,7 +121,7 @@ impl Rollback {
         let mut changes: Changes = self.removed.0.iter().map(|cluster| (cluster, None)).collect();
         let mut revisions = delivery.walk_revisions(bundle);
         for (id, clusters) in &self.revisions {
-            while revisions.step_back()?.id != *id {}
+            revisions.step_back_to(id)?;
             for cluster in &clusters.0 {
                 changes.insert(cluster, Some(revisions.pair(cluster)?));
             }

@@ -1,0 +1,144 @@
+//! The rule that chooses what a cluster returns to: *the newest revision, up to a ceiling, that is cleared for the cluster, is
+//! not withdrawn and has not failed there*.
+//!
+//! Example: release 1 has completed. Release 2 has passed the shops, and was waiting for the data centre's approval when
+//! release 3 replaced it. That has completed too, and an operator rolls back, with release 2 as the ceiling.
+//!
+//! | cluster | release 2 | gets |
+//! |---|---|---|
+//! | a shop | passed its wave | 2 |
+//! | a shop that could not pull it | failed there | 1 |
+//! | the data centre | was never cleared for it | 1 |
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::standing::Standings;
+use crate::state::delivery::DeliveryView;
+use crate::state::delivery::releases::peers::Peers;
+use crate::state::delivery::releases::revisions::RevisionWalk;
+use crate::state::{Bundle, Delivery, Revision};
+
+/// What the rule has found for one cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) revision: &'a Revision,
+    pub(super) pair: Pair,
+}
+
+/// What to do about a cluster that joined after a revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Newcomers {
+    FollowPeers,
+    HaveNoTarget,
+}
+
+pub(super) struct Targets<'a> {
+    delivery: &'a Delivery,
+    bundle: &'a Bundle,
+    pub(super) standings: Standings,
+}
+
+impl<'a> Targets<'a> {
+    pub(super) fn of(view: &DeliveryView<'a>, bundle: &'a Bundle) -> Self {
+        Self { delivery: view.delivery, bundle, standings: Standings::of(view, bundle) }
+    }
+
+    /// Leaves out the clusters for which no revision will do. `is_wanted` can exclude further content.
+    pub(super) fn newest_good(
+        &self,
+        ceiling: &Digest,
+        clusters: &RoaringBitmap,
+        newcomers: Newcomers,
+        is_wanted: impl Fn(u32, Pair) -> bool,
+    ) -> BTreeMap<u32, Target<'a>> {
+        let mut found = BTreeMap::new();
+        let mut open = clusters.clone();
+        let mut walk = self.delivery.walk_revisions(self.bundle);
+        let mut next = walk.step_back_to(ceiling);
+        while let Some(revision) = next.filter(|_| !open.is_empty()) {
+            let mut decided = RoaringBitmap::new();
+            let peers = LazyCell::new(|| self.peers(&walk, &open));
+            for cluster in &open {
+                let is_newcomer = !walk.has_cluster(cluster) && self.standings.offers(&revision.id, cluster);
+                let pair = match newcomers {
+                    Newcomers::FollowPeers if is_newcomer => self.pair_of_peers(&peers, cluster),
+                    _ => walk.pair(cluster),
+                };
+                if let Some(pair) =
+                    pair.filter(|pair| is_wanted(cluster, *pair) && self.is_good(revision, cluster, *pair))
+                {
+                    found.insert(cluster, Target { revision, pair });
+                    decided.insert(cluster);
+                } else if is_newcomer && pair.is_none() {
+                    decided.insert(cluster);
+                }
+            }
+            drop(peers);
+            open -= decided;
+            next = walk.step_back();
+        }
+        found
+    }
+
+    /// Whether a cluster may get its content of a revision.
+    pub(super) fn is_good(&self, revision: &Revision, cluster: u32, pair: Pair) -> bool {
+        let is_offered = self.standings.offers(&revision.id, cluster);
+        let Some(number) = self.delivery.pairs.number(&pair) else { return is_offered };
+        let bundle = self.bundle;
+        if bundle.rejected_in.contains(&(cluster, number)) || bundle.track_record.has_failed(cluster, number) {
+            return false;
+        }
+        let has_run = bundle.assigned.get(&cluster) == Some(&number) || bundle.way_back(cluster) == Some(number);
+        is_offered || has_run && !self.standings.has_failed(&revision.id)
+    }
+
+    /// Each cluster's content of one revision, whether or not it may get that.
+    pub(super) fn content(&self, id: &Digest, clusters: &RoaringBitmap) -> BTreeMap<u32, Pair> {
+        let mut walk = self.delivery.walk_revisions(self.bundle);
+        walk.step_back_to(id);
+        let peers = LazyCell::new(|| self.peers(&walk, clusters));
+        let content =
+            |cluster: u32| Some((cluster, walk.pair(cluster).or_else(|| self.pair_of_peers(&peers, cluster))?));
+        clusters.iter().filter_map(content).collect()
+    }
+
+    /// The clusters that this content has reached or has been cleared for, as part of any revision. It may be withdrawn.
+    pub(super) fn cleared_for(&self, id: &Digest, content: &BTreeMap<u32, Pair>) -> RoaringBitmap {
+        let mut open: RoaringBitmap =
+            content.keys().copied().filter(|cluster| !self.standings.has_reached(id, *cluster)).collect();
+        let mut walk = self.delivery.walk_revisions(self.bundle);
+        while let Some(revision) = walk.step_back().filter(|_| !open.is_empty()) {
+            let has_same = |cluster: &u32| {
+                self.standings.has_reached(&revision.id, *cluster)
+                    && walk.pair(*cluster).as_ref() == content.get(cluster)
+            };
+            open -= open.iter().filter(has_same).collect::<RoaringBitmap>();
+        }
+        content.keys().copied().filter(|cluster| !open.contains(*cluster)).collect()
+    }
+
+    /// The clusters whose pair is in no retained revision, such as one that a restored hub has found.
+    pub(super) fn without_revision(&self, mut pairs: BTreeMap<u32, Pair>) -> BTreeMap<u32, Pair> {
+        let mut walk = self.delivery.walk_revisions(self.bundle);
+        while !pairs.is_empty() && walk.step_back().is_some() {
+            pairs.retain(|cluster, pair| walk.pair(*cluster) != Some(*pair));
+        }
+        pairs
+    }
+
+    fn peers(&self, walk: &RevisionWalk<'_>, clusters: &RoaringBitmap) -> Peers {
+        let asking = clusters.iter().filter(|cluster| walk.pair(*cluster).is_none()).collect();
+        // Content that was checked for one cluster's late values says nothing about another's.
+        let earlier = walk.pairs().filter(|_| !self.bundle.has_late_checks);
+        Peers::new(self.delivery, (self.bundle.wanted().0, &asking), earlier)
+    }
+
+    fn pair_of_peers(&self, peers: &Peers, cluster: u32) -> Option<Pair> {
+        peers.earlier_pair(self.delivery.pair_of(self.bundle.wanted().0.get(&cluster).copied())?)
+    }
+}
