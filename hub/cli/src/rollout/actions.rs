@@ -4,6 +4,7 @@
 //! rejects the command if a newer rollout has started in between.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use proto_model::printable;
@@ -11,11 +12,15 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
 use proto_wire::control::{ExpediteThroughFreeze, SteerRollout};
 use proto_wire::status::GetRolloutChangesRequest;
+use tokio::time::timeout;
 
-use super::{diff, show};
+use super::{diff, show, undone};
 use crate::client::Client;
 use crate::fleet::qualify_bundle;
 use crate::output::{self, Output};
+
+/// The longest that a rollback waits for the summary of what it undoes.
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -62,8 +67,8 @@ pub struct RetryArguments {
 pub struct Rollback {
     #[command(flatten)]
     common: Arguments,
-    /// Commit or release to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
-    /// successful release]
+    /// Rollout number, commit or release to roll back to, as listed by `drover history`; the start of a hash is enough
+    /// [default: the previous good release]
     #[arg(long, value_name = "RELEASE", conflicts_with = "unpin", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to: Option<String>,
     /// Remove the pin and follow Git again
@@ -104,13 +109,20 @@ pub async fn retry(mut client: Client, RetryArguments { common, cluster }: Retry
 pub async fn rollback(mut client: Client, Rollback { common, to, unpin, dry_run }: Rollback) -> Result<ExitCode> {
     let order = if unpin { Order::Unpin } else { Order::RollBack };
     let (bundle, release) = (qualify_bundle(&common.bundle), to.unwrap_or_default());
+    let preview =
+        GetRolloutChangesRequest { bundle: bundle.clone(), rollback_to: Some(release.clone()), ..<_>::default() };
     if dry_run {
-        let request = GetRolloutChangesRequest { bundle, rollback_to: Some(release), ..<_>::default() };
-        return diff::show(client, request, common.output).await;
+        return diff::show(client, preview, common.output).await;
     }
+    // Afterwards the clusters have moved. If the preview fails, the rollback itself reports why.
+    let undone = if unpin { None } else { timeout(PREVIEW_TIMEOUT, diff::read(&mut client, preview)).await.ok() };
+    let undone = undone.and_then(Result::ok);
     let request = SteerRollout { bundle: bundle.clone(), order: order.into(), release, ..SteerRollout::default() };
     let response = client.execute(Command::SteerRollout(request), &common.reason).await?;
+    // Another command may have come in between, and changed the target.
+    let undone = undone.filter(|undone| undone.commit.as_ref().is_some_and(|commit| response.message.contains(commit)));
     let code = common.output.show_result(response)?;
+    undone.iter().flat_map(undone::lines).for_each(|line| output::write_stderr(&printable::line(&line)));
     // The rollback is under way, whether or not this read succeeds.
     if !unpin && let Ok(rollout) = show::rollout(&mut client, &bundle).await {
         for one in rollout.not_rolled_back.iter().filter(|one| one.reason != "updating") {

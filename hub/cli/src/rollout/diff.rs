@@ -33,14 +33,18 @@ pub async fn run(client: Client, Arguments { bundle, queued, commit, output }: A
     show(client, GetRolloutChangesRequest { bundle, queued, candidate_commit, ..<_>::default() }, output).await
 }
 
-pub(super) async fn show(mut client: Client, request: GetRolloutChangesRequest, output: Output) -> Result<ExitCode> {
+pub(super) async fn read(client: &mut Client, request: GetRolloutChangesRequest) -> Result<Preview> {
     let request = GetRolloutChangesRequest { all_clusters: true, ..request };
     let response = client.status_call(async |mut hub| hub.get_rollout_changes(request.clone()).await).await?;
     if response.commit_range.is_none() {
         let message = "the hub replica is too old to list commits and restarts; upgrade it, or use `drover plan`";
         return Err(Error::Refused(message.into()).into());
     }
-    let preview = Preview::new(request.bundle, response);
+    Ok(Preview::new(request.bundle, response))
+}
+
+pub(super) async fn show(mut client: Client, request: GetRolloutChangesRequest, output: Output) -> Result<ExitCode> {
+    let preview = read(&mut client, request.clone()).await?;
     // Not through `Output::show`, which takes the ellipsis of a long value for a truncated table.
     let shown = output.text(&preview, |display| text(&preview, display), DisplayOptions::for_stdout())?;
     output::write_data(&shown)?;

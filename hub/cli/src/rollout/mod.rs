@@ -7,6 +7,7 @@ pub mod history;
 pub(crate) mod poll;
 pub mod promote;
 pub mod show;
+mod undone;
 pub mod watch;
 
 use std::process::ExitCode;

@@ -11,6 +11,9 @@ use roaring::RoaringBitmap;
 use crate::state::delivery::DeliveryView;
 use crate::state::{Bundle, Delivery, Revision};
 
+/// As in Git. A shorter number is never taken for the start of a hash alone.
+const HASH_DIGITS_MIN: usize = 4;
+
 /// The content that a rollback would deploy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RollbackTarget {
@@ -73,7 +76,8 @@ impl<'a> DeliveryView<'a> {
         if bundle.rollout.is_none() {
             return Err(bundle.without_rollout().into());
         }
-        let text = text.trim().to_ascii_lowercase();
+        let typed = text.trim().to_ascii_lowercase();
+        let text = bundle.numbered_rollout(&typed)?.map_or_else(|| typed.clone(), |id| id.to_string());
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
         // The old name hands nothing over while it is pinned or busy.
         if let Some((old, _)) = self
@@ -103,11 +107,14 @@ impl<'a> DeliveryView<'a> {
                         .into(),
                 );
             }
+            if text != typed && bundle.revisions.iter().any(|revision| revision.id.to_string() == text) {
+                return Err(format!("rollout {typed} reached no cluster, or removed the bundle; name another one"));
+            }
             return self.delivery.find_old_release(bundle, &text);
         };
         if !text.is_empty() && self.rollback_target(bundle, &revision.id).is_some_and(|target| target.reaches_none()) {
             return Err(format!(
-                "no cluster can return to {text}: the history has no record that it ran in one or passed its wave; \
+                "no cluster can return to {typed}: the history has no record that it ran in one or passed its wave; \
                  name an earlier release, or deploy it through Git"
             ));
         }
@@ -182,6 +189,39 @@ impl<'a> DeliveryView<'a> {
 }
 
 impl Bundle {
+    /// The revision or release of the rollout that `drover history` lists under a number; `None` if `text` is a hash.
+    fn numbered_rollout(&self, text: &str) -> Result<Option<Digest>, String> {
+        let Some(number) = text.parse::<u64>().ok().filter(|number| number.to_string() == text) else {
+            return Ok(None);
+        };
+        let past = self.history.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
+        let current = self.rollout.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
+        let rollouts = Vec::from_iter(past.chain(current));
+        let Some(&(_, revision, release, commit)) = rollouts.iter().rfind(|(own, ..)| *own == number) else {
+            if text.len() < HASH_DIGITS_MIN {
+                return Err(format!("the history has no rollout {text}; `drover history` lists the rollouts"));
+            }
+            return Ok(None);
+        };
+        for (other, other_revision, other_release, other_commit) in rollouts {
+            let rival = if (other_revision, other_release) == (revision, release) {
+                continue;
+            } else if other == number {
+                format!("the number of a rollout under the bundle's former name, of commit {other_commit:.8}")
+            } else if other_commit.starts_with(text) {
+                format!("the start of commit {other_commit:.8}, of rollout {other}")
+            } else if other_release.to_string().starts_with(text) {
+                format!("the start of release {}, of rollout {other}", other_release.short())
+            } else {
+                continue;
+            };
+            return Err(format!(
+                "{text} is both rollout {text}, of commit {commit:.8}, and {rival}; name the commit or release instead"
+            ));
+        }
+        Ok(Some(revision.unwrap_or(release)))
+    }
+
     /// While Git still asks for what a rollback has undone, the command repeats that rollback instead of going further back.
     fn last_rollback_target(&self) -> Option<&Revision> {
         let rollout = self.rollout.as_ref()?;
