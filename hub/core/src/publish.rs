@@ -27,6 +27,7 @@ use roaring::RoaringBitmap;
 pub use clusters::cluster_facts;
 
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
+use crate::state::rollout::State;
 use crate::state::{Bundle, Fleet};
 
 type Labels = BTreeMap<String, String>;
@@ -179,6 +180,7 @@ impl BundleUpdate {
                 is_settings_only: false,
                 has_late_checks: false,
                 image_policies: BTreeSet::new(),
+                is_rerendering: false,
                 replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, &pairs))
@@ -209,6 +211,34 @@ impl BundleUpdate {
     pub fn with_late_checks(mut self, fleet: &Fleet, has_late_checks: bool) -> Self {
         if let Some((head, _)) = &mut self.change {
             head.has_late_checks = has_late_checks && fleet.supports(Feature::LateChecks);
+        }
+        self
+    }
+
+    /// Says whether the bundle's inputs were edited since its goal was published. If not, a stopped release stays stopped.
+    #[must_use]
+    pub fn with_edit(mut self, fleet: &Fleet, is_edited: bool) -> Self {
+        let Some((head, parts)) = self.change.as_mut().filter(|_| !is_edited) else { return self };
+        let Some(bundle) = fleet.bundles().get(&head.bundle) else { return self };
+        let replaces_pair = |part: &GoalPart| {
+            part.clusters.iter().any(|(cluster, index)| {
+                let published = fleet.pair_of(bundle.latest_goal().get(cluster).copied());
+                published.is_some_and(|old| !old.is_withheld() && part.pairs.get(*index as usize) != Some(&old))
+            })
+        };
+        if !parts.iter().any(replaces_pair) {
+            return self;
+        }
+        let is_stopped = fleet.delivery().is_rejected(bundle, bundle.latest_goal())
+            || bundle
+                .rollout
+                .as_ref()
+                .is_some_and(|rollout| matches!(rollout.state, State::Failed(_) | State::Paused(_)));
+        if fleet.supports(Feature::Decisions) {
+            head.is_rerendering = true;
+        } else if is_stopped {
+            // Older replicas would take it for a fix. The source is published again when the level rises.
+            self.change = None;
         }
         self
     }

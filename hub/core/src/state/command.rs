@@ -396,6 +396,9 @@ pub struct BundleHead {
     /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,
+    /// Whether nobody has edited the bundle, so that the goal can only be another rendering of the last one. From level 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_rerendering: bool,
     /// The name and version of its Helm chart. From level 9.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub chart: String,

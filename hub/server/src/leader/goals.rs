@@ -17,6 +17,7 @@ use hub_store::{Kind, StoreError};
 use proto_model::Digest;
 
 use super::cluster_changes::gets_goals;
+use super::edits::Edited;
 use super::publisher::PreparedCommit;
 use crate::limits;
 use crate::runtime::unix_millis;
@@ -47,8 +48,11 @@ pub(crate) fn used_facts_of(name: &str, cluster: &Cluster, used: &BTreeSet<&str>
 /// The inputs from which a source's goals were computed.
 pub(super) struct GoalInputs {
     pub(super) head: Arc<PreparedCommit>,
-    all: Vec<Arc<Catalog>>,
-    clusters: Vec<ClusterFacts>,
+    pub(super) all: Vec<Arc<Catalog>>,
+    /// Sorted by name.
+    pub(super) clusters: Vec<ClusterFacts>,
+    /// The bundles that were held, so that their goals still lack an edit.
+    pub(super) held_edits: BTreeSet<String>,
     pub(super) level: u32,
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
@@ -88,12 +92,14 @@ pub(super) fn plan(
         head,
         all,
         clusters,
+        held_edits: BTreeSet::new(),
         level: fleet.level(),
         awaits_rendering: false,
         cache: GoalCache::default(),
         sampled: BTreeSet::new(),
         error_count: 0,
     };
+    let edited = Edited::of(fleet, bodies, &computed, last);
     let common = computed.common();
     let before =
         last.filter(|_| is_below_limit).map(|last| (last, last.common(), publish::verified(fleet, &last.cache)));
@@ -109,6 +115,7 @@ pub(super) fn plan(
             .with_chart(fleet, chart)
             .with_other_charts(fleet, computed.other_charts(per_cluster.fleet(), name, &desired))
             .with_late_checks(fleet, clusters.has_late_checks)
+            .with_edit(fleet, edited.contains(name))
     };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
     let (fills, _) = per_cluster.finish(&mut goals);
@@ -116,6 +123,7 @@ pub(super) fn plan(
     if !is_below_limit {
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
+    let held_edits = goals.held.keys().filter(|name| edited.contains(name)).cloned().collect();
     let cache = goals.take_cache();
     let still_sampled = before.iter().flat_map(|(last, ..)| last.sampled.intersection(&goals.unchanged));
     let sampled: BTreeSet<String> = still_sampled.chain(&goals.sampled).cloned().collect();
@@ -127,7 +135,7 @@ pub(super) fn plan(
     commands.extend(publish::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
-    computed.sampled = sampled;
+    (computed.sampled, computed.held_edits) = (sampled, held_edits);
     (computed.cache, computed.error_count, computed.awaits_rendering) = (cache, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
 }

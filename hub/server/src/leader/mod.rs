@@ -5,6 +5,7 @@
 
 mod ca_rotation;
 mod cluster_changes;
+mod edits;
 mod forward;
 mod goals;
 mod handle;

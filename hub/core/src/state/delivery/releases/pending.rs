@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::goal::pending::{digest, unchecked_digest};
 use proto_model::Digest;
@@ -94,6 +95,9 @@ impl DeliveryHandler<'_> {
                     newest.variants.remove(&variant);
                 }
             }
+        }
+        if self.header.supports(Feature::Decisions) && self.delivery.will_be_rejected(&bundle, &before) {
+            self.extend_withdrawal(&mut bundle, &goal, &commit);
         }
         match &mut bundle.queued {
             Some(queued) => Arc::make_mut(queued).goal = goal,

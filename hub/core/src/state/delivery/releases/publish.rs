@@ -7,7 +7,7 @@
 //! | adds a cluster | gets the goal that it had, amended by the staged parts |
 //! | no longer declares `mailer` | gets an empty goal, and is dropped once no cluster has it |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
@@ -121,9 +121,13 @@ impl DeliveryHandler<'_> {
             let candidate = stages.get(&head.bundle).map(|(_, goal)| goal);
             self.reject_renamed(&head.bundle, clusters, candidate);
             self.record_head(head, before.as_ref(), candidate, &publish.commit);
+            if let Some(before) = before.as_ref().filter(|_| head.is_rerendering) {
+                self.follow_rendering(&head.bundle, before, candidate, &publish.commit);
+            }
         }
+        let rerendered = BTreeSet::from_iter(heads().filter(|head| head.is_rerendering).map(|head| &head.bundle));
         for (name, before) in names().zip(&before) {
-            self.handle_new_goal(name, before.as_deref(), &publish.commit);
+            self.handle_new_goal(name, before.as_deref(), &publish.commit, rerendered.contains(name));
             if is_rewritten {
                 self.withdraw_force_pushed(name);
             }

@@ -66,6 +66,10 @@ impl Delivery {
         bundle.rejected.extend(variants);
         found.iter().for_each(|(cluster, pair)| bundle.reject_in(*cluster, *pair));
         self.record_withdrawal(bundle, &found);
+        if let Some(queued) = bundle.queued.clone().filter(|queued| queued.is_rerendering) {
+            let goal = bundle.goal.clone();
+            self.keep_withdrawn(bundle, [&goal, &queued.goal], &queued.commit);
+        }
     }
 
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in

@@ -177,6 +177,7 @@ impl DeliveryHandler<'_> {
             guard: bundle.goal_guard.clone(),
             policy: bundle.policy.clone(),
             commit: last.commit.clone(),
+            is_rerendering: false,
         };
         bundle.queued.get_or_insert_with(|| Arc::new(wanted));
         bundle.record_unproven();

@@ -33,6 +33,9 @@ pub struct QueuedGoal {
     /// The commit that requested it; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
+    /// Whether it is only another rendering of the goal that it waits behind. From level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rerendering: bool,
 }
 
 impl Delivery {
@@ -85,7 +88,13 @@ impl DeliveryView<'_> {
 impl DeliveryHandler<'_> {
     /// Handles a commit that changed a bundle's goal: continues the current rollout, queues the goal, or starts a new
     /// rollout.
-    pub(in crate::state::delivery) fn handle_new_goal(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
+    pub(in crate::state::delivery) fn handle_new_goal(
+        &mut self,
+        name: &str,
+        before: Option<&Bundle>,
+        commit: &str,
+        is_rerendering: bool,
+    ) {
         let Some(known) = self.delivery.bundles.get(name) else { return };
         let mut bundle = (**known).clone();
         self.record_revision(&mut bundle, before, commit);
@@ -101,17 +110,21 @@ impl DeliveryHandler<'_> {
             Some((before, rollout)) => match self.ask_succession(before, &bundle) {
                 Succession::Continue => self.continue_rollout(&mut bundle, before, rollout, commit),
                 Succession::Queue { adds_new_clusters } => {
-                    queue_goal(&mut bundle, before, commit);
+                    queue_goal(&mut bundle, before, commit, is_rerendering);
                     if adds_new_clusters {
                         self.delivery.add_new_clusters(&mut bundle);
                     }
                 }
                 Succession::Replace => {
-                    if let Some(failed) = rollout.as_failed() {
+                    // `follow_rendering` has rejected the failed release in both of its forms.
+                    if let Some(failed) = rollout.as_failed().filter(|_| !is_rerendering) {
                         self.delivery.reject(&mut bundle, &before.goal, &failed);
                         self.extend_withdrawal(&mut bundle, &goal, commit);
                     }
                     self.begin_rollout(&mut bundle, commit);
+                    if is_rerendering {
+                        bundle.keep_pause_of(rollout);
+                    }
                 }
             },
             None => self.begin_rollout(&mut bundle, commit),
@@ -339,7 +352,7 @@ impl DeliveryHandler<'_> {
                 self.delivery.reject(bundle, &failed_goal, &rollout);
             }
             self.extend_withdrawal(bundle, &next.goal, &next.commit);
-            let QueuedGoal { goal, guard, policy, commit } = Arc::unwrap_or_clone(next);
+            let QueuedGoal { goal, guard, policy, commit, .. } = Arc::unwrap_or_clone(next);
             (bundle.goal, bundle.goal_guard, bundle.policy) = (goal, guard, policy);
             bundle.held.clear();
             self.begin_rollout(bundle, &commit);
@@ -348,11 +361,19 @@ impl DeliveryHandler<'_> {
 }
 
 /// Moves the new goal to the queue, and puts the one of `before` back in force.
-fn queue_goal(bundle: &mut Bundle, before: &Bundle, commit: &str) {
+fn queue_goal(bundle: &mut Bundle, before: &Bundle, commit: &str, is_rerendering: bool) {
     let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
     let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
     let policy = std::mem::replace(&mut bundle.policy, before.policy.clone());
-    bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into() }));
+    // A cluster that joins changes nothing for the others.
+    let is_rerendering = match &before.queued {
+        Some(earlier) => {
+            let only_joins = || earlier.goal.changed_keys(&goal).all(|cluster| !earlier.goal.contains_key(&cluster));
+            earlier.is_rerendering && (is_rerendering || only_joins())
+        }
+        None => is_rerendering,
+    };
+    bundle.queued = Some(Arc::new(QueuedGoal { goal, guard, policy, commit: commit.into(), is_rerendering }));
 }
 
 /// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out, and so are
@@ -384,6 +405,14 @@ pub(in crate::state::delivery) fn digest_of(goal: impl Iterator<Item = (u32, Opt
 }
 
 impl Bundle {
+    /// Pauses the new rollout if the one that it replaces was paused.
+    fn keep_pause_of(&mut self, last: &Rollout) {
+        let running = self.rollout.as_mut().filter(|rollout| rollout.state == State::Running);
+        if let (Some(rollout), State::Paused(_)) = (running, &last.state) {
+            Arc::make_mut(rollout).state = last.state.clone();
+        }
+    }
+
     /// Updates `proven` after rollout steps were applied.
     pub(in crate::state::delivery) fn update_proven(&mut self, steps: &[Step]) {
         if steps.contains(&Step::End) {

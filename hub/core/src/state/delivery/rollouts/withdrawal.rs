@@ -4,6 +4,7 @@
 //!
 //! | next commit | decided by | result |
 //! |---|---|---|
+//! | none, but the hub renders the bundle differently | the leader, which knows that nobody has edited it | still withdrawn |
 //! | the hub updates `proxy` | this module, from [`GoalChanges`](crate::state::GoalChanges) | still withdrawn |
 //! | the hub updates `web` | the same | a fix |
 //! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
@@ -18,7 +19,7 @@ use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
-use crate::state::rollout::{Attribution, State};
+use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, Column, Delivery, stored_text};
 
 /// It decides what is stored, so it cannot change within a level.
@@ -154,7 +155,7 @@ impl Delivery {
     }
 
     /// Whether a goal is known to repeat the withdrawn release, although the pairs that will show it are pending.
-    pub(super) fn will_be_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
+    pub(in crate::state::delivery) fn will_be_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
         bundle
             .withdrawal
             .as_ref()
@@ -163,6 +164,37 @@ impl Delivery {
 
     fn is_pending_in(&self, withdrawal: &Withdrawal, goal: &Column<u32>) -> bool {
         withdrawal.clusters.0.iter().any(|cluster| self.is_pending(goal.get(&cluster)))
+    }
+
+    /// If the goal `before` is withdrawn, so is `now`, which is another rendering of it.
+    pub(super) fn keep_withdrawn(&self, bundle: &mut Bundle, [before, now]: [&Column<u32>; 2], commit: &str) {
+        if !self.is_rejected(bundle, before) {
+            return;
+        }
+        let is_rejected = |(cluster, pair): &(u32, u32)| {
+            bundle.rejected_in.contains(&(*cluster, *pair))
+                || self.pairs.pair(*pair).is_some_and(|pair| bundle.rejected.contains(&pair.variant))
+        };
+        let pairs = Vec::from_iter(before.iter().map(|(cluster, pair)| (*cluster, *pair)).filter(is_rejected));
+        if bundle.withdrawal.is_none() {
+            self.record_withdrawal(bundle, &pairs);
+        }
+        let Some(mut withdrawal) = bundle.withdrawal.as_deref().cloned() else { return };
+        if !pairs.is_empty() {
+            withdrawal.clusters = Bits(pairs.iter().map(|(cluster, _)| *cluster).collect());
+        }
+        self.repeat_withdrawal(bundle, &withdrawal, now, commit);
+    }
+
+    /// Records that a goal has the withdrawn release under other digests.
+    fn repeat_withdrawal(&self, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<u32>, commit: &str) {
+        self.reject_again(bundle, withdrawal, goal);
+        bundle.withdrawal = Some(Arc::new(Withdrawal {
+            repeated_by: Some(commit.to_owned()),
+            awaits_rendering: self.is_pending_in(withdrawal, goal),
+            samples: withdrawal.samples_with(goal),
+            ..withdrawal.clone()
+        }));
     }
 
     /// Rejects a goal in the clusters of the withdrawal.
@@ -216,13 +248,30 @@ impl DeliveryHandler<'_> {
         let is_other_update = last == commit
             || !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
         if is_other_update {
-            self.delivery.reject_again(bundle, &withdrawal, goal);
+            return self.delivery.repeat_withdrawal(bundle, &withdrawal, goal, commit);
         }
-        let repeated_by = (is_repeated || is_other_update).then(|| commit.to_owned());
-        let samples = if is_other_update { withdrawal.samples_with(goal) } else { withdrawal.samples.clone() };
-        let awaits_rendering = is_other_update && self.delivery.is_pending_in(&withdrawal, goal);
+        let repeated_by = is_repeated.then(|| commit.to_owned());
         bundle.withdrawal =
-            Some(Arc::new(Withdrawal { repeated_by, awaits_rendering, samples, ..Withdrawal::clone(&withdrawal) }));
+            Some(Arc::new(Withdrawal { repeated_by, awaits_rendering: false, ..Withdrawal::clone(&withdrawal) }));
+    }
+
+    /// Call it when a head is only another rendering of `before`. `candidate` is the new goal of a later stage.
+    pub(in crate::state::delivery) fn follow_rendering(
+        &mut self,
+        name: &str,
+        before: &Column<u32>,
+        candidate: Option<&Column<u32>>,
+        commit: &str,
+    ) {
+        let mut bundle = self.delivery.bundle_or_new(name);
+        let is_wanted = |cluster: u32| before.get(&cluster) == bundle.assigned.get(&cluster);
+        let failed = bundle.rollout.as_deref().and_then(Rollout::as_failed);
+        if let Some(failed) = failed.filter(|failed| candidate.is_none() || failed.failed.0.iter().any(is_wanted)) {
+            self.delivery.reject(&mut bundle, before, &failed);
+        }
+        let now = candidate.unwrap_or(&bundle.goal).clone();
+        self.delivery.keep_withdrawn(&mut bundle, [before, &now], commit);
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
     }
 
     pub(in crate::state::delivery) fn extend_withdrawal_to_queue(&self, bundle: &mut Bundle) {

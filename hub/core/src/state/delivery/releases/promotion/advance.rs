@@ -201,7 +201,7 @@ impl DeliveryHandler<'_> {
         bundle.record_release(self.delivery.release_of(&bundle), commit, self.header.at_unix_millis());
         self.delivery.list_goal_in_release(&mut bundle);
         self.delivery.bundles.insert(name.into(), Arc::new(bundle));
-        self.handle_new_goal(name, Some(&before), commit);
+        self.handle_new_goal(name, Some(&before), commit, false);
     }
 
     /// Notes that the newest revision is that of the promoted candidate.
