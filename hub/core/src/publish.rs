@@ -17,7 +17,7 @@ use std::sync::Arc;
 use hub_desired::desired::OverrideDigest;
 use hub_desired::desired::{DeployedBundles, GoalCache, Goals};
 use hub_desired::feature::Feature;
-use hub_desired::goal::{Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
+use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
 use hub_desired::sorted::aligned;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use hub_desired::source::catalog::{Catalog, Guard};
@@ -181,6 +181,7 @@ impl BundleUpdate {
                 has_late_checks: false,
                 image_policies: BTreeSet::new(),
                 is_rerendering: false,
+                relabelled: Bits::default(),
                 replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, &pairs))
@@ -312,6 +313,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         bundles.push(bundle);
         parts.extend(goal.into_iter().map(|part| Command::Goal(GoalPart { publish: id, ..part })));
     }
+    confirm_relabels(fleet, &head, &mut bundles);
     // The goal that such a stage keeps must not pass for that of this commit.
     for name in head.held.difference(&head.unchanged) {
         if fleet.bundles().get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
@@ -459,6 +461,28 @@ fn depends_on<'a>(fleet: &Fleet, desired: &'a DesiredBundle) -> &'a [String] {
 
 fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
     desired.keeps_stuck_pods && fleet.supports(Feature::Applications)
+}
+
+/// Says for which new labels the goals were computed, also if those have changed nothing.
+fn confirm_relabels(fleet: &Fleet, head: &Head<BundleUpdate>, heads: &mut Vec<BundleHead>) {
+    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.relabels.uncomputed().is_empty()) {
+        if !head.unchanged.contains(name) && (head.held.contains(name) || !head.bundles.contains_key(name)) {
+            continue;
+        }
+        let relabelled = bundle.relabels.uncomputed().clone();
+        match heads.iter_mut().find(|head| head.bundle == *name) {
+            Some(head) => head.relabelled = relabelled,
+            None => heads.push(BundleHead {
+                bundle: name.clone(),
+                relabelled,
+                is_settings_only: true,
+                overrides: bundle.overrides.head.clone(),
+                depends_on: bundle.depends_on.clone(),
+                keeps_stuck_pods: bundle.keeps_stuck_pods,
+                ..BundleHead::default()
+            }),
+        }
+    }
 }
 
 /// The head for a change to only those settings that need no rollout.

@@ -150,6 +150,8 @@ decision_table! {
     LateCheck: Waits, Runs, [];
     /// A value of the cluster is missing or invalid
     ClusterValue: Defers, Runs, [];
+    /// The goal was computed from the cluster's former labels
+    Relabelled: Defers, Runs, [Rollback, ClusterRemoval];
     /// The spoke is of the wrong kind
     WrongBackend: Defers, Runs, [Prepull];
     /// The spoke is too old

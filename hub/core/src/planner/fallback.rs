@@ -72,7 +72,7 @@ pub(super) fn plan_fallback(
         fallback.assignments.entry((Route::FirstInstall, pair)).or_default().insert(cluster);
     }
     let missed = (waiting & &bundle.missed.0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
-    let missed = plan.holds.admit(Route::CatchUp, &missed);
+    let missed = plan.holds.admit(Route::CatchUp, &(missed - bundle.relabels.outdated_in(&bundle.proven)));
     let catching_up = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, missed.clusters());
     for (cluster, pair, permit) in catching_up.into_iter().filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
         fallback.assignments.entry((Route::CatchUp, pair)).or_default().insert(cluster);

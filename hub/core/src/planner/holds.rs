@@ -66,6 +66,7 @@ impl Subject<'_> {
         hold(Reason::Rendering, &(&members.pending - &members.unchecked));
         hold(Reason::LateCheck, &members.unchecked);
         hold(Reason::ClusterValue, &members.withheld);
+        hold(Reason::Relabelled, &bundle.relabels.outdated_in(&bundle.goal));
         hold(Reason::WrongBackend, &members.with_wrong_backend(clusters));
         hold(Reason::SpokeTooOld, &members.with_old_spoke(clusters, bundle.required_rules()));
         hold(Reason::Suspended, &suspended_at_hub(fleet, name));

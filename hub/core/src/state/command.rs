@@ -399,6 +399,9 @@ pub struct BundleHead {
     /// Whether nobody has edited the bundle, so that the goal can only be another rendering of the last one. From level 12.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_rerendering: bool,
+    /// The relabelled clusters for which the goal was computed with the new labels. From level 12.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub relabelled: Bits,
     /// The name and version of its Helm chart. From level 9.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub chart: String,

@@ -68,6 +68,7 @@ pub use delivery::releases::changed_content::ChangedContent;
 pub use delivery::releases::changes::GoalChanges;
 pub use delivery::releases::overrides::Overrides;
 pub use delivery::releases::promotion::{Candidate, CandidateContent, Eligibility, LapsedProof, Outcome, Stage};
+pub use delivery::releases::relabels::Relabels;
 pub use delivery::releases::reverted_commits::RevertedChange;
 pub use delivery::releases::revisions::{Revision, Revisions};
 pub use delivery::rollouts::application::{Application, Effect, Finding};

@@ -244,6 +244,13 @@ impl Hub {
         self.apply(Command::Source { source: source.into(), url, reference, path: source.into(), verified: false })
     }
 
+    fn label(&mut self, cluster: &str, key: &str, value: &str) -> &mut Self {
+        let mut labels = self.fleet.clusters()[cluster].labels();
+        labels.insert(key.into(), value.into());
+        let declared = [(cluster.to_owned(), labels)].into();
+        self.apply(Command::Declare { source: "main".into(), declared, undeclared: <_>::default() })
+    }
+
     fn apply(&mut self, command: Command) -> &mut Self {
         self.queue.push(command);
         self.advance(0)

@@ -298,6 +298,7 @@ fn describe(
         Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
         Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
         Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target, view),
+        Reason::Relabelled => of_state(target, view).or_else(|| of_defect(target)).or_else(|| Some(of_relabel(target))),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
         Reason::SpokeTooOld => of_old_spoke(fleet, replica, target),
         Reason::Undeclared
@@ -352,6 +353,15 @@ fn describe(
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
     }
+}
+
+fn of_relabel(target: &ClusterBundle<'_>) -> Hold {
+    if target.bundle.relabels.uncomputed().contains(target.record.number) {
+        return hold(HoldKind::Rendering, None, "the bundle is being rendered for the cluster's new labels");
+    }
+    let message = "this release was rendered for the cluster's former labels, so the cluster keeps what it runs until the \
+                   next release reaches it";
+    hold(HoldKind::Wave, None, message)
 }
 
 fn of_lapse(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {

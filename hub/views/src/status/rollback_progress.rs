@@ -142,6 +142,7 @@ impl Obstacle {
             // This holds the release in Git, and not the rollback.
             Reason::Withdrawn
             | Reason::Rendering
+            | Reason::Relabelled
             | Reason::LateCheck
             | Reason::Observing
             | Reason::Unproven

@@ -16,8 +16,8 @@ use crate::limits;
 use crate::state::command::Observed;
 use crate::state::rollout::{Attribution, Rollout};
 use crate::state::{
-    AppliedContent, Column, Effect, Frozen, GoalChanges, Grouped, Overrides, PastTransfer, QueuedGoal, Release,
-    RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
+    AppliedContent, Column, Effect, Frozen, GoalChanges, Grouped, Overrides, PastTransfer, QueuedGoal, Relabels,
+    Release, RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](crate::state::Interner).
@@ -185,6 +185,9 @@ pub struct Bundle {
     pub keeps_stuck_pods: bool,
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     pub overrides: Arc<Overrides>,
+    /// From level 12.
+    #[serde(default, skip_serializing_if = "Relabels::is_empty")]
+    pub relabels: Relabels,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -307,7 +310,7 @@ impl Bundle {
         // Exhaustive, so that a new field does not compile until it is sorted in. Clearing more needs a fleet level.
         #[rustfmt::skip]
         let Self {
-            deleted, emptied, behind_since, other_stages, track_record,
+            deleted, emptied, behind_since, other_stages, track_record, relabels,
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
@@ -326,6 +329,7 @@ impl Bundle {
         emptied.remove(&cluster);
         other_stages.0.remove(cluster);
         track_record.forget(cluster);
+        relabels.forget(cluster);
         Arc::make_mut(behind_since).remove(&[cluster].into());
     }
 

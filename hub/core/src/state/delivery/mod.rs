@@ -140,6 +140,7 @@ impl DeliveryHandler<'_> {
         let mut bundle = self.delivery.bundle_or_new(name);
         self.replace_outdated_rollout(name, &mut bundle);
         bundle.drop_stale_approvals();
+        bundle.tidy_relabels();
         bundle.expire_deletion_counts(self.header.at_unix_millis());
         if bundle.adopt_guard() {
             bundle.held.clear();

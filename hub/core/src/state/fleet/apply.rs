@@ -93,11 +93,13 @@ impl Fleet {
             Command::MetricGate(result) => self.delivery_handler().record_gate_result(result),
             Command::Prepull { bundle, updates } => self.delivery_handler().record_prepulls(bundle, updates),
             Command::Declare { source, declared, undeclared } => {
-                self.membership_handler().declare(source, declared, undeclared)?;
+                self.relabelling(|fleet| fleet.membership_handler().declare(source, declared, undeclared))?;
             }
             Command::Token(token) => self.membership_handler().add_token(token)?,
             Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
-            Command::Enrol { cluster, token, key } => self.membership_handler().enrol(cluster, token, *key)?,
+            Command::Enrol { cluster, token, key } => {
+                self.relabelling(|fleet| fleet.membership_handler().enrol(cluster, token, *key))?;
+            }
             Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
                 self.membership.check_incarnation(cluster, *incarnation)?;
                 self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
@@ -138,6 +140,14 @@ impl Fleet {
             Command::Operator(request) => return self.apply_operator_request(request, moved),
         }
         Ok(CommandOutput::Done)
+    }
+
+    /// Runs a command that can change the labels of clusters.
+    fn relabelling(&mut self, command: impl FnOnce(&mut Self) -> Result<(), Refused>) -> Result<(), Refused> {
+        let before = self.membership.clone();
+        command(self)?;
+        self.delivery_handler().record_relabels(&before);
+        Ok(())
     }
 
     fn publish(&mut self, publish: &Publish) -> Result<(), Refused> {

@@ -31,6 +31,7 @@ fn case(reason: Reason) -> Case {
         Reason::Rendering => case(|hub| release_for_a(hub, "pending/two"), WAITS, HoldKind::Rendering),
         Reason::LateCheck => case(|hub| release_for_a(hub, "unchecked/two"), WAITS, HoldKind::Rendering),
         Reason::ClusterValue => case(|hub| release_for_a(hub, "withheld"), GOES_ON, HoldKind::ClusterValue),
+        Reason::Relabelled => case(relabel_before_approval, GOES_ON, HoldKind::Rendering),
         Reason::WrongBackend => case(release_playbook, GOES_ON, HoldKind::WrongBackend),
         Reason::SpokeTooOld => case(release_new_feature, GOES_ON, HoldKind::SpokeTooOld),
         Reason::Undeclared => case(undeclare_a, GOES_ON, HoldKind::DeclarationRemoved),
@@ -108,6 +109,10 @@ fn release(hub: &mut Hub) -> &mut Hub {
 fn release_for_a<'a>(hub: &'a mut Hub, content: &'static str) -> &'a mut Hub {
     hub.overrides.insert("a", content);
     release(hub)
+}
+
+fn relabel_before_approval(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves(APPROVAL, "", "")).label("a", "region", "eu").act(RolloutAction::Approve { wave: 0 })
 }
 
 fn forbid_every_policy(hub: &mut Hub) -> &mut Hub {
@@ -208,6 +213,7 @@ fn reach_b(hub: &mut Hub) -> &mut Hub {
 }
 
 fn roll_back_to_what_failed_in_a(hub: &mut Hub) -> &mut Hub {
+    *hub = Hub::empty(hub_desired::feature::LEVEL);
     release(hub.waves("", "", r#", "failureBudget": 1"#)).degrade("a").healthy("b").healthy("c");
     hub.commit(4, "three").settle().roll_back().settle()
 }

@@ -13,6 +13,7 @@ pub(super) mod peers;
 mod pending;
 pub(in crate::state) mod promotion;
 mod publish;
+pub(in crate::state) mod relabels;
 mod rename;
 pub(in crate::state) mod reverted_commits;
 pub(in crate::state) mod revisions;

@@ -52,6 +52,7 @@ impl DeliveryHandler<'_> {
         let before = self.delivery.bundles.clone();
         self.publish_goals(publish, staged, *is_rewritten)?;
         for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
+            before.get(&head.bundle).into_iter().for_each(|before| self.follow_relabels(head, before));
             if head.is_settings_only {
                 self.store_settings(head);
                 continue;
