@@ -24,6 +24,7 @@ mod inputs;
 mod revert_comparison;
 pub mod rollout;
 mod rollout_gate;
+mod slots;
 mod succession;
 pub mod waits;
 mod wave_index;
@@ -168,7 +169,9 @@ fn schedule_moves(
         for plan in &mut *plans {
             let again_at_millis = rollout_gate::evaluate_plan(fleet, guard_context.0, observed.0, observed.1, plan);
             again.extend(again_at_millis.map(|at| (plan.name.to_owned(), at)));
-            plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan);
+            let mut slots = std::mem::take(&mut plan.slots);
+            plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan, &mut slots);
+            plan.slots = slots;
             succession::make_way(fleet, guard_context, observed.0, plan);
         }
         // A cluster that cannot move must not use up a slot, so evaluate again without it.

@@ -15,6 +15,7 @@ use super::dependencies::DependencyWait;
 use super::fallback::Fallback;
 use super::holds::Decision;
 use super::index::BundleIndex;
+use super::slots::Slots;
 use super::succession::HeadStart;
 
 use crate::planner::guard::{self, Facts, RemovalCache};
@@ -63,6 +64,7 @@ pub(super) struct BundlePlan<'a> {
     /// Whether the current wave waits for another bundle's later wave, which may in turn wait for this bundle.
     pub(super) is_stalled: bool,
     pub(super) busy_slots: u64,
+    pub(super) slots: Slots,
     /// Rollout steps to apply before the moves.
     pub(super) steps: Vec<Step>,
     /// Set if they differ from the stored ones.
@@ -93,6 +95,7 @@ impl<'a> BundlePlan<'a> {
             in_window: RoaringBitmap::new(),
             is_stalled: false,
             busy_slots: 0,
+            slots: Slots::default(),
             steps: Vec::new(),
             findings: None,
             fallback: Fallback::default(),

@@ -210,6 +210,8 @@ decision_table! {
     Impaired: Waits, Runs, [Rollback, FirstInstall, CatchUp, ClusterRemoval, Observe, Prepull];
     /// The spoke is not connected
     Offline: ByPolicy, Runs, [AtOnce, Transfer, Handover, Relabel, ClusterRemoval, Prepull];
+    /// The cluster has missed a release, and more of its wave have failed while catching up than the failure budget allows
+    FailedCatchUp: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The cluster's wave has not begun
     Wave: Waits, Runs, [FirstInstall, CatchUp, EarlyTransfer, EarlyHandover, Relabel, ClusterRemoval, Observe, Prepull];
     /// The release has begun to fail in an earlier wave, beyond that wave's failure budget

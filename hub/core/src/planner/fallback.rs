@@ -8,17 +8,19 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Guard;
 use proto_model::{Digest, Permit};
 use roaring::RoaringBitmap;
 
 use super::bundle_plan::BundlePlan;
-use super::decision::Route;
+use super::decision::{Reason, Route};
+use super::dependencies;
 use super::holds::stored_holds;
 use super::inputs::PlannerInputs;
+use super::slots::Slots;
 use super::succession::RevertFinder;
-use super::{dependencies, rollout};
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::state::rollout::{Rollout, State};
@@ -40,6 +42,7 @@ pub(super) fn plan_fallback(
     (facts, hub): (&dyn Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
+    slots: &mut Slots,
 ) -> Fallback {
     let bundle = plan.bundle;
     // The goal of a restored stage reaches nobody, even if its rollout had ended.
@@ -68,17 +71,35 @@ pub(super) fn plan_fallback(
         fallback.awaits_other_bundle |= !is_free;
         is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
     });
-    for (cluster, pair) in installs.take(limits::FALLBACKS_PER_ENTRY_MAX) {
-        fallback.assignments.entry((Route::FirstInstall, pair)).or_default().insert(cluster);
+    let installs: BTreeMap<u32, Pair> = installs.collect();
+    for cluster in &with_slots(plan, rollout, slots, installs.keys().copied().collect()) {
+        let Some(pair) = installs.get(&cluster) else { continue };
+        fallback.assignments.entry((Route::FirstInstall, *pair)).or_default().insert(cluster);
     }
     let missed = (waiting & &bundle.missed.0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
     let missed = plan.holds.admit(Route::CatchUp, &(missed - bundle.relabels.outdated_in(&bundle.proven)));
-    let catching_up = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, missed.clusters());
-    for (cluster, pair, permit) in catching_up.into_iter().filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
+    if !missed.clusters().is_empty() && !fleet.supports(Feature::Decisions) {
+        // Catch-ups are not tracked, so a cluster keeps its slot only until it reports.
+        slots.updating |= bundle.unconfirmed.key_set() - &inputs.connectivity.disconnected;
+    }
+    let mut catch_ups = for_reconnected_clusters(fleet, (facts, hub), plan, rollout, missed.clusters());
+    catch_ups.retain(|_, (pair, _)| !disproven.contains(&pair.variant));
+    for cluster in &with_slots(plan, rollout, slots, catch_ups.keys().copied().collect()) {
+        let Some((pair, permit)) = catch_ups.remove(&cluster) else { continue };
         fallback.assignments.entry((Route::CatchUp, pair)).or_default().insert(cluster);
         fallback.permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
     }
     fallback
+}
+
+/// Those of `waiting` that may start in this entry. A cluster that only observes needs no slot.
+fn with_slots(plan: &BundlePlan<'_>, rollout: &Rollout, slots: &mut Slots, waiting: RoaringBitmap) -> RoaringBitmap {
+    let mut starting = &waiting & plan.holds.of(Reason::Observing);
+    let applying = waiting - &starting;
+    for group in plan.members.groups().iter().filter(|(_, members)| !members.is_disjoint(&applying)) {
+        starting |= slots.take(&rollout.policy, group, &applying);
+    }
+    starting.into_iter().take(limits::FALLBACKS_PER_ENTRY_MAX).collect()
 }
 
 /// Variants that failed or were aborted in some cluster and are healthy in none. `proven` can contain them: a manual
@@ -138,14 +159,13 @@ fn is_free_to_install(fleet: &Fleet, facts: &dyn Facts, plan: &BundlePlan<'_>, c
 fn for_reconnected_clusters(
     fleet: &Fleet,
     (facts, hub): (&dyn Facts, &Guard),
-    inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
     reconnected: &RoaringBitmap,
-) -> Vec<(u32, Pair, Permit)> {
+) -> BTreeMap<u32, (Pair, Permit)> {
     let bundle = plan.bundle;
     if reconnected.is_empty() {
-        return Vec::new();
+        return BTreeMap::new();
     }
     let groups = plan.members.groups();
     let mut eligible = Vec::new();
@@ -160,17 +180,9 @@ fn for_reconnected_clusters(
         if rollout.prepulls_in(group) {
             continue;
         }
-        // A connected cluster that has not reported on its assignment occupies a slot.
-        let is_busy = |cluster: &u32| {
-            bundle.unconfirmed.contains_key(cluster) && !inputs.connectivity.disconnected.contains(*cluster)
-        };
-        let busy = members.iter().filter(is_busy).count() as u64;
-        let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
         let is_wanted = |cluster: &u32| !reverts.is_taken_back(fleet, facts, bundle, &bundle.proven, *cluster);
-        eligible
-            .extend((members & reconnected).iter().filter(is_wanted).take(usize::try_from(free).unwrap_or(usize::MAX)));
+        eligible.extend((members & reconnected).iter().filter(is_wanted).take(limits::FALLBACKS_PER_ENTRY_MAX));
     }
-    eligible.truncate(limits::FALLBACKS_PER_ENTRY_MAX);
     let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());
     let all_removals = guard::RemovalCache::new(fleet, facts).for_clusters(plan.name, &with_proven, eligible);
     let harmless = all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, &bundle.guard]));
@@ -178,7 +190,7 @@ fn for_reconnected_clusters(
         let pair =
             fleet.pair_of(bundle.proven.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
         let is_free = owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
-        is_free.then(|| (cluster, pair, removals.permit(hub)))
+        is_free.then(|| (cluster, (pair, removals.permit(hub))))
     });
     moves.collect()
 }

@@ -18,6 +18,7 @@ pub use gates::{GateInputs, add_gates, is_suspected};
 
 use super::Connectivity;
 use super::decision::{Holds, Reason};
+use super::slots::Slots;
 use crate::limits;
 use crate::state::rollout::{Rollout, State, Step};
 
@@ -29,6 +30,8 @@ pub struct RolloutInputs<'a> {
     pub off_goal: &'a RoaringBitmap,
     /// Clusters whose goal is not the bundle's removal.
     pub targeted: &'a RoaringBitmap,
+    /// Clusters that missed the last completed rollout.
+    pub missed: &'a RoaringBitmap,
     /// Clusters whose removal follows the new owner's rollout, and so needs only that one's approvals.
     pub handed_over: &'a RoaringBitmap,
     pub holds: &'a Holds,
@@ -68,6 +71,8 @@ pub struct Evaluation {
     pub start: RoaringBitmap,
     /// The slots that will become free, because their clusters have a running deadline.
     pub busy_slots: u64,
+    /// With those of `start`.
+    pub slots: Slots,
     /// With the gates of the rollout after the steps.
     pub holds: Holds,
     /// The fleet time at which to evaluate again if nothing else changes.
@@ -91,13 +96,20 @@ pub fn evaluate(rollout: &Rollout, inputs: &RolloutInputs<'_>) -> Evaluation {
         steps.push(step);
     }
     let evaluator = Evaluator::new(&now, inputs);
-    let RolloutInputs { off_goal, groups, window_closed, connectivity, .. } = *inputs;
+    let RolloutInputs { off_goal, missed, groups, window_closed, connectivity, .. } = *inputs;
     let mut holds = inputs.holds.clone();
-    add_gates(&mut holds, &now, GateInputs { off_goal, groups, window_closed, connectivity });
-    let start = evaluator.with_free_slot(holds.admit(holds.goal_route(), off_goal).clusters());
+    add_gates(&mut holds, &now, GateInputs { off_goal, missed, groups, window_closed, connectivity });
+    let mut slots = evaluator.slots_in_use();
+    let busy_slots = slots.updating.difference_len(&now.blocked.0);
+    let admitted = holds.admit(holds.goal_route(), off_goal);
+    // Pacing has nothing to protect in the broken clusters of a rollback.
+    let mut start = admitted.clusters() & &now.broken.0;
+    let paced = admitted.clusters() - &start;
+    for group in groups.iter().filter(|(_, members)| !members.is_disjoint(&paced)) {
+        start |= slots.take(&now.policy, group, &paced);
+    }
     steps.extend(step_if_any((&start & holds.without_deadline()) - &now.blocked.0, Step::Blocked));
-    let busy_slots = evaluator.all_in_flight().difference_len(&now.blocked.0);
-    Evaluation { steps, start, busy_slots, holds, again_at_millis: evaluator.next_timer() }
+    Evaluation { steps, start, busy_slots, slots, holds, again_at_millis: evaluator.next_timer() }
 }
 
 /// Each step makes progress, so repeated calls end with `None`.
@@ -194,6 +206,17 @@ impl<'a> Evaluator<'a> {
         }
         step_if_any((failed - &rollout.skipped.0) - &rollout.failed.0, Step::Fail)
             .or_else(|| self.group_over_budget().map(Step::Stop))
+            .or_else(|| step_if_any(self.overdue_catch_ups(), Step::Overdue))
+    }
+
+    fn overdue_catch_ups(&self) -> RoaringBitmap {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        let has_failed = |(cluster, deadline): &(u32, u64)| {
+            *deadline <= inputs.now_millis
+                || inputs.apply_failed.contains(*cluster)
+                || rollout.failed.contains(*cluster)
+        };
+        rollout.catch_up_deadlines().filter(has_failed).map(|(cluster, _)| cluster).collect()
     }
 
     /// The fleet time at which each unhealthy cluster fails unless it recovers.
@@ -382,22 +405,18 @@ impl<'a> Evaluator<'a> {
         slots(&self.rollout.policy, group, members.len())
     }
 
-    /// Those of `admitted` that the concurrency limits let start.
-    fn with_free_slot(&self, admitted: &RoaringBitmap) -> RoaringBitmap {
-        let unpaced = admitted & &self.rollout.broken.0;
-        let admitted = &(admitted - &unpaced);
-        let mut start = RoaringBitmap::new();
-        for (group, members) in self.inputs.groups.iter().filter(|(_, members)| !members.is_disjoint(admitted)) {
-            // A passed group counts only its own clusters against its limit. The current group counts all clusters in flight.
-            let taken = match self.rollout.current.as_ref() == Some(group) {
-                true => self.all_in_flight().len() + start.len(),
-                false => self.in_flight(members),
-            };
-            let slots = self.slots(group, members);
-            let free = slots.saturating_sub(taken + self.excess_without_evidence(slots));
-            start.extend((members & admitted).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
+    fn slots_in_use(&self) -> Slots {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        let in_flight = self.all_in_flight();
+        let catching_up =
+            rollout.catch_ups.updating() - &self.unhealthy - &rollout.skipped.0 - &inputs.connectivity.offline;
+        let without_evidence = inputs.holds.of(Reason::NoEvidence).difference_len(&rollout.skipped.0);
+        Slots {
+            updating: in_flight | &catching_up,
+            catching_up,
+            without_evidence: if rollout.skips_gates() { 0 } else { without_evidence },
+            passed: if without_evidence == 0 { 0 } else { self.proof().len() },
         }
-        start | unpaced
     }
 
     /// The next deadline or end of a soak.
@@ -405,6 +424,7 @@ impl<'a> Evaluator<'a> {
         let (rollout, inputs) = (self.rollout, self.inputs);
         let soaked = self.soaks_until(&rollout.members.0).filter(|_| rollout.state == State::Running);
         self.failure_times()
+            .chain(rollout.catch_up_deadlines())
             .map(|(_, at)| at)
             .chain(soaked)
             .chain(self.stuck_at())

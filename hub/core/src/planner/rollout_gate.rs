@@ -55,6 +55,7 @@ pub(super) fn evaluate_plan(
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
         targeted: &members.targeted,
+        missed: &bundle.missed.0,
         handed_over: &plan.handed_over(),
         holds: &plan.holds,
         connectivity: &inputs.connectivity,
@@ -66,7 +67,7 @@ pub(super) fn evaluate_plan(
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };
-    let Evaluation { mut steps, start, busy_slots, holds, again_at_millis } =
+    let Evaluation { mut steps, start, busy_slots, slots, holds, again_at_millis } =
         rollout::evaluate(rollout, &rollout_inputs);
     steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
@@ -84,6 +85,7 @@ pub(super) fn evaluate_plan(
     ]);
     plan.holds = holds;
     plan.busy_slots = busy_slots;
+    plan.slots = slots;
     // A rollout from before a hub recovery takes no steps.
     plan.steps = if bundle.stale || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;

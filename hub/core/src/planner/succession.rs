@@ -22,7 +22,7 @@ use super::decision::{Admitted, Reason, Route};
 use super::guard::{self, Facts, RemovalCache};
 use super::holds::own_holds;
 use super::inputs::PlannerInputs;
-use super::{RevertComparison, fallback, rollout};
+use super::{RevertComparison, fallback};
 use crate::limits;
 use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, Column, Fleet};
@@ -198,16 +198,15 @@ fn head_start(
     let due: RoaringBitmap = members.iter().filter(is_due).collect();
     let mut holds = own_holds(fleet, facts, plan.name, &next, &due);
     holds.add(Reason::Offline, &due & &inputs.connectivity.disconnected);
-    let is_busy = |cluster: &u32| rollout.is_ahead(*cluster) && !due.contains(*cluster) && !bundle.is_passing(*cluster);
-    let free =
-        rollout::slots(policy, group, members.len()).saturating_sub(members.iter().filter(is_busy).count() as u64);
     let admitted = holds.admit(Route::HeadStart, &due);
-    let count = usize::try_from(free).unwrap_or(usize::MAX).min(limits::FALLBACKS_PER_ENTRY_MAX);
+    let with_slot = plan.slots.clone().take(policy, (group, members), admitted.clusters());
     let mut permits = Vec::new();
     let mut starting = RoaringBitmap::new();
-    for (cluster, removals) in
-        RemovalCache::new(fleet, facts).for_clusters(plan.name, &next, admitted.clusters().iter().take(count))
-    {
+    for (cluster, removals) in RemovalCache::new(fleet, facts).for_clusters(
+        plan.name,
+        &next,
+        with_slot.iter().take(limits::FALLBACKS_PER_ENTRY_MAX),
+    ) {
         let pair = fleet.goal(&next, cluster)?;
         let is_independent = facts.depends_on(&pair.variant)?.iter().all(|dependency| {
             fleet

@@ -73,6 +73,7 @@ pub use delivery::releases::reverted_commits::RevertedChange;
 pub use delivery::releases::revisions::{Revision, Revisions};
 pub use delivery::rollouts::application::{Application, Effect, Finding};
 pub use delivery::rollouts::approvals::ApprovalScope;
+pub use delivery::rollouts::catch_ups::CatchUps;
 pub use delivery::rollouts::history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use delivery::rollouts::linked_rollback::PastTransfer;
 pub use delivery::rollouts::metric_gate::{GateResult, GateVerdict};

@@ -17,6 +17,7 @@ mod pending_tests;
 mod promotion_tests;
 mod revert_tests;
 mod rollback_tests;
+mod target_tests;
 mod verdict_tests;
 mod withheld_tests;
 
@@ -283,6 +284,16 @@ impl Hub {
     }
 
     fn publish(&mut self, commit: u8) -> &mut Self {
+        self.publish_with(commit, true)
+    }
+
+    /// Publishes other content for `web` that nobody has edited, as after an upgrade.
+    fn render_again(&mut self, commit: u8, content: &'static str) -> &mut Self {
+        self.bundles.insert(WEB, content);
+        self.publish_with(commit, false)
+    }
+
+    fn publish_with(&mut self, commit: u8, is_edited: bool) -> &mut Self {
         self.bundles.values().chain(self.overrides.values()).for_each(|content| self.replica.add_bodies(content));
         let desired = |(name, content): (&&str, &&str)| {
             let contents = CLUSTERS.map(|cluster| self.overrides.get(cluster).unwrap_or(content));
@@ -291,11 +302,25 @@ impl Hub {
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
             let own = self.dependencies.iter().filter(|[dependent, _]| dependent == name);
             let depends_on = own.map(|[_, dependency]| (*dependency).to_owned()).collect();
-            ((*name).to_owned(), DesiredBundle { policy, goal, depends_on, ..Default::default() })
+            let desired = DesiredBundle { policy, goal, depends_on, ..Default::default() };
+            (
+                (*name).to_owned(),
+                publish::BundleUpdate::new(&self.fleet, name, &desired).with_edit(&self.fleet, is_edited),
+            )
         };
         let (bundles, gap) = (self.bundles.iter().map(desired).collect(), self.gap.clone());
-        let head = publish::Head { source: "main".into(), commit: id(commit), bundles, gap, ..Default::default() };
-        for command in publish::publish(&self.fleet, &head) {
+        let publish::Head::<DesiredBundle> { catalog, defects, held, unchanged, .. } = publish::Head::default();
+        let head = publish::Head {
+            source: "main".into(),
+            commit: id(commit),
+            bundles,
+            gap,
+            catalog,
+            defects,
+            held,
+            unchanged,
+        };
+        for command in publish::publish_updates(&self.fleet, head) {
             self.queue.push(command);
         }
         self.advance(0)

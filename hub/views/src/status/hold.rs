@@ -346,6 +346,7 @@ fn describe(
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
         Reason::LapsedProof | Reason::LapsedGate => of_state(target, view).or_else(|| of_lapse(fleet, target)),
+        Reason::FailedCatchUp => of_state(target, view).or_else(|| holds.catch_up_hold(target)),
         Reason::Relapse => holds.relapse_hold(target),
         Reason::Suspected => holds.suspicion_hold(target),
         Reason::Owned => of_claim(fleet, decision, target),

@@ -155,6 +155,7 @@ impl Obstacle {
             | Reason::Wave
             | Reason::LapsedProof
             | Reason::LapsedGate
+            | Reason::FailedCatchUp
             | Reason::Relapse
             | Reason::Suspected
             | Reason::DependencyDown

@@ -182,6 +182,7 @@ impl ViewBuilder<'_> {
             groups: &groups,
             off_goal: &off_goal,
             targeted: &bundle.goal.key_set(),
+            missed: &bundle.missed.0,
             holds: &self.turns.decision(self.memory, self.name, bundle).holds,
             connectivity: &inputs.connectivity,
             healthy: &healthy,

@@ -104,7 +104,7 @@ impl<'a> RolloutHolds<'a> {
             rollout::add_gates(
                 &mut decision.holds,
                 rollout,
-                GateInputs { off_goal, groups, window_closed, connectivity },
+                GateInputs { off_goal, missed: &bundle.missed.0, groups, window_closed, connectivity },
             );
         }
         Rc::clone(self.decisions.borrow_mut().entry(name.to_owned()).or_insert(Rc::new(decision)))
@@ -251,6 +251,15 @@ impl<'a> RolloutHolds<'a> {
     pub(super) fn relapse_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let note = super::review::relapse_note(self.fleet, target.bundle).filter(|_| !self.is_steady)?;
         Some(hold(HoldKind::Wave, None, format!("{note}; the rollout waits for a recovery, or fails at its deadline")))
+    }
+
+    pub(super) fn catch_up_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let name = target.name;
+        let message = format!(
+            "the release that this cluster has missed fails in others of its wave that caught up before it; push a fix, or go \
+             on without those with `drover rollout skip {name} --cluster NAME`"
+        );
+        (!self.is_steady).then(|| hold(HoldKind::Failed, None, message))
     }
 
     /// Like [`Self::relapse_hold`], for a release that may have broken another bundle.

@@ -12,7 +12,7 @@ use crate::planner::decision::Reason;
 
 impl Evaluator<'_> {
     /// The clusters in which the change works.
-    fn proof(&self) -> RoaringBitmap {
+    pub(super) fn proof(&self) -> RoaringBitmap {
         self.rollout.without_exempt(&self.rollout.moved.0) - self.unhealthy()
     }
 
@@ -90,17 +90,6 @@ impl Evaluator<'_> {
         let changing = rollout.without_exempt(&(inputs.off_goal & inputs.targeted));
         let mut later = inputs.groups.range::<WaveGroup, _>((Bound::Excluded(group), Bound::Unbounded));
         if later.any(|(_, members)| !members.is_disjoint(&changing)) { absent } else { RoaringBitmap::new() }
-    }
-
-    /// Clusters without evidence give up their slots, unless they outnumber both the slots and the passing clusters. A
-    /// release that takes nodes down would otherwise go through its whole wave.
-    pub(super) fn excess_without_evidence(&self, slots: u64) -> u64 {
-        let count = self.inputs.holds.of(Reason::NoEvidence).difference_len(&self.rollout.skipped.0);
-        if count <= slots || self.rollout.skips_gates() {
-            0
-        } else {
-            count.saturating_sub(slots.max(self.proof().len()))
-        }
     }
 
     /// The clusters that neither occupy a slot of a rollback nor hold its next wave.

@@ -13,6 +13,8 @@ use crate::state::rollout::{Rollout, State};
 #[derive(Clone, Copy)]
 pub struct GateInputs<'a> {
     pub off_goal: &'a RoaringBitmap,
+    /// Clusters that missed the last completed rollout.
+    pub missed: &'a RoaringBitmap,
     pub groups: &'a GroupMembers,
     pub window_closed: &'a RoaringBitmap,
     pub connectivity: &'a Connectivity,
@@ -20,7 +22,7 @@ pub struct GateInputs<'a> {
 
 /// Replaces the reasons from any earlier position of the rollout.
 pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
-    let GateInputs { off_goal, groups, window_closed, connectivity } = inputs;
+    let GateInputs { off_goal, missed, groups, window_closed, connectivity } = inputs;
     let all_if = |applies: bool| if applies { off_goal.clone() } else { RoaringBitmap::new() };
     let in_groups = |is_selected: &dyn Fn(&WaveGroup) -> bool| {
         let selected = groups.iter().filter(|(group, _)| is_selected(group));
@@ -47,6 +49,17 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Approvers, without_people);
     holds.set(Reason::Impaired, all_if(connectivity.is_impaired));
     holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
+    let failed = rollout.catch_ups.failed() - &rollout.skipped.0 - &connectivity.disconnected;
+    let stops_catching_up = |group: &WaveGroup| {
+        // The goal may be the fix.
+        let gets_newer_goal = rollout.state == State::Running && has_begun(group) && !lacks_approval(group);
+        !gets_newer_goal
+            && groups.get(group).is_some_and(|members| is_strict(rollout) && is_over_budget(rollout, members, &failed))
+    };
+    holds.set(
+        Reason::FailedCatchUp,
+        if failed.is_empty() { RoaringBitmap::new() } else { in_groups(&stops_catching_up) & missed },
+    );
     // A rollback restores the clusters that are broken first, whatever their wave.
     holds.set(Reason::Wave, off_goal - in_groups(&has_begun) - &rollout.broken.0);
     holds.set(Reason::Relapse, all_if(would_exceed_budget(rollout, groups, rollout.relapsed())));
@@ -65,10 +78,17 @@ pub fn is_suspected(rollout: &Rollout, groups: &GroupMembers) -> bool {
 
 /// Whether the rollout would stop if these clusters failed. Going on would ship a release that may do the same harm elsewhere.
 fn would_exceed_budget(rollout: &Rollout, groups: &GroupMembers, troubled: RoaringBitmap) -> bool {
-    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !rollout.skips_gates();
-    if troubled.is_empty() || !is_strict || rollout.state != State::Running {
+    if troubled.is_empty() || !is_strict(rollout) || rollout.state != State::Running {
         return false;
     }
     let lost = (&rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0) | troubled;
-    groups.values().any(|members| members.intersection_len(&lost) > rollout.policy.failure_budget.of(members.len()))
+    groups.values().any(|members| is_over_budget(rollout, members, &lost))
+}
+
+fn is_strict(rollout: &Rollout) -> bool {
+    rollout.policy.on_failure != OnFailure::Continue && !rollout.skips_gates()
+}
+
+fn is_over_budget(rollout: &Rollout, members: &RoaringBitmap, failed: &RoaringBitmap) -> bool {
+    members.intersection_len(failed) > rollout.policy.failure_budget.of(members.len())
 }

@@ -77,6 +77,7 @@ impl Fixture {
         holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
             has_waiting_fix: false,
+            missed: &RoaringBitmap::new(),
             with_untried_values: &RoaringBitmap::new(),
             failing: &RoaringBitmap::new(),
             handed_over: &RoaringBitmap::new(),

@@ -282,6 +282,7 @@ impl Bundle {
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
     pub(super) fn mark_removed(&mut self, cluster: u32) {
         self.forget_applied(cluster);
+        self.end_catch_up(cluster);
         self.clear_status(cluster);
         self.installed.0.remove(cluster);
         self.removing.0.remove(cluster);
@@ -387,6 +388,9 @@ impl Bundle {
     /// Passes a cluster's health on to the rollout.
     pub(super) fn update_rollout_health(&mut self, cluster: u32, now_millis: u64) {
         let is_passing = self.is_passing(cluster);
+        if is_passing {
+            self.end_catch_up(cluster);
+        }
         let finding = self.finding(cluster).filter(|_| self.is_passing_alone(cluster));
         let verdict = finding.map(|finding| finding.effect.verdict()).or_else(|| self.verdicts.of(cluster));
         if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.moved.contains(cluster)) {

@@ -75,6 +75,7 @@ fn case(reason: Reason) -> Case {
         Reason::Offline => {
             case(|hub| release(hub.offline(&["b"])).healthy("a"), ["two", "one", "two"], HoldKind::Offline)
         }
+        Reason::FailedCatchUp => case(fail_while_catching_up, ["two", "two", "one"], HoldKind::Failed),
         Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
         Reason::Relapse => case(approve_while_the_canary_fails, ["two", "one", "one"], HoldKind::Wave),
         Reason::LapsedProof => case(approve_while_staging_fails, ["", "two", "one"], HoldKind::ProofLapsed),
@@ -113,6 +114,10 @@ fn release_for_a<'a>(hub: &'a mut Hub, content: &'static str) -> &'a mut Hub {
 
 fn relabel_before_approval(hub: &mut Hub) -> &mut Hub {
     release(hub.waves(APPROVAL, "", "")).label("a", "region", "eu").act(RolloutAction::Approve { wave: 0 })
+}
+
+fn fail_while_catching_up(hub: &mut Hub) -> &mut Hub {
+    release(hub.waves("", r#", "maxConcurrent": 1"#, "").offline(&["b", "c"])).healthy("a").offline(&[]).degrade("b")
 }
 
 fn forbid_every_policy(hub: &mut Hub) -> &mut Hub {

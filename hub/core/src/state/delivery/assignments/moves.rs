@@ -64,14 +64,15 @@ impl DeliveryHandler<'_> {
         let at = self.header.at_unix_millis();
         let known =
             self.delivery.bundles.get(&moves.bundle).ok_or_else(|| Refused::unknown("bundle", &moves.bundle))?;
-        let mut bundle = (**known).clone();
+        let known = Arc::clone(known);
+        let mut bundle = Bundle::clone(&known);
         let permits: BTreeMap<u32, (&Permit, u64)> =
             moves.permits.iter().map(|(one, permit, counted)| (*one, (permit, *counted))).collect();
         if let Some(rollout) = &mut bundle.rollout {
-            self.record_baselines(&moves.bundle, known, rollout, &moves.clusters.0);
-            self.advance_rollout(Arc::make_mut(rollout), known, moves);
+            self.record_baselines(&moves.bundle, &known, rollout, &moves.clusters.0);
+            self.advance_rollout(Arc::make_mut(rollout), &known, moves);
         }
-        bundle.follow_findings(known, self.header.clock_millis());
+        bundle.follow_findings(&known, self.header.clock_millis());
         for number in &moves.clusters.0 {
             let (_, cluster) =
                 self.membership.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
@@ -95,6 +96,7 @@ impl DeliveryHandler<'_> {
         self.record_deployed_anyway(&moves.bundle, &mut bundle, &moves.clusters.0);
         self.apply_fallbacks(&mut bundle, moves, &permits, moved)?;
         self.apply_head_starts(&mut bundle, &moves.head_starts.0, &permits, moved);
+        self.record_catch_ups(&mut bundle, &known, moves);
         self.recall_from_observers(&mut bundle, &moves.recalls.0, moved);
         for step in &moves.steps {
             if let Step::Fail(failed) = step {

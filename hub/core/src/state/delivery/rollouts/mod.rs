@@ -7,6 +7,7 @@
 mod actions;
 pub(in crate::state) mod application;
 pub(in crate::state) mod approvals;
+pub(in crate::state) mod catch_ups;
 mod deadlines;
 pub(in crate::state) mod history;
 pub(in crate::state) mod linked_rollback;

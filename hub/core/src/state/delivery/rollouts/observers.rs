@@ -47,6 +47,7 @@ impl Bundle {
     /// A failure from before stays.
     fn leave_rollout(&mut self, cluster: u32) {
         self.unproven.0.remove(cluster);
+        self.end_catch_up(cluster);
         let Some(rollout) = self.rollout.as_mut().map(Arc::make_mut) else { return };
         for clusters in [&mut rollout.moved, &mut rollout.blocked, &mut rollout.retried] {
             clusters.0.remove(cluster);

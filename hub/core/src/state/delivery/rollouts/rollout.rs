@@ -24,7 +24,7 @@ use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
 use crate::state::{
-    Application, ApprovalScope, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Soaks, Turns,
+    Application, ApprovalScope, CatchUps, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Soaks, Turns,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -144,6 +144,9 @@ pub struct Rollout {
     /// From level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed_gates: Vec<PassedGates>,
+    /// From level 12.
+    #[serde(default, skip_serializing_if = "CatchUps::is_empty")]
+    pub catch_ups: CatchUps,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,6 +213,8 @@ pub enum Step {
     UseWindow,
     /// Sets [`Application::findings`].
     Findings(Vec<Finding>),
+    /// These clusters have missed the deadline of what they got outside their wave, or cannot apply it. From level 12.
+    Overdue(Bits),
 }
 
 impl Rollout {
@@ -232,6 +237,9 @@ impl Rollout {
         self.moved.0 |= clusters;
         self.deferred.0 -= clusters;
         self.prepulls.forget(clusters);
+        if !self.catch_ups.is_empty() {
+            clusters.iter().for_each(|cluster| self.catch_ups.forget(cluster));
+        }
         if let Some(relapses) = &mut self.relapses {
             clusters.iter().for_each(|cluster| relapses.record_crashing(cluster, false, now_millis));
         }
@@ -376,6 +384,7 @@ impl Rollout {
                 turns.is_postponed |= postpones;
             }),
             Step::Findings(findings) => self.set_findings(findings, now_millis),
+            Step::Overdue(clusters) => self.catch_ups.record_overdue(&clusters.0),
             Step::UseWindow => self.edit_turns(|turns| turns.has_used_window = true),
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,

@@ -190,6 +190,7 @@ impl DeliveryHandler<'_> {
         let rollout = policy.map(|policy| {
             let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
             rollout.revision = revision;
+            rollout.catch_ups = bundle.rollout.as_ref().map(|last| last.catch_ups.clone()).unwrap_or_default();
             rollout.commit = commit.into();
             rollout.changed_overrides = self.overrides_to_cover(bundle, commit);
             // Clusters that were skipped for this release stay skipped.
@@ -636,7 +637,7 @@ impl Rollout {
     /// Whether fleet time must advance for this rollout. That includes clusters that catch up after the last wave.
     #[must_use]
     pub(crate) fn needs_clock(&self) -> bool {
-        self.is_in_progress() || self.in_flight() > 0
+        self.is_in_progress() || self.in_flight() > 0 || self.catch_up_deadlines().next().is_some()
     }
 
     pub(crate) fn is_in_first_wave(&self) -> bool {

@@ -1,0 +1,106 @@
+//! Tracks the assignments that clusters get outside their wave, until they pass: catch-ups, first installations and head
+//! starts. Each takes a slot and has a deadline, like any other. From level 12.
+//!
+//! Example: three stores were offline during release 2, and return while release 3 soaks in the lab. With `maxConcurrent: 1`,
+//! one gets release 2. If it misses its deadline beyond the failure budget, the other two keep release 1.
+
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::state::command::BundleMoves;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Column};
+
+/// It passes from one rollout to the next.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CatchUps {
+    /// With the fleet time of each assignment.
+    updating: Column<u64>,
+    overdue: Bits,
+    /// Those of both that did not have the bundle. Their failure has broken nothing.
+    installing: Bits,
+}
+
+impl CatchUps {
+    pub(in crate::state::delivery) fn is_empty(&self) -> bool {
+        self.updating.is_empty() && self.overdue.is_empty()
+    }
+
+    /// The clusters whose deadline is running.
+    #[must_use]
+    pub fn updating(&self) -> RoaringBitmap {
+        self.updating.key_set()
+    }
+
+    /// The clusters whose update has missed its deadline, and has not passed since.
+    #[must_use]
+    pub fn failed(&self) -> RoaringBitmap {
+        &self.overdue.0 - &self.installing.0
+    }
+
+    pub(super) fn record_overdue(&mut self, clusters: &RoaringBitmap) {
+        self.overdue.0.extend(clusters.iter().filter(|cluster| self.updating.remove(cluster).is_some()));
+    }
+
+    pub(super) fn forget(&mut self, cluster: u32) {
+        self.updating.remove(&cluster);
+        self.overdue.0.remove(cluster);
+        self.installing.0.remove(cluster);
+    }
+}
+
+impl Rollout {
+    /// The fleet time at which each cluster that is catching up misses its deadline.
+    pub(crate) fn catch_up_deadlines(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.catch_ups.updating.iter().map(|(cluster, since)| (*cluster, since + self.policy.deadline.secs * 1_000))
+    }
+}
+
+impl Bundle {
+    /// Call it when a cluster passes, or loses its assignment.
+    pub(in crate::state::delivery) fn end_catch_up(&mut self, cluster: u32) {
+        let is_listed = |own: &CatchUps| own.updating.contains_key(&cluster) || own.overdue.contains(cluster);
+        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| is_listed(&rollout.catch_ups)) {
+            Arc::make_mut(rollout).catch_ups.forget(cluster);
+        }
+    }
+}
+
+impl DeliveryHandler<'_> {
+    /// Call it after the assignments of `moves`. `before` lacks them.
+    pub(in crate::state::delivery) fn record_catch_ups(
+        &self,
+        bundle: &mut Bundle,
+        before: &Bundle,
+        moves: &BundleMoves,
+    ) {
+        let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return };
+        let mut clusters = moves.fallbacks.iter().fold(moves.head_starts.0.clone(), |all, (_, own)| all | &own.0);
+        // No wave is left that would stop for their failure.
+        if rollout.state == State::Done {
+            clusters |= &moves.clusters.0 & &before.missed.0;
+        }
+        if clusters.is_empty() || !self.header.supports(Feature::Decisions) {
+            return;
+        }
+        let is_applied = |cluster: &u32| {
+            bundle.assigned.get(cluster).is_some_and(|pair| before.assigned.get(cluster) != Some(pair))
+                && !self.membership.is_observing(*cluster)
+        };
+        let clusters = Vec::from_iter(clusters.iter().filter(is_applied));
+        let Some(catch_ups) = bundle.rollout.as_mut().map(|rollout| &mut Arc::make_mut(rollout).catch_ups) else {
+            return;
+        };
+        for cluster in clusters {
+            catch_ups.forget(cluster);
+            catch_ups.updating.insert(cluster, self.header.clock_millis());
+            catch_ups.installing.0.extend((!before.assigned.contains_key(&cluster)).then_some(cluster));
+        }
+    }
+}

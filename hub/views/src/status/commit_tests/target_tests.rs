@@ -1,0 +1,179 @@
+//! What a cluster gets outside its wave: in a rollback, after an outage, with new labels and after another rendering.
+
+use hub_core::state::rollout::State;
+
+use super::*;
+
+const ONE_AT_A_TIME: &str = r#", "maxConcurrent": 1"#;
+
+impl Hub {
+    fn find_target(&self, text: &str) -> Result<String, String> {
+        let bundle = &self.fleet.bundles()[WEB];
+        let to = self.fleet.find_rollback_target(bundle, text)?;
+        Ok(bundle.revisions.get(&to).unwrap().commit.clone())
+    }
+
+    fn rollout_state(&self) -> &State {
+        &self.fleet.bundles()[WEB].rollout.as_ref().unwrap().state
+    }
+}
+
+/// Commit 2 has passed the canary, and nobody approves the rest.
+fn pass_only_the_canary(hub: &mut Hub) -> &mut Hub {
+    hub.waves("", APPROVAL, "").commit(2, "two").settle()
+}
+
+#[test]
+fn a_rollback_keeps_a_release_that_the_last_wave_never_got() {
+    let mut hub = Hub::new();
+    pass_only_the_canary(&mut hub).commit(3, "three").degrade("a").roll_back().settle();
+    assert!(hub.assigns(["two", "one", "one"]));
+    hub.roll_back().settle();
+    assert!(hub.assigns(["two", "one", "one"]), "repeating it changes nothing");
+}
+
+#[test]
+fn each_cluster_returns_to_the_newest_release_that_was_cleared_for_it() {
+    let mut hub = Hub::new();
+    pass_only_the_canary(&mut hub).commit(3, "three").settle().act(RolloutAction::Approve { wave: 1 }).settle();
+    let to = hub.fleet.find_rollback_target(&hub.fleet.bundles()[WEB], "").unwrap();
+    let warning = action_warning(&hub.fleet, WEB, &RolloutAction::RollBack { to }).unwrap();
+    assert!(warning.contains("in b, c, so the rollback there goes to commit 11111111"), "{warning}");
+    assert!(hub.roll_back().settle().assigns(["two", "one", "one"]));
+}
+
+#[test]
+fn a_rollback_passes_over_a_release_that_failed_in_the_cluster() {
+    let mut hub = Hub::new();
+    hub.waves("", "", r#", "failureBudget": 1"#).commit(2, "two").degrade("a").healthy("b").healthy("c");
+    assert!(hub.commit(3, "three").settle().roll_back().settle().assigns(["one", "two", "two"]));
+}
+
+#[test]
+fn a_rollback_passes_over_a_release_that_never_left_its_first_wave_or_was_aborted() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two").settle().commit(3, "three").settle().advance(11).settle();
+    assert_eq!(hub.find_target(""), Ok(id(1)));
+
+    let mut hub = Hub::new();
+    pass_only_the_canary(&mut hub).act(RolloutAction::Abort).commit(3, "three").degrade("a");
+    assert_eq!(hub.find_target(""), Ok(id(1)));
+}
+
+#[test]
+fn an_automatic_rollback_gives_a_cluster_the_release_that_it_missed() {
+    let mut hub = Hub::new();
+    hub.on_failure("rollback").offline(&["a"]).commit(2, "two").settle();
+    hub.commit(3, "three").offline(&[]).degrade("a");
+    assert!(hub.assigns(["two"; 3]));
+}
+
+#[test]
+fn a_rollback_that_a_restore_has_lost_is_repeated_and_goes_no_further() {
+    let mut hub = Hub::new();
+    let backup = hub.waves("", "", "").commit(2, "two").settle().fleet.clone();
+    hub.commit(3, "three").settle().roll_back().settle();
+    hub.restore(backup, &CLUSTERS).commit(3, "three").operate(OperatorAction::ResumeHub).settle();
+    assert!(hub.roll_back().settle().assigns(["two"; 3]));
+}
+
+#[test]
+fn a_rollback_takes_the_number_of_a_rollout() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(7, "two").settle().commit(8, "three").settle().commit(9, "four").settle();
+    assert_eq!(hub.find_target("1"), Ok(id(7)));
+    assert!(hub.find_target("7").unwrap_err().contains("the history has no rollout 7"));
+    assert_eq!(hub.find_target("7777"), Ok(id(7)));
+
+    hub.commit(3, "five").settle();
+    let refusal = hub.find_target("3").unwrap_err();
+    assert!(
+        refusal.contains("rollout 3, of commit 99999999, and the start of commit 33333333, of rollout 4"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn another_rendering_lifts_no_withdrawal_and_no_pause() {
+    let stops: [Scenario; 4] = [
+        |hub| hub.act(RolloutAction::Abort),
+        |hub| hub.act(RolloutAction::Pause),
+        |hub| hub.degrade("a"),
+        |hub| hub.roll_back().settle().act(RolloutAction::Unpin),
+    ];
+    for (index, stop) in stops.into_iter().enumerate() {
+        // Level 11 stands for a hub whose other replicas are not upgraded yet.
+        for level in [11, hub_desired::feature::LEVEL] {
+            let mut hub = Hub::at_level(level);
+            let before =
+                stop(hub.waves(SOAK, "", "").commit(2, "two").healthy("a")).fleet.bundles()[WEB].assigned.clone();
+            hub.render_again(2, "two-b").render_again(3, "two-c").advance(11);
+            assert_eq!(hub.fleet.bundles()[WEB].assigned, before, "case {index} at level {level}");
+            assert!(
+                hub.commit(4, "fix").settle().advance(11).settle().assigns(["fix"; 3]),
+                "case {index} at level {level}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_abort_also_withdraws_a_queued_rendering_of_its_release() {
+    let mut hub = Hub::new();
+    hub.waves("", ONE_AT_A_TIME, "").commit(2, "two").healthy("a").render_again(2, "two-b").act(RolloutAction::Abort);
+    assert!(hub.settle().assigns(["two", "two", "one"]));
+    assert!(hub.act(RolloutAction::Retry { cluster: None }).settle().assigns(["two-b"; 3]));
+}
+
+#[test]
+fn another_rendering_of_a_good_release_rolls_out() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").act(RolloutAction::Abort).commit(3, "fix").settle().render_again(3, "fix-b");
+    assert!(hub.settle().assigns(["fix-b"; 3]));
+    assert_eq!(*hub.rollout_state(), State::Done);
+}
+
+#[test]
+fn a_relabelled_cluster_gets_no_goal_from_its_former_labels() {
+    let relabel_into_the_canary = |hub: &mut Hub| {
+        hub.overrides.insert("c", "two-us");
+        hub.waves(SOAK, APPROVAL, "").commit(2, "two").settle().label("c", "name", "a");
+        assert!(hub.assigns(["two", "one", "one"]));
+    };
+    let mut hub = Hub::new();
+    relabel_into_the_canary(&mut hub);
+    hub.overrides.clear();
+    assert!(hub.publish(3).assigns(["two", "one", "two"]));
+
+    let mut hub = Hub::new();
+    relabel_into_the_canary(&mut hub);
+    assert!(hub.publish(3).assigns(["two", "one", "two-us"]), "the labels make no difference to its content");
+}
+
+#[test]
+fn a_goal_from_former_labels_stays_out_while_the_new_one_is_queued() {
+    let mut hub = Hub::new();
+    hub.waves("", ONE_AT_A_TIME, "").commit(2, "two").healthy("a").commit(3, "three").label("c", "region", "eu");
+    hub.overrides.insert("c", "three-eu");
+    assert!(hub.publish(4).healthy("b").assigns(["three", "two", "one"]));
+    assert!(hub.settle().assigns(["three", "three", "three-eu"]));
+}
+
+#[test]
+fn clusters_catch_up_within_the_slots_and_the_failure_budget() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, ONE_AT_A_TIME, "").offline(&["b", "c"]).commit(2, "two").healthy("a").advance(11);
+    hub.waves(r#", "soak": "2h""#, ONE_AT_A_TIME, "").commit(3, "three").healthy("a").offline(&[]);
+    assert!(hub.report("b", WEB, Sync::Applied, Health::Progressing).assigns(["three", "two", "one"]));
+    assert!(hub.degrade("b").assigns(["three", "two", "one"]));
+    assert!(hub.healthy("b").assigns(["three", "two", "two"]));
+}
+
+#[test]
+fn a_cluster_that_missed_its_wave_waits_for_a_slot_of_the_next_one() {
+    let mut hub = Hub::new();
+    hub.waves(ONE_AT_A_TIME, ONE_AT_A_TIME, "").offline(&["a"]).commit(2, "two");
+    hub.act(RolloutAction::Expedite).offline(&[]);
+    assert!(hub.assigns(["one", "two", "one"]));
+    assert!(hub.healthy("b").assigns(["two", "two", "one"]));
+}
