@@ -3,6 +3,7 @@
 //! **Invariant:** no value of a Secret, and no decrypted value, is part of the result.
 
 mod content;
+mod merged;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ use proto_model::hook::{Event, Hook, Timing};
 use proto_model::printable::truncate;
 use proto_model::{Digest, Identity, Variables, Variant, decrypted, difference};
 use serde_json::Value as Json;
+
+pub use self::merged::compare_together;
 
 use self::content::{Content, Form, concerns_pods};
 use crate::limits;
@@ -488,6 +491,17 @@ mod tests {
 
     fn field(path: &str, before: &str, after: &str) -> FieldChange {
         FieldChange { path: path.into(), before: Some(before.into()), after: Some(after.into()) }
+    }
+
+    #[test]
+    fn an_object_that_moves_between_bundles_is_changed_in_place() {
+        let mut store = Store::default();
+        let (web, worker) = (store.pair(&[("Pod", "web", "2")], "s"), store.pair(&[("Pod", "worker", "2")], "s"));
+        let both = store.pair(&[("Pod", "web", "1"), ("Pod", "worker", "1")], "s");
+        let transitions = [(web, both), (worker, None)].map(|(before, after)| Transition { cluster: 0, before, after });
+        let changes = compare_together(&transitions, Event::Rollback, &|digest| store.0.get(digest).cloned());
+        let listed = Vec::from_iter(changes.sets[0].objects.iter().map(|one| (one.kind, &*one.object.name)));
+        assert_eq!(listed, [(ChangeKind::Changed, "web"), (ChangeKind::Changed, "worker")]);
     }
 
     #[test]

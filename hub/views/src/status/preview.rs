@@ -1,8 +1,10 @@
 //! Selects the content and the commits that a preview compares, and finds releases that a cluster is waiting for.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use hub_core::planner::{WaveProgress, wave_groups};
+use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
 use hub_desired::waves::{WaveGroup, by_wave, wave_label};
@@ -99,6 +101,22 @@ pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'
         _ => commit,
     };
     Preview { release, commit, oldest_commit, bases, is_rollback, transitions, unreached }
+}
+
+/// The transitions of the bundles that a rollback would exchange objects with, by their names.
+#[must_use]
+pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(String, Vec<Transition>)> {
+    let Some(after) = check.fleet.after_action(check.name, &RolloutAction::RollBack { to: target.id }) else {
+        return Vec::new();
+    };
+    let transitions = |(name, bundle): (&String, &Arc<Bundle>)| {
+        let mut all = changes::transitions_to(&after, bundle, &bundle.goal);
+        all.retain(|one| one.before != one.after && check.covered.is_none_or(|own| own.contains(one.cluster)));
+        (name.clone(), all)
+    };
+    let is_partner = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.shared_commit.is_none());
+    let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(check.name));
+    following.filter(|(_, bundle)| is_partner(bundle)).map(transitions).collect()
 }
 
 /// The commit of the last release before the current one that completed, or that a rollback returned to.

@@ -8,7 +8,7 @@ use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_views::status::coverage::Review;
-use hub_views::status::preview::{Preview, Subject, preview, released_waves};
+use hub_views::status::preview::{Preview, ReleasedWave, Subject, following, preview, released_waves};
 use hub_views::status::{
     RollbackCheck, UnrestoredCluster, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
 };
@@ -156,36 +156,34 @@ fn rollout_changes(
     let check = RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() };
     let (preview, log) = (preview(&check, subject), CommitLog::of(fleet, bodies, source_of(&name)));
     let commit_range = Some(log.range(&name, &preview));
-    let Preview { release, commit, is_rollback, transitions, unreached, .. } = preview;
+    let Preview { release, commit, is_rollback, mut transitions, unreached, .. } = preview;
+    let is_visible =
+        |other: &str| visible.as_ref().is_none_or(|visible| visible.coverage(fleet, other) == Coverage::Full);
+    for (other, more) in target.iter().flat_map(|target| following(&check, target)) {
+        if is_visible(&other) {
+            transitions.extend(more);
+        }
+    }
     let event = if is_rollback && !bundle.rolls_back_with_upgrade_hooks() { Event::Rollback } else { Event::Upgrade };
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
-    let found = changes::compare(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
+    let found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
     let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
     let changing: RoaringBitmap = transitions.iter().map(|transition| transition.cluster).collect();
-    let released = released.into_iter().flatten().map(|wave| {
-        let mut clusters = examples(fleet, &Vec::from_iter(wave.clusters & &changing), usize::MAX);
-        clusters.sort();
-        wire::ReleasedWave { label: wave.label, clusters }
-    });
     let variables = found.variables.into_iter().map(|(change, clusters)| wire::VariableChange {
         change: Some(field(change)),
         clusters: count(clusters.len() as u64),
         example_clusters: examples(fleet, &clusters, names_max),
     });
-    let cluster = |UnrestoredCluster { cluster, obstacle, message }| wire::UnreachedCluster {
-        cluster,
-        reason: obstacle.as_str().into(),
-        message,
-    };
+
     Ok(wire::GetRolloutChangesResponse {
         rollback_target: to.map(|to| to.to_string()).unwrap_or_default(),
-        released_waves: released.filter(|wave| !wave.clusters.is_empty()).collect(),
+        released_waves: changed_waves(fleet, released.unwrap_or_default(), &changing),
         commit_range,
         title: log.title(&name, commit),
         is_rollback,
         has_queued: bundle.queued.is_some(),
         notes: notes(caller, status, &name, bundle, subject),
-        unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
+        unreached_clusters: unreached.clusters.into_iter().map(unreached_cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
         release: if candidate.is_some() { String::new() } else { release.to_string() },
@@ -195,6 +193,19 @@ fn rollout_changes(
         variables: variables.collect(),
         variables_omitted: count(found.variables_omitted as u64),
     })
+}
+
+fn changed_waves(fleet: &Fleet, waves: Vec<ReleasedWave>, changing: &RoaringBitmap) -> Vec<wire::ReleasedWave> {
+    let waves = waves.into_iter().map(|wave| {
+        let mut clusters = examples(fleet, &Vec::from_iter(wave.clusters & changing), usize::MAX);
+        clusters.sort();
+        wire::ReleasedWave { label: wave.label, clusters }
+    });
+    waves.filter(|wave| !wave.clusters.is_empty()).collect()
+}
+
+fn unreached_cluster(UnrestoredCluster { cluster, obstacle, message }: UnrestoredCluster) -> wire::UnreachedCluster {
+    wire::UnreachedCluster { cluster, reason: obstacle.as_str().into(), message }
 }
 
 fn subject<'a>(
