@@ -151,6 +151,7 @@ fn metric_gate_commands() -> Result<Log> {
         let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
         let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
         let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands };
+        let entry = fleet.decide(entry);
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -220,6 +221,7 @@ fn host_commands() -> Result<Log> {
             publish.bundles.iter_mut().for_each(|head| head.chart = "web-1.0.0".into());
         }
         let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command] };
+        let entry = fleet.decide(entry);
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -323,6 +325,7 @@ fn log_of(mut fleet: Fleet, commands: impl Iterator<Item = Command>) -> Result<L
     let mut log = Log::new(&fleet);
     for command in commands {
         let entry = Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands: vec![command] };
+        let entry = fleet.decide(entry);
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }

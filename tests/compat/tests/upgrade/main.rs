@@ -2,6 +2,7 @@
 
 mod new_features;
 mod restored_hub;
+mod withdrawals;
 
 use std::path::PathBuf;
 
@@ -16,6 +17,7 @@ use tests_wire::replicas::Replicas;
 use crate::new_features::{
     old_spoke_binds_late_values, old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_it,
 };
+use crate::withdrawals::withdrawn_releases_stay_out_when_their_rendering_changes;
 
 /// The cluster `dark` is offline during the upgrade and reconnects with its old spoke.
 const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
@@ -28,6 +30,7 @@ macro_rules! upgrades {
             $from,
             a_fleet_is_upgraded_in_the_middle_of_a_rollout,
             replicas_of_two_releases_form_a_quorum_with_either_as_leader,
+            withdrawn_releases_stay_out_when_their_rendering_changes,
             old_spoke_learns_of_added_replicas,
             old_spoke_binds_late_values,
             old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_it,
