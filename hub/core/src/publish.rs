@@ -9,6 +9,7 @@
 //! 3. The last command, `Publish`, makes all of those goals take effect together.
 
 mod clusters;
+mod force_push;
 pub mod live_fields;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 pub use clusters::cluster_facts;
+pub use force_push::add_removed_commits;
 
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
 use crate::state::rollout::State;

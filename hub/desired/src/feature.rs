@@ -186,7 +186,7 @@ features! {
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",
         fields: ["RolloutPolicy.watch", "RolloutPolicy.pauseAfterHooks"]
     }
-    Decisions { level: 12, text: "the leader's decisions in the log" }
+    Decisions { level: 12, text: "rollbacks to each cluster's newest good revision; slots and deadlines for catch-ups; holds for relabelled clusters; new renderings of withdrawn releases" }
 }
 
 impl Feature {

@@ -46,6 +46,7 @@ impl Log {
     fn apply(&mut self, commands: Vec<Command>) -> Vec<String> {
         let before = self.fleet.clone();
         let entry = Entry { parent: before.revision(), at_unix_millis: before.at_unix_millis() + 1_000, commands };
+        let entry = self.fleet.decide(entry);
         self.fleet.apply(&entry).unwrap();
         let record = derive(&before, &entry, &self.fleet);
         // A replica that started from a snapshot shares no structure between the two states.

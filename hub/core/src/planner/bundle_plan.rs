@@ -245,7 +245,7 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// The observing clusters that have a withdrawn release. They would apply it when they stop observing.
-    pub(super) fn recalls(&self) -> RoaringBitmap {
+    pub(super) fn recalls(&self, fleet: &Fleet) -> RoaringBitmap {
         let bundle = self.bundle;
         let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_some()) else {
             return RoaringBitmap::new();
@@ -259,7 +259,15 @@ impl<'a> BundlePlan<'a> {
             bundle.proven.get(cluster) != Some(pair)
                 && if bundle.has_goal(*cluster) { is_stopped } else { bundle.rejected_in.contains(&(*cluster, *pair)) }
         };
-        (self.holds.of(Reason::Observing) - &bundle.installed.0).into_iter().filter(is_withdrawn).collect()
+        // One that has applied the bundle before gets the proven revision back. In a rollback, it gets the goal.
+        let can_return = |cluster: u32| {
+            !rollout.is_rollback && bundle.proven.contains_key(&cluster) && fleet.supports(Feature::Decisions)
+        };
+        let observing = self.holds.of(Reason::Observing).into_iter();
+        observing
+            .filter(|cluster| !bundle.installed.contains(*cluster) || can_return(*cluster))
+            .filter(is_withdrawn)
+            .collect()
     }
 
     pub(super) fn moves_in(&self, cluster: u32) -> bool {
@@ -333,8 +341,10 @@ impl<'a> BundlePlan<'a> {
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
         let proven = proven.collect();
         let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
-        let recalls =
-            self.holds.admit(Route::Recall, &self.recalls().into_iter().filter(is_synced).collect()).without(&moving);
+        let recalls = self
+            .holds
+            .admit(Route::Recall, &self.recalls(fleet).into_iter().filter(is_synced).collect())
+            .without(&moving);
         AdmittedMoves::new(moving.within(clusters), proven, self.head_start.clusters.clone(), recalls, moves)
     }
 }

@@ -114,7 +114,13 @@ impl Subject<'_> {
         // A bundle that has taken objects over, as from a renamed folder, has only its name for the first time.
         let has_past = !self.bundle.past_transfers.is_empty()
             || self.bundle.last_completed_revision().is_some() && !self.bundle.installed.is_empty();
-        if !self.bundle.proven.is_empty() || has_past {
+        let applies_nothing = |cluster: &u32| {
+            self.fleet.by_number(*cluster).is_none_or(|(_, known)| known.observing || known.key.is_none())
+        };
+        if self.fleet.supports(Feature::Decisions) && self.bundle.goal.keys().all(applies_nothing) {
+            // No cluster could try the release, and `compare` has to follow Git.
+            RoaringBitmap::new()
+        } else if !self.bundle.proven.is_empty() || has_past {
             rollout.without_exempt(observing)
         } else if self.bundle.installed.is_empty() && rollout.moved.is_empty() {
             RoaringBitmap::new()

@@ -80,7 +80,7 @@ pub(super) fn evaluate_plan(
         (Route::Relabel, relabelled(plan)),
         (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
         // It is compared with what the old tool has already deployed from the same commit.
-        (Route::Observe, (observing & &members.off_goal) - (plan.recalls() - &members.targeted)),
+        (Route::Observe, (observing & &members.off_goal) - (plan.recalls(fleet) - &members.targeted)),
         (Route::FirstObserve, first_observed),
     ]);
     plan.holds = holds;

@@ -30,9 +30,14 @@ impl Slots {
         waiting: &RoaringBitmap,
     ) -> RoaringBitmap {
         let limit = rollout::slots(policy, group, members.len());
-        let is_unlimited =
-            policy.waves.get(group.wave as usize).is_some_and(|wave| wave.max_concurrent == Amount::Percent(100));
-        let updating = if is_unlimited { self.updating.intersection_len(members) } else { self.updating.len() };
+        let updating = match policy.waves.get(group.wave as usize) {
+            // A new cluster can take the place of a canary that is still updating.
+            Some(wave) if wave.max_concurrent == Amount::Percent(100) && wave.take.is_some() => {
+                self.updating.difference_len(&(&self.catching_up - members))
+            }
+            Some(wave) if wave.max_concurrent == Amount::Percent(100) => self.updating.intersection_len(members),
+            _ => self.updating.len(),
+        };
         // Clusters without evidence give up their slots, unless they outnumber both the slots and the passing clusters. A
         // release that takes nodes down would otherwise go through its whole wave.
         let taken = updating + self.without_evidence.saturating_sub(limit.max(self.passed));

@@ -111,7 +111,7 @@ pub fn slots_kept_for<'a>(
 ) -> Option<&'a str> {
     let rollout_of = |bundle: &str| fleet.bundles().get(bundle)?.rollout.as_deref();
     let rollout = rollout_of(name).filter(|rollout| !rollout.deferred.contains(cluster))?;
-    let free = usize::try_from(slots.checked_sub(rollout.in_flight())?).ok()?;
+    let free = usize::try_from(slots.checked_sub(rollout.busy_slots())?).ok()?;
     let is_busy = |other: &&str| *other != name && rollout_of(other).is_some_and(|other| other.in_flight() > 0);
     let is_due = |earlier: u32| members.contains(earlier) && !rollout.deferred.contains(earlier);
     let earlier = transfers.range(..cluster).filter(|(earlier, _)| is_due(**earlier));

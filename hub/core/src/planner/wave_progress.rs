@@ -84,9 +84,7 @@ impl<'a> WaveProgress<'a> {
     /// Whether a cluster finds all slots of its group in use.
     #[must_use]
     pub fn lacks_slot(self, cluster: u32, slots: u64) -> bool {
-        let rollout = self.rollout;
-        let catching_up = rollout.catch_up_deadlines().filter(|(other, _)| !rollout.unhealthy.contains_key(other));
-        rollout.in_flight() + catching_up.count() as u64 >= slots && !rollout.deferred.contains(cluster)
+        self.rollout.busy_slots() >= slots && !self.rollout.deferred.contains(cluster)
     }
 
     /// Whether a wave asks for an approval of its own, and lacks it.

@@ -359,7 +359,7 @@ pub struct Publish {
     pub parts: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<UnrenderedGap>,
-    /// Only for the history. From level 9.
+    /// From level 9.
     #[serde(default, skip_serializing_if = "is_default")]
     pub push: Push,
 }

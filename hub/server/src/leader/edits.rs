@@ -45,14 +45,14 @@ impl Edited {
     }
 }
 
-/// The commits after `accepted`; `None` if one is unknown.
+/// The commits after `accepted`; `None` if one is unknown, or a force-push has removed any.
 fn commits_since<'a>(push: &'a Push, head: &str, accepted: &str) -> Option<&'a [CommitNote]> {
     if head == accepted {
         return Some(&[]);
     }
     let whole = (push.base.as_deref() == Some(accepted)).then_some(push.notes.len());
     let commits = push.notes.get(..push.notes.iter().position(|note| note.id == accepted).or(whole)?)?;
-    commits.iter().all(|note| note.is_contiguous).then_some(commits)
+    (push.removed.is_empty() && commits.iter().all(|note| note.is_contiguous)).then_some(commits)
 }
 
 /// Whether the values that come from outside the source are the same. Its own commits name the bundles that they touch.
@@ -103,9 +103,11 @@ mod tests {
 
     #[test]
     fn only_the_commits_after_the_accepted_head_count() {
-        let mut push = Push { notes: vec![note("3", "web"), note("2", "db")], base: Some("1".into()) };
+        let mut push =
+            Push { notes: vec![note("3", "web"), note("2", "db")], base: Some("1".into()), ..Push::default() };
         let count = |push: &Push, accepted: &str| commits_since(push, "3", accepted).map(<[_]>::len);
         assert_eq!(["3", "2", "1", "0"].map(|accepted| count(&push, accepted)), [Some(0), Some(1), Some(2), None]);
+        assert_eq!(count(&Push { removed: vec!["1".into()], ..push.clone() }, "1"), None);
         push.notes[1].is_contiguous = false;
         assert_eq!([count(&push, "2"), count(&push, "1")], [Some(1), None]);
     }

@@ -134,6 +134,9 @@ pub(super) fn plan(
     commands.extend(fills);
     commands.extend(publish::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
+    if let Some(Command::Publish(publish)) = commands.last_mut() {
+        publish::add_removed_commits(publish, fleet, &computed.head.push.removed);
+    }
     drop(common);
     (computed.sampled, computed.held_edits) = (sampled, held_edits);
     (computed.cache, computed.error_count, computed.awaits_rendering) = (cache, error_count, awaits_rendering);

@@ -312,7 +312,11 @@ impl<'a> LeaderTerm<'a> {
             Some(Outcome::Done(messages)) => Ok((index, messages)),
             Some(Outcome::Refused(reason)) => {
                 self.shared.metrics.entries_refused.inc();
-                if !entry.commands.iter().all(|command| has_caller(command) || matches!(command, Command::Pass(_))) {
+                if !entry
+                    .commands
+                    .iter()
+                    .all(|command| has_caller(command) || matches!(command, Command::Pass(_) | Command::Decided(_)))
+                {
                     warn!(reason, "the state machine rejected a log entry");
                 }
                 Err(CommandError::Rejected(reason))

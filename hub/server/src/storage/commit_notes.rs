@@ -44,6 +44,8 @@ pub(crate) struct Push {
     pub(crate) notes: Vec<CommitNote>,
     /// The earlier head that they lead back to, if any.
     pub(crate) base: Option<String>,
+    /// The earlier heads that a force-push has taken out of the branch.
+    pub(crate) removed: Vec<String>,
 }
 
 impl CommitNote {
@@ -69,7 +71,7 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
     };
     let CommitNote { id, author, subject, unix_secs, .. } = head.clone();
     let plain =
-        Push { notes: vec![CommitNote { id, author, subject, unix_secs, ..CommitNote::default() }], base: None };
+        Push { notes: vec![CommitNote { id, author, subject, unix_secs, ..CommitNote::default() }], ..Push::default() };
     let push = if fleet.supports(Feature::CommitRanges) { push } else { &plain };
     let prefix = format!("{source}/");
     let mut used = Vec::new();
@@ -194,7 +196,7 @@ mod tests {
             let bundles = parts.map(str::to_owned).collect();
             CommitNote { bundles, is_intermediate: at > 0, is_contiguous: true, ..plain }
         });
-        Push { notes: notes.collect(), base: base.map(str::to_owned) }
+        Push { notes: notes.collect(), base: base.map(str::to_owned), ..Push::default() }
     }
 
     fn listed(notes: &[CommitNote], bundle: &str, base: &str, target: &str) -> String {

@@ -333,12 +333,9 @@ fn describe(
         | Reason::Wave
         | Reason::Window
         | Reason::Images => {
-            // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is
-            // the real cause.
-            let is_handed_over =
-                view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused);
             let outgoing = || of_outgoing_transfer(fleet, replica, holds, target);
-            let transfer = is_handed_over.then(|| holds.queued_transfer_hold(decision, number).or_else(outgoing));
+            let transfer =
+                is_handed_over(view, reason).then(|| holds.queued_transfer_hold(decision, number).or_else(outgoing));
             // A problem with the cluster itself is more useful than its position in the rollout.
             transfer.flatten().or_else(|| of_state(target, view)).or_else(|| holds.gate_hold(replica, target, reason))
         }
@@ -354,6 +351,11 @@ fn describe(
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
     }
+}
+
+/// A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the real cause.
+fn is_handed_over(view: &BundleView, reason: Reason) -> bool {
+    view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused)
 }
 
 fn of_relabel(target: &ClusterBundle<'_>) -> Hold {

@@ -88,6 +88,7 @@ impl Fixture {
 
     fn apply(&mut self, command: Command) {
         let entry = Entry { parent: self.fleet.revision(), at_unix_millis: 5_000, commands: vec![command] };
+        let entry = self.fleet.decide(entry);
         self.fleet.apply(&entry).unwrap();
     }
 

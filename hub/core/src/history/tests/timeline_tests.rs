@@ -113,7 +113,8 @@ fn filters_find_the_commits_of_a_push() {
 
 #[test]
 fn a_large_push_is_cut_to_fit_its_entry() {
-    let Push { commits, is_incomplete } = pushed(&vec![commit("c3", &"🐑".repeat(200), &"🐑".repeat(200)); 100]).push;
+    let Push { commits, is_incomplete, .. } =
+        pushed(&vec![commit("c3", &"🐑".repeat(200), &"🐑".repeat(200)); 100]).push;
     assert!((30..100).contains(&commits.len()) && is_incomplete);
     assert!(!pushed(&commits).push.is_incomplete);
 }

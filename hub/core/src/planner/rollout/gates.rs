@@ -49,7 +49,9 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Approvers, without_people);
     holds.set(Reason::Impaired, all_if(connectivity.is_impaired));
     holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
-    let failed = rollout.catch_ups.failed() - &rollout.skipped.0 - &connectivity.disconnected;
+    // One that has missed another release since, or has a head start, says nothing about the proven one.
+    let failed = rollout.catch_ups.failed() - missed - &rollout.skipped.0 - &connectivity.disconnected;
+    let failed: RoaringBitmap = failed.into_iter().filter(|cluster| !rollout.is_ahead(*cluster)).collect();
     let stops_catching_up = |group: &WaveGroup| {
         // The goal may be the fix.
         let gets_newer_goal = rollout.state == State::Running && has_begun(group) && !lacks_approval(group);

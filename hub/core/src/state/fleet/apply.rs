@@ -6,7 +6,7 @@
 //! **Invariant:** an entry takes effect completely or not at all. The leader plans and decides before it proposes the
 //! entry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
@@ -92,14 +92,10 @@ impl Fleet {
             Command::Observe(observations) => self.delivery_handler().observe(observations, moved)?,
             Command::MetricGate(result) => self.delivery_handler().record_gate_result(result),
             Command::Prepull { bundle, updates } => self.delivery_handler().record_prepulls(bundle, updates),
-            Command::Declare { source, declared, undeclared } => {
-                self.relabelling(|fleet| fleet.membership_handler().declare(source, declared, undeclared))?;
-            }
+            Command::Declare { source, declared, undeclared } => self.declare(source, declared, undeclared)?,
             Command::Token(token) => self.membership_handler().add_token(token)?,
             Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
-            Command::Enrol { cluster, token, key } => {
-                self.relabelling(|fleet| fleet.membership_handler().enrol(cluster, token, *key))?;
-            }
+            Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
             Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
                 self.membership.check_incarnation(cluster, *incarnation)?;
                 self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
@@ -142,10 +138,22 @@ impl Fleet {
         Ok(CommandOutput::Done)
     }
 
-    /// Runs a command that can change the labels of clusters.
-    fn relabelling(&mut self, command: impl FnOnce(&mut Self) -> Result<(), Refused>) -> Result<(), Refused> {
+    fn declare(
+        &mut self,
+        source: &str,
+        declared: &BTreeMap<String, BTreeMap<String, String>>,
+        undeclared: &BTreeSet<String>,
+    ) -> Result<(), Refused> {
         let before = self.membership.clone();
-        command(self)?;
+        self.membership_handler().declare(source, declared, undeclared)?;
+        self.delivery_handler().record_relabels(&before);
+        Ok(())
+    }
+
+    /// The token can add labels.
+    fn enrol(&mut self, cluster: &str, token: &str, key: Digest) -> Result<(), Refused> {
+        let before = self.membership.clone();
+        self.membership_handler().enrol(cluster, token, key)?;
         self.delivery_handler().record_relabels(&before);
         Ok(())
     }

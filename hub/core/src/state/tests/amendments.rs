@@ -55,7 +55,8 @@ fn in_full(commands: &[Command], goal: &Goal) -> Vec<Command> {
 
 fn applied(fleet: &Fleet, commands: Vec<Command>) -> Fleet {
     let mut next = fleet.clone();
-    next.apply(&Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands }).unwrap();
+    next.apply(&fleet.decide(Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands }))
+        .unwrap();
     next
 }
 

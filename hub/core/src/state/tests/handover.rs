@@ -173,6 +173,7 @@ fn validation_rejects_a_move_before_the_new_owner() {
     hub.publish("c1", &[("old", pair)]);
     for command in hub.commands("c2", &[("new", pair)], &["a"]) {
         let entry = Entry { parent: hub.fleet.revision(), at_unix_millis: hub.now, commands: vec![command] };
+        let entry = hub.fleet.decide(entry);
         hub.fleet.apply(&entry).unwrap();
     }
     let one =

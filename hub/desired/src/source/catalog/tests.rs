@@ -140,6 +140,28 @@ fn only_the_root_source_watches_all_bundles() {
 }
 
 #[test]
+fn a_policy_that_has_become_invalid_holds_only_its_bundles() {
+    let declare = |kind: &str, name: &str, spec: &str| {
+        format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")
+    };
+    let bundles = declare("Bundle", "web", "path: web, targets: [{selector: {}}], rollout: slow")
+        + &declare("Bundle", "db", "path: db, targets: [{selector: {}}]");
+    let parse_with = |default: &str, slow: &str, last: Option<&Catalog>| {
+        let (default, slow) = (declare("RolloutPolicy", "default", default), declare("RolloutPolicy", "slow", slow));
+        let files = [("drover.yaml", &bundles), ("default.drover.yaml", &default), ("slow.drover.yaml", &slow)];
+        let files = snapshot(&files.map(|(path, text)| (path, path, Some(text.as_str()))));
+        parse(&files, "main", last, &mut Cache::default()).catalog
+    };
+    let valid = "waves: [{name: all}]";
+    let last = parse_with(valid, valid, None);
+    assert!(last.held.is_empty());
+    for invalid in ["waves: [{name: all, aproval: required}]", "waves: [{name: all"] {
+        assert_eq!(Vec::from_iter(parse_with(valid, invalid, Some(&last)).held.keys()), ["main/web"], "{invalid}");
+        assert_eq!(Vec::from_iter(parse_with(invalid, valid, Some(&last)).held.keys()), ["main/db"], "{invalid}");
+    }
+}
+
+#[test]
 fn only_the_root_source_grants_enrollment() {
     let files = |grant: &str| {
         let text = format!(

@@ -50,7 +50,20 @@ impl Preparer {
                 ..CommitNote::new(&commit.id, commit.info)
             });
         }
-        Push { notes, base: base.filter(|_| pushed.is_complete) }
+        let removed = match &base {
+            Some(accepted) => self.removed_commits(accepted, head).await,
+            None => Vec::new(),
+        };
+        Push { notes, base: base.filter(|_| pushed.is_complete), removed }
+    }
+
+    /// The commits up to `accepted` that `head` lacks.
+    async fn removed_commits(&self, accepted: &str, head: &str) -> Vec<String> {
+        if !matches!(hub_git::is_descendant(&self.mirror, accepted, head).await, Ok(false)) {
+            return Vec::new();
+        }
+        let earlier = hub_git::commits_between(&self.mirror, head, accepted, limits::SKIPPED_COMMITS_KEPT).await;
+        earlier.unwrap_or_default().into_iter().chain([accepted.to_owned()]).collect()
     }
 
     /// `None` if one of the commits cannot be read in time.

@@ -41,6 +41,7 @@ impl Machine {
     fn apply(&mut self, commands: Vec<Command>) -> u64 {
         let entry =
             Entry { parent: self.fleet.revision(), at_unix_millis: self.fleet.at_unix_millis() + 1_000, commands };
+        let entry = self.fleet.decide(entry);
         self.fleet.apply(&entry).unwrap();
         self.journal.record(&entry, &self.fleet);
         entry.at_unix_millis

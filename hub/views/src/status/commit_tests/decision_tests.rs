@@ -72,9 +72,7 @@ fn case(reason: Reason) -> Case {
         Reason::Approval => case(|hub| release(hub.waves(APPROVAL, "", "")), WAITS, HoldKind::Approval),
         Reason::Frozen => case(|hub| release(freeze_tests::freeze(hub, "name=a")), WAITS, HoldKind::Frozen),
         Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
-        Reason::Offline => {
-            case(|hub| release(hub.offline(&["b"])).healthy("a"), ["two", "one", "two"], HoldKind::Offline)
-        }
+        Reason::Offline => case(release_without_b, ["two", "one", "two"], HoldKind::Offline),
         Reason::FailedCatchUp => case(fail_while_catching_up, ["two", "two", "one"], HoldKind::Failed),
         Reason::Wave => case(release, ["two", "one", "one"], HoldKind::Wave),
         Reason::Relapse => case(approve_while_the_canary_fails, ["two", "one", "one"], HoldKind::Wave),
@@ -93,6 +91,10 @@ fn case(reason: Reason) -> Case {
         Reason::TransferLeftBehind => case(|hub| release(suspend(take_over(hub), DB)), GOES_ON, HoldKind::Owner),
         Reason::MissingContent => Case { play: release_unloaded, assigned: GOES_ON, shown: None },
     }
+}
+
+fn release_without_b(hub: &mut Hub) -> &mut Hub {
+    release(hub.offline(&["b"])).healthy("a")
 }
 
 fn soak_without_evidence(hub: &mut Hub) -> &mut Hub {

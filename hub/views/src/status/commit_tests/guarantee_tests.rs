@@ -173,11 +173,12 @@ fn wait_fails_for_a_commit_that_was_reverted_before_it_arrived() {
 
 #[test]
 fn rollback_names_the_cluster_in_which_its_target_failed() {
-    let mut hub = Hub::new();
-    hub.waves("", "", r#", "failureBudget": 1"#).commit(2, "two").healthy("a").healthy("b").degrade("c");
-    hub.commit(3, "three").settle();
+    // It has no earlier release to return to.
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.waves("", "", r#", "failureBudget": 1"#).commit(1, "one").healthy("a").healthy("b").degrade("c");
+    hub.commit(2, "two").settle();
     let bundle = &hub.fleet.bundles()[WEB];
-    let to = hub.fleet.find_rollback_target(bundle, &id(2)).unwrap();
+    let to = hub.fleet.find_rollback_target(bundle, &id(1)).unwrap();
     let target = hub.fleet.rollback_target(bundle, &to).unwrap();
     let check = RollbackCheck { fleet: &hub.fleet, replica: &hub.replica, name: WEB, bundle, covered: None };
     let shown = preview::preview(&check, preview::Subject::Rollback(&target));

@@ -60,6 +60,17 @@ fn observing_canary_proves_nothing_until_it_applies() {
 }
 
 #[test]
+fn clusters_that_have_all_gone_back_to_observing_follow_git_but_keep_no_aborted_release() {
+    let mut hub = Hub::new();
+    CLUSTERS.into_iter().for_each(|cluster| observe(&mut hub, cluster, true));
+    assert!(hub.waves(SOAK, "", "").commit(2, "two").assigns(["two"; 3]));
+    assert!(hub.commit(3, "three").assigns(["three"; 3]));
+    assert!(hub.act(RolloutAction::Abort).render_again(3, "three-b").assigns(["one"; 3]));
+    observe(&mut hub, "a", false);
+    assert!(hub.settle().assigns(["one"; 3]));
+}
+
+#[test]
 fn observe_mode_is_not_stored_while_a_replica_could_not_read_it() {
     let hub = Hub::at_level(8);
     assert_eq!(hub.fleet.mode_of_spoke("a", hub.fleet.clusters()["a"].session_id(), true), None);

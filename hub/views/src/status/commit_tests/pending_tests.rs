@@ -57,8 +57,8 @@ fn newer_commit_replaces_a_rollout_that_cannot_finish() {
     let second = hub.fleet.bundles()[WEB].revisions.newest().unwrap().id;
     assert_runs(start(&mut hub, 3, "a3", "pending/3").settle(), ["a3", "one", "one"]);
     assert_runs(fill(&mut hub, 1, "b3"), ["a3", "b3", "one"]);
-    // Commit 2 never had content for the other clusters.
-    assert_runs(hub.act(RolloutAction::RollBack { to: second }).settle(), ["a2", "b3", "one"]);
+    // Commit 2 never had content for `b`, which goes further back.
+    assert_runs(hub.act(RolloutAction::RollBack { to: second }).settle(), ["a2", "one", "one"]);
 }
 
 #[test]

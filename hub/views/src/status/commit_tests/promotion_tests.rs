@@ -125,6 +125,7 @@ impl Pipeline {
         };
         let entry =
             Entry { parent: self.hub.fleet.revision(), at_unix_millis: 0, commands: vec![Command::Operator(request)] };
+        let entry = self.hub.fleet.decide(entry);
         let refusal = self.hub.fleet.apply(&entry).unwrap_err().to_string();
         assert!(refusal.contains(text), "{refusal}");
         self

@@ -1,5 +1,7 @@
 //! What a cluster gets outside its wave: in a rollback, after an outage, with new labels and after another rendering.
 
+use hub_core::state::Refused;
+use hub_core::state::command::Entry;
 use hub_core::state::rollout::State;
 
 use super::*;
@@ -12,15 +14,47 @@ impl Hub {
         let to = self.fleet.find_rollback_target(bundle, text)?;
         Ok(bundle.revisions.get(&to).unwrap().commit.clone())
     }
-
-    fn rollout_state(&self) -> &State {
-        &self.fleet.bundles()[WEB].rollout.as_ref().unwrap().state
-    }
 }
 
 /// Commit 2 has passed the canary, and nobody approves the rest.
 fn pass_only_the_canary(hub: &mut Hub) -> &mut Hub {
     hub.waves("", APPROVAL, "").commit(2, "two").settle()
+}
+
+#[test]
+fn replicas_store_the_leaders_decision_and_only_on_the_state_that_it_was_made_on() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").settle();
+    let action = RolloutAction::RollBack { to: hub.fleet.find_rollback_target(&hub.fleet.bundles()[WEB], "").unwrap() };
+    let goal = hub.fleet.action_digest(&hub.fleet.bundles()[WEB], &action);
+    let action = OperatorAction::Rollout { bundle: WEB.into(), goal, action };
+    let request =
+        OperatorRequest { groups: Vec::new(), request: "r".into(), actor: "ann".into(), reason: String::new(), action };
+    let undecided =
+        Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands: vec![Command::Operator(request)] };
+    let decided = hub.fleet.decide(undecided.clone());
+    assert!(hub.fleet.clone().apply(&undecided).is_err(), "a replica does not decide by itself");
+
+    let mut replica = hub.fleet.clone();
+    replica.apply(&Entry::decode(&decided.encode()).unwrap()).unwrap();
+    assert_eq!(replica.goal(&replica.bundles()[WEB], 0), Some(pair("one")));
+    hub.commit(3, "three");
+    assert!(matches!(hub.fleet.apply(&decided), Err(Refused::StaleParent { .. })));
+}
+
+#[test]
+fn a_new_cluster_gets_no_commit_that_a_force_push_has_removed() {
+    for (removed, expected) in [(vec![id(2)], "one"), (Vec::new(), "two")] {
+        let mut hub = Hub::new();
+        hub.offline(&["c"]).waves("", "", "").commit(2, "two").settle().waves("", APPROVAL, "").commit(3, "three");
+        let head =
+            publish::Head { source: "main".into(), commit: id(4), held: [WEB.into()].into(), ..Default::default() };
+        let mut commands = publish::publish(&hub.fleet, &head);
+        let Some(Command::Publish(publish)) = commands.last_mut() else { unreachable!() };
+        publish::add_removed_commits(publish, &hub.fleet, &removed);
+        let fleet = &hub.apply(commands.remove(0)).fleet;
+        assert_eq!(fleet.pair_of(fleet.bundles()[WEB].proven.get(&2).copied()), Some(pair(expected)));
+    }
 }
 
 #[test]
@@ -63,8 +97,8 @@ fn a_rollback_passes_over_a_release_that_never_left_its_first_wave_or_was_aborte
 #[test]
 fn an_automatic_rollback_gives_a_cluster_the_release_that_it_missed() {
     let mut hub = Hub::new();
-    hub.on_failure("rollback").offline(&["a"]).commit(2, "two").settle();
-    hub.commit(3, "three").offline(&[]).degrade("a");
+    hub.on_failure("rollback").offline(&["b"]).commit(2, "two").settle();
+    hub.commit(3, "three").healthy("a").advance(11).offline(&[]).degrade("b");
     assert!(hub.assigns(["two"; 3]));
 }
 
@@ -130,7 +164,7 @@ fn another_rendering_of_a_good_release_rolls_out() {
     let mut hub = Hub::new();
     hub.waves("", "", "").commit(2, "two").act(RolloutAction::Abort).commit(3, "fix").settle().render_again(3, "fix-b");
     assert!(hub.settle().assigns(["fix-b"; 3]));
-    assert_eq!(*hub.rollout_state(), State::Done);
+    assert_eq!(hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().state, State::Done);
 }
 
 #[test]
@@ -167,6 +201,14 @@ fn clusters_catch_up_within_the_slots_and_the_failure_budget() {
     assert!(hub.report("b", WEB, Sync::Applied, Health::Progressing).assigns(["three", "two", "one"]));
     assert!(hub.degrade("b").assigns(["three", "two", "one"]));
     assert!(hub.healthy("b").assigns(["three", "two", "two"]));
+}
+
+#[test]
+fn a_failed_catch_up_does_not_hold_the_fix_that_its_wave_has_missed() {
+    let mut hub = Hub::new();
+    hub.waves("", ONE_AT_A_TIME, "").offline(&["b", "c"]).commit(2, "two").healthy("a").offline(&[]).degrade("b");
+    hub.offline(&["b", "c"]).commit(3, "fix").healthy("a").offline(&[]);
+    assert!(hub.settle().assigns(["fix"; 3]));
 }
 
 #[test]

@@ -257,6 +257,9 @@ impl BundleTracker {
             if let Some((before, now)) = previous.turns.as_ref().zip(rollout.turns.as_ref()) {
                 changed |= (&before.reverted.0 ^ &now.reverted.0) | (&before.ahead.0 ^ &now.ahead.0);
             }
+            if previous.catch_ups != rollout.catch_ups {
+                changed |= &new.missed.0;
+            }
             changed |= &previous.prepulls.ready.0 ^ &rollout.prepulls.ready.0;
             changed.extend(changed_keys(&previous.prepulls.progress, &rollout.prepulls.progress));
             if previous.current != rollout.current {
@@ -272,7 +275,7 @@ impl BundleTracker {
 
     fn crowded_groups(&self, rollout: &Rollout) -> Bitmaps<u64> {
         let mut crowded = Bitmaps::default();
-        let in_flight = if self.off_goal.is_empty() { 0 } else { rollout.in_flight() };
+        let in_flight = if self.off_goal.is_empty() { 0 } else { rollout.busy_slots() };
         for (group, members) in self.groups.iter().filter(|(group, _)| position(rollout, group) != (false, false)) {
             let (waiting, slots) = (members & &self.off_goal, rollout::slots(&rollout.policy, group, members.len()));
             if in_flight + waiting.len() > slots {
@@ -344,6 +347,9 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     }
     if old.is_rolling_back() || new.is_rolling_back() {
         changed |= old.track_record.failed_on(&old.goal) ^ new.track_record.failed_on(&new.goal);
+    }
+    if old.relabels != new.relabels {
+        changed |= old.relabels.outdated_in(&old.goal) | new.relabels.outdated_in(&new.goal);
     }
     changed.extend(old.unconfirmed.changed_keys(&new.unconfirmed));
     changed.extend(old.confirmed.changed_keys(&new.confirmed));

@@ -103,6 +103,9 @@ impl DeliveryHandler<'_> {
                 bundle.record_failures(&failed.0);
                 self.fail_other_parts(&moves.bundle, &bundle, &failed.0);
             }
+            if let Step::Overdue(overdue) = step {
+                bundle.record_failed_catch_ups(&overdue.0);
+            }
         }
         if let Some(origin) = &moves.withdrawn_in {
             self.inherit_withdrawal(&mut bundle, origin);

@@ -134,6 +134,15 @@ impl Bundle {
         }
     }
 
+    /// A proven revision has not worked in a cluster that fails while it catches up.
+    pub(in crate::state::delivery) fn record_failed_catch_ups(&mut self, overdue: &RoaringBitmap) {
+        for cluster in (self.failing() | self.apply_failed()) & overdue {
+            if let Some(&pair) = self.assigned.get(&cluster) {
+                self.track_record.add_failure(cluster, pair);
+            }
+        }
+    }
+
     /// Call it when a bundle gets waves. No rollout has judged what it deployed without them.
     pub(in crate::state::delivery) fn record_failures_without_waves(&mut self) {
         for cluster in self.failing() | self.apply_failed() {

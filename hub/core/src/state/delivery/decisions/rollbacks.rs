@@ -128,14 +128,21 @@ fn ways_back(
     let targets = Targets::of(view, bundle);
     let is_change = |cluster: u32, pair: Pair| delivery.assigned(bundle, cluster) != Some(pair);
     let found = ceiling.map(|ceiling| targets.newest_good(&ceiling.id, clusters, newcomers, is_change));
-    let mut pairs = BTreeMap::from_iter(found.into_iter().flatten().map(|(cluster, found)| (cluster, found.pair)));
-    let own = clusters.iter().filter_map(|cluster| Some((cluster, delivery.pair_of(own(cluster))?)));
-    let (differing, only): (BTreeMap<u32, Pair>, BTreeMap<u32, Pair>) = own
-        .filter(|(cluster, pair)| pairs.get(cluster) != Some(pair))
-        .partition(|(cluster, _)| pairs.contains_key(cluster));
+    let found = found.unwrap_or_default();
+    let mut pairs = BTreeMap::from_iter(found.iter().map(|(cluster, found)| (*cluster, found.pair)));
+    // A rename copies the history, and the former name may have withdrawn a revision since.
+    let own_name = bundle.revisions.iter().rev().take_while(|revision| revision.release != Digest::default());
+    let own_name = BTreeSet::from_iter(own_name.map(|revision| revision.id));
+    let mut differing = BTreeMap::new();
+    for (cluster, pair) in clusters.iter().filter_map(|cluster| Some((cluster, delivery.pair_of(own(cluster))?))) {
+        match found.get(&cluster).filter(|found| own_name.contains(&found.revision.id)) {
+            Some(found) if found.pair == pair => None,
+            Some(_) => differing.insert(cluster, pair),
+            None => pairs.insert(cluster, pair),
+        };
+    }
     // What a cluster ran before can be newer than every revision that the hub knows.
     pairs.extend(targets.without_revision(differing));
-    pairs.extend(only);
     pairs
 }
 

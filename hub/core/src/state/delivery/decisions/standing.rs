@@ -39,12 +39,12 @@ impl Standing {
     }
 
     /// A rollout that installs a completed revision in a new cluster does not change its standing.
-    fn add_unfinished(&mut self, record: &RolloutRecord) {
+    fn add_unfinished(&mut self, record: &RolloutRecord, is_outcome_known: bool) {
         self.clusters |= &record.reached.0;
         if !self.has_completed {
             self.has_failed = matches!(record.state, State::Failed(_));
             let is_stopped = matches!(record.state, State::Failed(_) | State::Aborted(_));
-            self.is_offered = !is_stopped && (self.is_offered || record.waves.len() > 1);
+            self.is_offered = is_outcome_known && !is_stopped && (self.is_offered || record.waves.len() > 1);
         }
     }
 }
@@ -56,7 +56,10 @@ impl Standings {
         let position = |id: &Digest| bundle.revisions.iter().position(|revision| revision.id == *id);
         let mut standings: BTreeMap<Digest, Standing> = BTreeMap::new();
         let current = bundle.rollout.as_ref().map(|rollout| view.rollout_record(bundle, rollout, 0));
-        for record in bundle.history.iter().chain(&current) {
+        let mut records = bundle.history.iter().chain(&current).peekable();
+        while let Some(record) = records.next() {
+            // The numbers start again after a rename, and that rollout has gone on under the former name.
+            let is_outcome_known = records.peek().is_none_or(|next| next.number > record.number);
             let Some(id) = record.revision else { continue };
             if record.is_rollback {
                 for (other, standing) in &mut standings {
@@ -65,7 +68,7 @@ impl Standings {
                     standing.is_offered |= *other == id && standing.has_completed;
                 }
             } else if record.state != State::Done {
-                standings.entry(id).or_default().add_unfinished(record);
+                standings.entry(id).or_default().add_unfinished(record, is_outcome_known);
             } else if record.moved > 0 {
                 standings.entry(id).or_default().complete(bundle, &id);
             }

@@ -14,6 +14,7 @@ use hub_desired::feature::Feature;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use crate::state::backfill::GoalId;
 use crate::state::command::{BundleHead, GoalPart, Publish};
 use crate::state::delivery::DeliveryHandler;
 use crate::state::sources::staging::AcceptedPublish;
@@ -51,6 +52,7 @@ impl DeliveryHandler<'_> {
         let AcceptedPublish { staged, is_rewritten } = accepted;
         let before = self.delivery.bundles.clone();
         self.publish_goals(publish, staged, *is_rewritten)?;
+        self.withdraw_removed_commits(&publish.source, &publish.push.removed);
         for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
             before.get(&head.bundle).into_iter().for_each(|before| self.follow_relabels(head, before));
             if head.is_settings_only {
@@ -70,7 +72,6 @@ impl DeliveryHandler<'_> {
     }
 
     fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
-        let at = self.header.at_unix_millis();
         let listed = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
         let all = || listed().filter(|head| !head.is_settings_only);
         let heads = || all().filter(|head| head.sets_goal());
@@ -87,15 +88,7 @@ impl DeliveryHandler<'_> {
         all().for_each(|head| self.inherit_history(head, &publish.commit));
         let before: Vec<_> = names().map(|name| self.delivery.bundles.get(name).map(Arc::clone)).collect();
         kept.into_values().for_each(|(head, goal)| self.begin_goal(head, goal, &publish.commit));
-        for name in gone() {
-            let mut bundle = self.delivery.bundle_or_new(name);
-            bundle.declared = false;
-            bundle.stage = None;
-            bundle.stale = false;
-            bundle.goal.clear();
-            bundle.record_release(Digest::default(), &publish.commit, at);
-            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
-        }
+        gone().for_each(|name| self.undeclare(name, &publish.commit));
         // A cluster's removal may have started after the goals were computed.
         let staying = self
             .membership
@@ -139,6 +132,16 @@ impl DeliveryHandler<'_> {
         self.forget_lost();
         self.sweep();
         Ok(())
+    }
+
+    fn undeclare(&mut self, name: &str, commit: &str) {
+        let mut bundle = self.delivery.bundle_or_new(name);
+        bundle.declared = false;
+        bundle.stage = None;
+        bundle.stale = false;
+        bundle.goal.clear();
+        bundle.record_release(Digest::default(), commit, self.header.at_unix_millis());
+        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
     }
 
     /// `candidate` is the goal of a later stage.
@@ -230,6 +233,33 @@ impl DeliveryHandler<'_> {
         }
         self.delivery.bundles.insert(part.bundle.clone(), Arc::new(bundle));
         Ok(())
+    }
+
+    /// Gives new clusters the last completed revision that is still in the branch, if there is one.
+    fn withdraw_removed_commits(&mut self, source: &str, commits: &BTreeSet<String>) {
+        let is_own = |name: &str| !commits.is_empty() && name.split('/').next() == Some(source);
+        for (name, known) in self.delivery.bundles.clone().iter().filter(|(name, _)| is_own(name)) {
+            let removed = known.revisions.completed().take_while(|revision| commits.contains(&revision.commit));
+            let removed = Vec::from_iter(removed.map(|revision| revision.id));
+            let is_replaced =
+                |cluster: u32| known.proven.contains_key(&cluster) && known.latest_goal().contains_key(&cluster);
+            if removed.is_empty() || !known.proven.changed_keys(known.latest_goal()).any(is_replaced) {
+                continue;
+            }
+            let mut bundle = Bundle::clone(known);
+            removed.into_iter().for_each(|id| bundle.unmark_completed(id));
+            let kept = bundle.revisions.completed().next().map(|revision| GoalId::Revision(revision.id));
+            let pairs = kept.map(|id| self.delivery.retained_pairs(&bundle, id)).unwrap_or_default();
+            bundle.proven =
+                pairs.into_iter().map(|(cluster, pair)| (cluster, self.delivery.pairs.intern(pair))).collect();
+            // An observer would apply the removed commit when it stops observing, so it gets the proven one too.
+            let has_removed =
+                |cluster: &u32| bundle.assigned.get(cluster) == known.proven.get(cluster) && !bundle.has_goal(*cluster);
+            let observers = known.assigned.keys().copied().filter(|cluster| self.membership.is_observing(*cluster));
+            bundle.missed.0 = observers.filter(has_removed).collect();
+            self.delivery.update_exemptions(&mut bundle);
+            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
     }
 
     /// Keeps the goals from before a force-push from reaching more clusters. Call it once the bundle has the new one.

@@ -56,6 +56,13 @@ impl CatchUps {
 }
 
 impl Rollout {
+    /// The number of clusters that are updating, in their wave or outside it.
+    #[must_use]
+    pub fn busy_slots(&self) -> u64 {
+        self.in_flight()
+            + self.catch_ups.updating.keys().filter(|cluster| !self.unhealthy.contains_key(cluster)).count() as u64
+    }
+
     /// The fleet time at which each cluster that is catching up misses its deadline.
     pub(crate) fn catch_up_deadlines(&self) -> impl Iterator<Item = (u32, u64)> {
         self.catch_ups.updating.iter().map(|(cluster, since)| (*cluster, since + self.policy.deadline.secs * 1_000))

@@ -29,7 +29,7 @@ impl DeliveryHandler<'_> {
         bundle.keeps_track_record() && !bundle.installed.contains(cluster) && self.membership.is_observing(cluster)
     }
 
-    /// Takes the bundle away from clusters that have never applied it.
+    /// Takes a withdrawn release away from observers. One that has applied the bundle before gets the proven revision.
     pub(in crate::state::delivery) fn recall_from_observers(
         &self,
         bundle: &mut Bundle,
@@ -37,7 +37,16 @@ impl DeliveryHandler<'_> {
         moved: &mut BTreeSet<u32>,
     ) {
         for (_, cluster) in clusters.iter().filter_map(|number| self.membership.by_number(number)) {
-            bundle.release(cluster.number, cluster.generation + 1);
+            let (number, generation) = (cluster.number, cluster.generation + 1);
+            match bundle.proven.get(&number).copied().filter(|_| bundle.installed.contains(number)) {
+                Some(proven) => {
+                    let withdrawn = bundle.assigned.get(&number).copied();
+                    withdrawn.into_iter().for_each(|pair| bundle.reject_in(number, pair));
+                    bundle.assign_fallback(number, proven, generation);
+                    self.delivery.record_commits(bundle, None, &[number].into());
+                }
+                None => bundle.release(number, generation),
+            }
             moved.insert(cluster.number);
         }
     }

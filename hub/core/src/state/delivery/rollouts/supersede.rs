@@ -172,7 +172,6 @@ impl DeliveryHandler<'_> {
     pub(super) fn begin_rollout(&self, bundle: &mut Bundle, commit: &str) {
         bundle.record_unproven();
         self.drop_unproven_variants(bundle);
-        let number = bundle.rollout.as_ref().map_or(0, |rollout| rollout.number) + 1;
         let revision = bundle.revisions.newest().map(|newest| newest.id);
         let has_unproven = bundle.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
         // Otherwise a reverted rollout would run through its empty waves, and be recorded as done.
@@ -187,32 +186,7 @@ impl DeliveryHandler<'_> {
             && self.delivery.is_rejected(bundle, &bundle.goal);
         let policy = bundle.policy.clone().or_else(|| is_withdrawn.then(single_wave));
         let policy = policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
-        let rollout = policy.map(|policy| {
-            let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
-            rollout.revision = revision;
-            rollout.catch_ups = bundle.rollout.as_ref().map(|last| last.catch_ups.clone()).unwrap_or_default();
-            rollout.commit = commit.into();
-            rollout.changed_overrides = self.overrides_to_cover(bundle, commit);
-            // Clusters that were skipped for this release stay skipped.
-            let last = bundle.rollout.as_ref().filter(|last| last.release == rollout.release && !last.is_rollback);
-            rollout.skipped = last.map(|last| self.still_skipped(bundle, last)).unwrap_or_default();
-            // An unfinished rollout proved nothing, so a rollback must return to what the clusters ran before it.
-            let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
-            rollout.previous_pairs = unfinished.map(|last| last.previous_pairs.clone()).unwrap_or_default();
-            if let Some(last) = unfinished.and_then(|last| last.turns.as_ref()) {
-                rollout.edit_turns(|turns| {
-                    turns.is_postponed = last.is_postponed;
-                    turns.has_used_window = last.has_used_window;
-                });
-            }
-            rollout.edit_turns(|turns| turns.dropped = bundle.dropped_clusters());
-            bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
-            unfinished.into_iter().for_each(|last| rollout.keep_canaries_of(last));
-            if self.delivery.is_rejected(bundle, &bundle.goal) {
-                rollout.state = refused();
-            }
-            rollout
-        });
+        let rollout = policy.map(|policy| self.rollout_after_last(bundle, policy, commit));
         let is_blocked = rollout.as_ref().is_some_and(|rollout| rollout.state != State::Running);
         // If every cluster is already at the goal, keep the last rollout for its status.
         if let Some(rollout) = rollout {
@@ -239,6 +213,35 @@ impl DeliveryHandler<'_> {
         if is_blocked {
             self.delivery.record_wanted_withdrawal(bundle);
         }
+    }
+
+    /// A rollout of the bundle's goal, with what it takes over from the last one.
+    fn rollout_after_last(&self, bundle: &Bundle, policy: &RolloutPolicySpec, commit: &str) -> Rollout {
+        let number = bundle.rollout.as_ref().map_or(0, |rollout| rollout.number) + 1;
+        let mut rollout = self.new_rollout(bundle, number, policy.clone());
+        rollout.revision = bundle.revisions.newest().map(|newest| newest.id);
+        rollout.catch_ups = bundle.rollout.as_ref().map(|last| last.catch_ups.clone()).unwrap_or_default();
+        rollout.commit = commit.into();
+        rollout.changed_overrides = self.overrides_to_cover(bundle, commit);
+        // Clusters that were skipped for this release stay skipped.
+        let last = bundle.rollout.as_ref().filter(|last| last.release == rollout.release && !last.is_rollback);
+        rollout.skipped = last.map(|last| self.still_skipped(bundle, last)).unwrap_or_default();
+        // An unfinished rollout proved nothing, so a rollback must return to what the clusters ran before it.
+        let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
+        rollout.previous_pairs = unfinished.map(|last| last.previous_pairs.clone()).unwrap_or_default();
+        if let Some(last) = unfinished.and_then(|last| last.turns.as_ref()) {
+            rollout.edit_turns(|turns| {
+                turns.is_postponed = last.is_postponed;
+                turns.has_used_window = last.has_used_window;
+            });
+        }
+        rollout.edit_turns(|turns| turns.dropped = bundle.dropped_clusters());
+        bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
+        unfinished.into_iter().for_each(|last| rollout.keep_canaries_of(last));
+        if self.delivery.is_rejected(bundle, &bundle.goal) {
+            rollout.state = refused();
+        }
+        rollout
     }
 
     /// From level 10, a skip ends when the cluster's variables change, as it does with new content.
