@@ -21,8 +21,6 @@ macro_rules! exemptions {
 
 exemptions! {
     "Approvals and the order of waves" {
-        /// A relabelled cluster is judged by the earliest wave that it has had since the commit
-        EarliestWave,
         /// An earlier cluster is not awaited if it was offline, suspended, new or relabelled at any time since the commit
         OrderAfterAbsence,
         /// A cluster that stops observing may apply a bundle's first release before its wave
@@ -67,8 +65,6 @@ exemptions! {
         RollbackTargetAfterRestore,
         /// In a cluster that was offline, suspended, new or relabelled since it got that revision
         RollbackTargetAfterAbsence,
-        /// `drover rollback` passes over a revision whose rollout has not finished
-        RollbackToFinishedRollout,
     }
     "A rollback restores failing clusters first" {
         /// After a hub restore
@@ -83,12 +79,8 @@ exemptions! {
         ForgottenWithdrawal,
         /// Any later `retry --cluster`, `resume`, `expedite`, `hotfix`, `approve --commit` or `rollback --to`, also for another commit
         OverrideOfAnotherCommit,
-        /// The commit has been rendered differently since
-        WithdrawalAfterRendering,
         /// A replaced cluster gets what its predecessor ran
         ReplacementGetsWithdrawn,
-        /// A force-push has removed a commit that had passed all waves
-        ForcePushOfFinishedCommit,
         /// The clusters or their labels have changed between a commit and its revert
         RevertAfterRelabel,
     }
@@ -113,10 +105,6 @@ exemptions! {
     "`maxConcurrent`" {
         /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot
         BrokenClusterTakesNoSlot,
-        /// Catch-ups, first installations and head starts take no slot
-        CatchUpTakesNoSlot,
-        /// A wave's limit counts only its own clusters
-        WavesCountApart,
         /// Clusters in which two bundles exchange objects take no slot
         TransferTakesNoSlot,
     }
@@ -194,7 +182,7 @@ impl Exemptions {
 
 #[cfg(test)]
 mod tests {
-    use super::Exemption::{EarliestWave, EmptyAfterSkip, WaitAfterRename};
+    use super::Exemption::{EmptyAfterSkip, ObserverInFreeze, WaitAfterRename};
     use super::Exemptions;
 
     fn verdict(has_passed: bool) -> Result<(), String> {
@@ -204,12 +192,12 @@ mod tests {
     #[test]
     fn an_exemption_counts_only_if_the_check_fails_without_it() {
         let all = Exemptions::default();
-        assert_eq!(all.judge(|| verdict(all.applies(EarliestWave, true) || all.needed().is_empty())), Ok(()));
-        assert!(all.judge(|| verdict(all.applies(EarliestWave, false))).is_err());
+        assert_eq!(all.judge(|| verdict(all.applies(ObserverInFreeze, true) || all.needed().is_empty())), Ok(()));
+        assert!(all.judge(|| verdict(all.applies(ObserverInFreeze, false))).is_err());
         assert_eq!(all.needed(), [].into());
 
         let check = || {
-            all.applies(EarliestWave, true);
+            all.applies(ObserverInFreeze, true);
             verdict(all.applies(WaitAfterRename, true))
         };
         assert_eq!(all.judge(check), Ok(()));
@@ -219,7 +207,10 @@ mod tests {
     #[test]
     fn two_exemptions_for_one_case_do_not_hide_each_other() {
         let all = Exemptions::default();
-        assert_eq!(all.judge(|| verdict(all.applies(EarliestWave, true) || all.applies(EmptyAfterSkip, true))), Ok(()));
-        assert_eq!(all.needed(), [EarliestWave].into());
+        assert_eq!(
+            all.judge(|| verdict(all.applies(ObserverInFreeze, true) || all.applies(EmptyAfterSkip, true))),
+            Ok(())
+        );
+        assert_eq!(all.needed(), [ObserverInFreeze].into());
     }
 }

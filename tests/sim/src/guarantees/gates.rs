@@ -238,8 +238,7 @@ fn wave_of(past: &Past, delivery: &Delivery, push: &Push) -> Wave {
     let latest = past.setup.first_wave(past.labels(delivery.cluster));
     let is_settled = delivery.bundle.targets(past.labels(delivery.cluster).env)
         && !past.was(Condition::Relabelled(delivery.cluster), delivery.sent_after);
-    let counts_earliest = !is_settled || past.exempts(Exemption::EarliestWave, earliest < latest);
-    match if counts_earliest { earliest } else { latest } {
+    match if is_settled { latest } else { earliest } {
         Wave::Canary if taken_canary(past, delivery, push).is_some() => Wave::Rest,
         wave => wave,
     }

@@ -2,7 +2,7 @@
 
 use super::command::Verb;
 use super::event::{DeploymentRow, Views};
-use super::git::{App, Env, Quality};
+use super::git::{App, Cluster, Env, Quality};
 use super::past::{Condition, LATENCY_MILLIS, Past};
 use super::setup::{Bundle, Dependency};
 use crate::exemptions::Exemption;
@@ -21,6 +21,7 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         "pinned" => past.was_pinned(bundle, past.now),
         "paused" => rollout.state == "paused" && past.was_ordered(bundle, 0, |verb| verb == Verb::Pause),
         "skipped" => past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)),
+        "failed" if row.message.contains("caught up") => is_behind && has_failing_peer(past, row),
         "failed" => (rollout.state == "failed" || rollout.is_rollback) && may_have_stopped(past, bundle),
         "aborted" => rollout.state == "aborted" && may_have_stopped(past, bundle),
         "approval" => {
@@ -56,14 +57,7 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
             past.is(Condition::Undeclared(cluster)) || !past.restores.is_empty() && ever(Condition::Undeclared(cluster))
         }
         "observing" => past.is(Condition::Observing(cluster)) || is_offline && ever(Condition::Observing(cluster)),
-        "noEvidence" => {
-            let was_broken = ever(Condition::Crashed(cluster))
-                || past
-                    .runs
-                    .iter()
-                    .any(|run| run.cluster == cluster && (run.fails() || run.revision.has(Quality::BreaksWeb)));
-            was_broken || bundle.app == App::Web && ever(Condition::WorkloadPaused(cluster))
-        }
+        "noEvidence" => may_lack_evidence(past, bundle, cluster),
         "clusterValue" => by_feature(setup.has_store_ids),
         "rendering" => by_feature(setup.has_generated_values || setup.has_late_values),
         "forbiddenPolicy" => ever(Condition::PoliciesForbidden),
@@ -79,12 +73,23 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
     }
 }
 
+fn may_lack_evidence(past: &Past, bundle: Bundle, cluster: Cluster) -> bool {
+    let mut own = past.runs.iter().filter(|run| run.cluster == cluster);
+    let was_broken =
+        past.was(Condition::Crashed(cluster), 0) || own.any(|run| run.fails() || run.revision.has(Quality::BreaksWeb));
+    was_broken || bundle.app == App::Web && past.was(Condition::WorkloadPaused(cluster), 0)
+}
+
+fn has_failing_peer(past: &Past, row: &DeploymentRow) -> bool {
+    let bundle = Bundle::named(&row.bundle);
+    let mut peers = past.members(bundle).filter(|other| *other != row.cluster);
+    peers.any(|other| past.current(other, bundle.app).is_some_and(|run| !run.is_healthy()))
+}
+
 fn has_other_update(past: &Past, views: &Views, row: &DeploymentRow) -> bool {
-    let app = Bundle::named(&row.bundle).app;
-    let is_failing = |other: &DeploymentRow| past.current(other.cluster, app).is_some_and(|run| !run.is_healthy());
     let mut others =
         views.deployments.iter().filter(|other| other.bundle == row.bundle && other.cluster != row.cluster);
-    others.any(|other| !matches!(other.hold, Some("slot" | "wave")) || is_failing(other))
+    others.any(|other| !matches!(other.hold, Some("slot" | "wave"))) || has_failing_peer(past, row)
 }
 
 /// The hub may still go by earlier labels.

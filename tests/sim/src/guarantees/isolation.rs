@@ -65,6 +65,17 @@ fn may_differ_from_backup(past: &Past, bundle: Bundle) -> bool {
     })
 }
 
+/// Whether the peers' revision changed only clusters before the approval, so that no two people have approved it. Or a restore
+/// has lost the record that they did.
+fn lacks_people(past: &Past, bundle: Bundle, since: u64) -> bool {
+    let latest = past.runs_of(bundle).filter(|run| past.has_succeeded(run) && run.from < since).last();
+    let Some(run) = latest.filter(|_| past.setup.needs_two_people) else { return false };
+    let mut approvals = past.orders_for(bundle).filter(|order| matches!(order.verb, Verb::Approve { .. }));
+    !past.setup.is_behind_every_approval(past.labels(run.cluster))
+        || past.is_forgotten(run.from)
+        || approvals.any(|order| order.at > run.from && past.is_forgotten(order.at))
+}
+
 fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
     let since = past.now.saturating_sub(INSTALL_MILLIS);
     // A new store waits for its first window, and may have to wait for a slot there.
@@ -90,24 +101,9 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                     && row.hold == Some("recovery")
                     && may_differ_from_backup(past, bundle)
             };
-            // Its peers' revision changed only clusters before the approval, so no two people have approved it. Or a
-            // restore has lost the record that they did.
-            let lacks_people = || {
-                let latest = past.runs_of(bundle).filter(|run| past.has_succeeded(run) && run.from < since).last();
-                past.setup.needs_two_people
-                    && latest.is_some_and(|run| {
-                        !past.setup.is_behind_every_approval(past.labels(run.cluster))
-                            || past.is_forgotten(run.from)
-                            || past.orders_for(bundle).any(|order| {
-                                matches!(order.verb, Verb::Approve { .. })
-                                    && order.at > run.from
-                                    && past.is_forgotten(order.at)
-                            })
-                    })
-            };
             if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
                 || past.exempts(Exemption::EmptyAfterRestore, views.deployments.iter().any(is_unknown))
-                || past.exempts(Exemption::EmptyWithoutApprovers, lacks_people())
+                || past.exempts(Exemption::EmptyWithoutApprovers, lacks_people(past, bundle, since))
                 // The site has undone the installation itself.
                 || past.runs_in(cluster, *app).next_back().is_some_and(|run| past.was_cut_off(cluster, run.until))
                 || past.exempts(Exemption::EmptyAfterFolderRename, past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle))

@@ -133,7 +133,6 @@ fn undoes_only_the_newest_release(past: &Past, delivery: &Delivery) -> Verdict {
             && !past.runs_of(bundle).any(has_failed)
             && !past.may_share_fate(bundle, run.from)
             && is_known_to_work(past, run, run.until.min(order.at))
-            && !past.exempts(Exemption::RollbackToFinishedRollout, !past.has_succeeded(run))
     };
     match past.runs_in(delivery.cluster, bundle.app).filter(|run| run.bundle == bundle).rfind(is_good) {
         Some(good) => {

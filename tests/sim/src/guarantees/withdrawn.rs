@@ -6,7 +6,7 @@
 use super::command::{Command, Verb};
 use super::event::Exchange;
 use super::gates::for_some_commit;
-use super::past::{Condition, Delivery, Past, Push, Run};
+use super::past::{Delivery, Past, Push, Run};
 use super::setup::{Bundle, DEADLINE_MILLIS};
 use super::{Rule, Verdict};
 use crate::exemptions::Exemption;
@@ -135,10 +135,6 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                     && at < delivery.sent_after
                     && !is_lifted
                     && !past.exempts(Exemption::ForgottenWithdrawal, past.is_forgotten(at))
-                    && !past.exempts(
-                        Exemption::WithdrawalAfterRendering,
-                        past.was(Condition::RenderingChanged, withdrawn.at),
-                    )
                 {
                     return Err(format!("although c{commit:03} {cause} in {}", withdrawn.tree.name(stage)));
                 }
@@ -207,9 +203,7 @@ fn removed_commit_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
     for_some_commit(past, delivery, |push| {
         let removal = past.pushes.iter().skip(push.number).find(|later| !later.includes(push.number));
         let Some(removal) = removal.filter(|removal| removal.at < delivery.sent_after) else { return Ok(()) };
-        if is_overridden(past, delivery.bundle, push, removal.at)
-            || past.exempts(Exemption::ForcePushOfFinishedCommit, has_finished(past, delivery))
-        {
+        if is_overridden(past, delivery.bundle, push, removal.at) {
             return Ok(());
         }
         Err(format!("although a force-push removed c{:03}", push.number))

@@ -102,6 +102,8 @@ impl Pacing {
             .get(name)
             .map(|bundle| fleet.interrupted(bundle, &(&rollout.blocked.0 & &rollout.members.0)))
             .unwrap_or_default();
+        let doubted = rollout.application.clusters_where(|_| true);
+        let outages = outages | (&doubted & &rollout.blocked.0 & &rollout.members.0);
         if outages.len() <= rollout.policy.failure_budget.of(rollout.members.0.len())
             || rollout.policy.on_failure == OnFailure::Continue
         {
@@ -113,8 +115,7 @@ impl Pacing {
             }
             let since =
                 self.soaks.get(&(name.to_owned(), cluster)).and_then(|soak| Some(soak.since? - soak.earlier_millis));
-            let is_doubted = rollout.application.clusters_where(|_| true).contains(cluster);
-            if is_doubted || since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
+            if doubted.contains(cluster) || since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
                 return Err(format!(
                     "the rollout of {name} left {at:?} before its soak of {soak} ms ended; cluster {cluster} \
                          has been settled since {since:?}"

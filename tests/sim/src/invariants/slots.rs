@@ -65,10 +65,11 @@ impl Moves<'_> {
         let mut starting = pacing::assigned_clusters(moves, fleet);
         let mut updating = self.updating_in_rollout(context);
         let outside_wave = assigned_outside_wave(moves);
-        if !context.exemptions.applies(Exemption::CatchUpTakesNoSlot, !(earlier | &outside_wave).is_empty()) {
+        // A rollback waits for no catch-up.
+        if !rollout.is_rollback {
             updating |= earlier | &outside_wave;
-            starting |= outside_wave;
         }
+        starting |= outside_wave;
         let mut idle = pacing::observers(fleet);
         if context.exemptions.applies(Exemption::TransferTakesNoSlot, !joint.is_empty()) {
             idle |= joint;
@@ -82,9 +83,7 @@ impl Moves<'_> {
             // Clusters that match no wave are updated last, 25% at a time.
             let limit =
                 rollout.policy.waves.get(group.wave as usize).map_or(Amount::Percent(25), |wave| wave.max_concurrent);
-            let counts_apart = limit == Amount::Percent(100)
-                || context.exemptions.applies(Exemption::WavesCountApart, !updating.is_subset(&members));
-            let counted = if counts_apart { &updating & &members } else { updating.clone() };
+            let counted = if limit == Amount::Percent(100) { &updating & &members } else { updating.clone() };
             let slots = at_least_one(limit, members.len());
             if counted.len() > slots {
                 return Err(format!(

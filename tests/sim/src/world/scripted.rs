@@ -115,6 +115,7 @@ impl World {
         let has_timer = rollouts.any(|rollout| {
             !rollout.passed_gates.is_empty()
                 || rollout.in_flight() > 0
+                || !rollout.catch_ups.updating().is_empty()
                 || rollout.state == State::Running && !rollout.is_awaiting_approval()
         });
         let is_due = has_timer

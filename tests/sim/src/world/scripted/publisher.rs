@@ -40,6 +40,8 @@ pub(in crate::world) struct Source {
     delayed: Option<Cluster>,
     /// How often the hub has begun to render the same files differently.
     renderer_changes: u32,
+    /// Whether neither Git nor the clusters have changed since the last time.
+    has_new_renderer: bool,
 }
 
 /// The inputs of the last goals.
@@ -81,6 +83,7 @@ impl World {
         let recipes = desired::source_recipes(&parsed.catalog, &snapshot, "1.33".into());
         let error = parsed.defects.iter().chain(&recipes.defects).find(|defect| !defect.note).cloned();
         source.head = commit;
+        source.has_new_renderer = false;
         source.commits.push(Rc::new(ParsedCommit { snapshot, catalog: parsed.catalog, recipes }));
         match error {
             Some(defect) => self.record_violation("repository", format!("{defect:?}")),
@@ -90,6 +93,7 @@ impl World {
 
     pub(super) fn publish_if_clusters_changed(&mut self) {
         if self.assignable_clusters() != self.script.source.clusters {
+            self.script.source.has_new_renderer = false;
             self.publish_head();
         }
     }
@@ -115,8 +119,10 @@ impl World {
 
     /// Renders every Deployment with another annotation from now on, as after an upgrade of the hub or of Helm.
     pub(crate) fn change_rendering(&mut self) {
+        let is_head_accepted = self.is_head_accepted();
         let source = &mut self.script.source;
         source.renderer_changes += 1;
+        source.has_new_renderer = is_head_accepted;
         source.renderings = Renderings::default();
         source.computed = None;
         self.record(Event::RenderingChanged);
@@ -143,6 +149,11 @@ impl World {
         };
         self.script.source.defects = goals.defects;
         commands.extend(publish::publish_updates(&self.hub.committed, head));
+        if let Some(Command::Publish(publish)) = commands.last_mut() {
+            let head = &self.script.source.head;
+            let removed = Vec::from_iter((0..head.number).filter(|number| !head.includes(*number)).map(commit_id));
+            hub_core::publish::add_removed_commits(publish, &self.hub.committed, &removed);
+        }
         let policies = self.image_policies().unwrap_or_default();
         let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);
         heads
@@ -165,6 +176,11 @@ impl World {
         let changes =
             published.filter(|(parent, commit)| parent.tree.content(App::Web) != commit.tree.content(App::Web));
         changes.map(|(_, commit)| Some(format!("{:?}", commit.updated_image?))).collect()
+    }
+
+    fn is_head_accepted(&self) -> bool {
+        let accepted = self.hub.committed.sources().get(SOURCE).and_then(|source| source.head.as_ref());
+        accepted.is_some_and(|accepted| accepted.commit == commit_id(self.script.source.head.number))
     }
 
     fn approve_force_push(&mut self) {
@@ -208,11 +224,14 @@ impl World {
             inputs: Inputs { catalog: &parsed.catalog, common, source_recipes: &parsed.recipes, clusters, ..inputs },
             cache,
         });
+        let is_rerendering = self.script.source.has_new_renderer;
         let mut goals = desired::goals_after(inputs, &Guard::default(), last, |name, mut goal| {
             let per_cluster = std::mem::take(&mut goal.per_cluster);
             let desired = self.store_goal(goal);
             plan.add(name, &desired, &per_cluster);
-            BundleUpdate::new(plan.fleet(), name, &desired).with_late_checks(plan.fleet(), per_cluster.has_late_checks)
+            BundleUpdate::new(plan.fleet(), name, &desired)
+                .with_late_checks(plan.fleet(), per_cluster.has_late_checks)
+                .with_edit(plan.fleet(), !is_rerendering)
         });
         let (fills, _) = plan.finish(&mut goals);
         let (clusters, level) = (inputs.clusters.to_vec(), self.hub.committed.level());
