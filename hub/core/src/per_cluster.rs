@@ -85,7 +85,7 @@ fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolic
     let named = catalog.bundles.get(name).and_then(|item| catalog.policy_of(item)).map(|policy| policy.spec.clone());
     named
         .or_else(|| SharedDeclarations::of([catalog]).default_policy().cloned())
-        .or_else(|| fleet.bundles().get(name)?.policy.as_deref().cloned())
+        .or_else(|| fleet.bundles().get(name)?.goals.policy().as_deref().cloned())
         .unwrap_or_else(RolloutPolicySpec::built_in)
 }
 
@@ -111,7 +111,7 @@ fn next_inputs(
     });
     let groups = assign_groups(policy, &Vec::from_iter(candidates));
     // A few clusters that rejected a release come first, because their content shows whether this one repeats it.
-    let mut rejected = Vec::from_iter(bundle.iter().flat_map(|bundle| &bundle.rejected_in).copied());
+    let mut rejected = Vec::from_iter(bundle.iter().flat_map(|bundle| bundle.proofs.rejected_in()).copied());
     rejected.sort_unstable_by_key(|(_, pair)| *pair);
     let rejected: RoaringBitmap = rejected.iter().rev().take(2).map(|(cluster, _)| *cluster).collect();
     let mut parts: BTreeMap<u32, Vec<(Digest, &Unrendered)>> = BTreeMap::new();
@@ -166,7 +166,7 @@ impl<'a> PerClusterPlan<'a> {
         }
         self.incomplete.insert(name.to_owned());
         let has_cached = self.request(desired, &per_cluster.unrendered);
-        let goal = self.fleet.bundles().get(name).map(|bundle| bundle.latest_goal());
+        let goal = self.fleet.bundles().get(name).map(|bundle| bundle.goals.latest_goal());
         let (mut total, mut pending, mut is_changed, mut displaces_content) = (0, 0, false, false);
         // A withheld cluster shows neither that the chart renders nor that it has changed.
         for (pair, clusters) in desired.goal.iter().filter(|(pair, _)| pair.is_pending() || !pair.is_withheld()) {
@@ -208,7 +208,7 @@ impl<'a> PerClusterPlan<'a> {
     fn fill(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
         let promises = &per_cluster.promises;
         let Some(bundle) = self.fleet.bundles().get(name).filter(|_| !promises.is_empty()) else { return };
-        let (goal, mut promised) = (bundle.wanted().0, RoaringBitmap::new());
+        let (goal, mut promised) = (bundle.goals.wanted().0, RoaringBitmap::new());
         for (promise, clusters) in promises {
             promised.extend(
                 clusters.iter().filter(|cluster| self.fleet.pair_of(goal.get(cluster).copied()) == Some(*promise)),
@@ -250,14 +250,14 @@ impl<'a> PerClusterPlan<'a> {
         // An older commit can be promoted, and its pending goals would never be filled.
         let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
         // In both cases, a goal that the publish would drop may be the only copy of a password.
-        let is_recovering = fleet.bundles().get(name).is_some_and(|bundle| bundle.stale);
+        let is_recovering = fleet.bundles().get(name).is_some_and(|bundle| bundle.goals.stale());
         let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
             item.spec.replaces.iter().any(|old| fleet.bundles().contains_key(&full_name(&item.source, old)))
         });
         let feature = if per_cluster.has_late_checks { Feature::LateChecks } else { Feature::PendingGoals };
         // Only the content for the clusters of a withdrawn release shows whether a new bundle repeats it.
-        let may_be_withdrawn =
-            !fleet.bundles().contains_key(name) && fleet.bundles().values().any(|other| other.withdrawal.is_some());
+        let may_be_withdrawn = !fleet.bundles().contains_key(name)
+            && fleet.bundles().values().any(|other| other.proofs.withdrawal().is_some());
         fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over && !may_be_withdrawn
     }
 }

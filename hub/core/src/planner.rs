@@ -121,8 +121,8 @@ fn bundle_plans<'a, 'b>(
     let links = fleet.delivery().links();
     while let Some(name) = names.pop() {
         let can_move = |bundle: &crate::state::Bundle| {
-            !bundle.stale
-                || bundle.assigned.keys().any(|cluster| bundle.must_release(*cluster))
+            !bundle.goals.stale()
+                || bundle.assigned().keys().any(|cluster| bundle.goals.must_release(*cluster))
                 || !fleet.newcomers_before_promotion(bundle).is_empty()
         };
         let known = fleet.bundles().get_key_value(&name).filter(|(_, bundle)| can_move(bundle));
@@ -132,7 +132,7 @@ fn bundle_plans<'a, 'b>(
         let is_active = |rollout: &Arc<Rollout>| rollout.needs_clock() || !rollout.deferred.is_empty();
         let has_observers = || !index.clusters.observing.is_disjoint(&members.deployed);
         if members.off_goal.is_empty()
-            && bundle.held.is_empty()
+            && bundle.deletions.held().is_empty()
             && bundle.findings().is_empty()
             && !bundle.rollout.as_ref().is_some_and(is_active)
             && !has_observers()

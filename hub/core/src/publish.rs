@@ -12,6 +12,7 @@ mod clusters;
 mod force_push;
 pub mod live_fields;
 
+use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ impl DesiredBundle {
     }
 
     /// The clusters outside the scope, each with the number of its pair.
-    fn kept<'a>(&'a self, fleet: &'a Fleet, name: &str) -> impl Iterator<Item = (u32, u32)> + use<'a> {
+    fn kept<'a>(&'a self, fleet: &'a Fleet, name: &str) -> impl Iterator<Item = (u32, PairId)> + use<'a> {
         let published = self.scope.as_ref().zip(fleet.bundles().get(name).and_then(|bundle| bundle.published_goal()));
         let kept = published.into_iter().flat_map(|(scope, goal)| goal.iter().filter(|(at, _)| !scope.contains(**at)));
         kept.map(|(cluster, pair)| (*cluster, *pair))
@@ -130,7 +131,7 @@ struct Amendment {
 impl Amendment {
     /// `None` if the bundle has no published goal in the same role. `listed` are the clusters of `desired`.
     fn of(fleet: &Fleet, bundle: &Bundle, desired: &DesiredBundle, listed: &RoaringBitmap) -> Option<Self> {
-        let has_same_upstream = bundle.promoted_from() == desired.stage.as_ref().and_then(StageRole::upstream);
+        let has_same_upstream = bundle.goals.promoted_from() == desired.stage.as_ref().and_then(StageRole::upstream);
         let goal = bundle.published_goal().filter(|_| has_same_upstream)?;
         let is_new = |(cluster, pair): &(u32, Pair)| fleet.pair_of(goal.get(cluster).copied()) != Some(*pair);
         let removed = match &desired.scope {
@@ -157,7 +158,7 @@ impl BundleUpdate {
         let amendment = amendment.filter(|_| {
             fleet.supports(Feature::GoalAmendments)
                 && fleet.lost().is_empty()
-                && bundle.is_some_and(|bundle| bundle.discovered.is_empty())
+                && bundle.is_some_and(|bundle| bundle.assignments.discovered().is_empty())
         });
         let change = (!is_unchanged).then(|| {
             let (pairs, amends_without) = match amendment {
@@ -225,14 +226,14 @@ impl BundleUpdate {
         let Some(bundle) = fleet.bundles().get(&head.bundle) else { return self };
         let replaces_pair = |part: &GoalPart| {
             part.clusters.iter().any(|(cluster, index)| {
-                let published = fleet.pair_of(bundle.latest_goal().get(cluster).copied());
+                let published = fleet.pair_of(bundle.goals.latest_goal().get(cluster).copied());
                 published.is_some_and(|old| !old.is_withheld() && part.pairs.get(*index as usize) != Some(&old))
             })
         };
         if !parts.iter().any(replaces_pair) {
             return self;
         }
-        let is_stopped = fleet.delivery().is_rejected(bundle, bundle.latest_goal())
+        let is_stopped = fleet.delivery().is_rejected(bundle, bundle.goals.latest_goal())
             || bundle
                 .rollout
                 .as_ref()
@@ -318,7 +319,12 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
     confirm_relabels(fleet, &head, &mut bundles);
     // The goal that such a stage keeps must not pass for that of this commit.
     for name in head.held.difference(&head.unchanged) {
-        if fleet.bundles().get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
+        if fleet
+            .bundles()
+            .get(name)
+            .and_then(|bundle| bundle.goals.stage().as_ref())
+            .is_some_and(|stage| !stage.is_held)
+        {
             bundles.push(BundleHead { bundle: name.clone(), is_held: true, ..BundleHead::default() });
         }
     }
@@ -331,7 +337,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
             while held.next_if(|other| *other < *name).is_some() {}
             held.next_if_eq(name).is_none()
                 && name.starts_with(&prefix)
-                && (bundle.declared || bundle.stale)
+                && (bundle.declaration.declared() || bundle.goals.stale())
                 && !head.bundles.contains_key(*name)
         })
         .map(|(name, _)| name.clone())
@@ -426,10 +432,10 @@ pub fn over_bundle_limit<B>(fleet: &Fleet, goals: &Goals<B>, clusters_of: impl F
     let source = |name: &str| name.split('/').next().map(str::to_owned);
     let own = goals.bundles.keys().next().and_then(|name| source(name));
     let mut deployed = DeployedBundles::default();
-    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.goal.is_empty()) {
+    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.goal().is_empty()) {
         deployed.names.insert(name);
         if source(name) != own {
-            bundle.goal.keys().for_each(|cluster| *deployed.from_other_sources.entry(*cluster).or_default() += 1);
+            bundle.goal().keys().for_each(|cluster| *deployed.from_other_sources.entry(*cluster).or_default() += 1);
         }
     }
     deployed.over_limit(goals, clusters_of)
@@ -450,7 +456,7 @@ fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<Roll
         (Some(StageRole::First), policy) => policy.unwrap_or_else(single_wave),
         (None, policy) => policy.filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?,
     };
-    let is_deployed = fleet.bundles().get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
+    let is_deployed = fleet.bundles().get(name).is_some_and(|bundle| !bundle.assigned().is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
     }
@@ -467,20 +473,21 @@ fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
 
 /// Says for which new labels the goals were computed, also if those have changed nothing.
 fn confirm_relabels(fleet: &Fleet, head: &Head<BundleUpdate>, heads: &mut Vec<BundleHead>) {
-    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.relabels.uncomputed().is_empty()) {
+    for (name, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.goals.relabels().uncomputed().is_empty())
+    {
         if !head.unchanged.contains(name) && (head.held.contains(name) || !head.bundles.contains_key(name)) {
             continue;
         }
-        let relabelled = bundle.relabels.uncomputed().clone();
+        let relabelled = bundle.goals.relabels().uncomputed().clone();
         match heads.iter_mut().find(|head| head.bundle == *name) {
             Some(head) => head.relabelled = relabelled,
             None => heads.push(BundleHead {
                 bundle: name.clone(),
                 relabelled,
                 is_settings_only: true,
-                overrides: bundle.overrides.head.clone(),
-                depends_on: bundle.depends_on.clone(),
-                keeps_stuck_pods: bundle.keeps_stuck_pods,
+                overrides: bundle.declaration.overrides().head.clone(),
+                depends_on: bundle.declaration.depends_on().to_vec(),
+                keeps_stuck_pods: bundle.declaration.keeps_stuck_pods(),
                 ..BundleHead::default()
             }),
         }
@@ -491,9 +498,9 @@ fn confirm_relabels(fleet: &Fleet, head: &Head<BundleUpdate>, heads: &mut Vec<Bu
 fn new_settings(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<BundleHead> {
     let bundle = fleet.bundles().get(name)?;
     let (depends_on, keeps_stuck_pods) = (depends_on(fleet, desired), keeps_stuck_pods(fleet, desired));
-    (bundle.depends_on != depends_on
-        || bundle.keeps_stuck_pods != keeps_stuck_pods
-        || bundle.overrides.head != desired.overrides)
+    (bundle.declaration.depends_on() != depends_on
+        || bundle.declaration.keeps_stuck_pods() != keeps_stuck_pods
+        || bundle.declaration.overrides().head != desired.overrides)
         .then(|| BundleHead {
             overrides: desired.overrides.clone(),
             bundle: name.to_owned(),
@@ -509,16 +516,16 @@ fn has_same_head(fleet: &Fleet, name: &str, desired: &DesiredBundle, release: Di
     let Some(bundle) = fleet.bundles().get(name) else {
         return false;
     };
-    let stage = bundle.stage.as_deref();
+    let stage = bundle.goals.stage().as_deref();
     let (guard, known_policy) = match stage.filter(|stage| stage.from.is_some()) {
         Some(stage) => (stage.latest().map(|latest| &latest.guard), stage.policy.as_ref()),
-        None if bundle.release != release => return false,
-        None => (Some(bundle.wanted().1), bundle.wanted().2),
+        None if bundle.past.release() != release => return false,
+        None => (Some(bundle.goals.wanted().1), bundle.goals.wanted().2),
     };
     stage.is_none_or(|stage| !stage.is_held)
         && stage.is_some() == desired.stage.is_some()
-        && bundle.path == desired.path
-        && bundle.site_dependencies == desired.site_dependencies
+        && bundle.declaration.path() == desired.path
+        && bundle.declaration.site_dependencies() == desired.site_dependencies
         && guard == Some(&desired.guard)
         && known_policy == policy(fleet, name, desired).as_ref()
 }

@@ -287,7 +287,11 @@ impl Simulation {
                 for number in &moves.clusters.0 {
                     if let Some((name, _)) = self.fleet.by_number(number) {
                         let key = (name.to_owned(), moves.bundle.clone());
-                        let revert = self.fleet.bundles().get(&moves.bundle).and_then(|one| one.permit(number).revert);
+                        let revert = self
+                            .fleet
+                            .bundles()
+                            .get(&moves.bundle)
+                            .and_then(|one| one.assignments.permit(number).revert);
                         let confirmation = revert.map_or(0, |terms| settle_millis(terms.after_secs));
                         let after = self.healthy_after_secs(&key) * 1_000 + confirmation;
                         self.due.insert((self.now + after, key.0, key.1));
@@ -518,9 +522,10 @@ impl Simulation {
     fn end(self, stopped: Option<String>) -> Outcome {
         let (mut wanted, mut reached) = (0, 0);
         for bundle in self.fleet.bundles().values() {
-            let goal = bundle.latest_goal();
+            let goal = bundle.goals.latest_goal();
             wanted += goal.len() as u64;
-            reached += goal.iter().filter(|(cluster, pair)| bundle.assigned.get(cluster) == Some(*pair)).count() as u64;
+            reached +=
+                goal.iter().filter(|(cluster, pair)| bundle.assigned().get(cluster) == Some(*pair)).count() as u64;
         }
         // A stuck rollout ended at its last event.
         let last = self.events.last().map_or(self.now, |event| event.at_millis);

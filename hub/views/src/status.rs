@@ -365,7 +365,7 @@ impl ClusterBundle<'_> {
         let mut view = self.without_hold(fleet, replica)?;
         view.deployment.hold = hold::of_bundle(fleet, replica, holds, self, &view).map(Arc::new);
         // A site that has undone its assignment runs the content before it.
-        view.deployment.is_up_to_date &= !self.bundle.reverted.contains(self.record.number);
+        view.deployment.is_up_to_date &= !self.bundle.reports.reverted().contains(self.record.number);
         Some(view)
     }
 
@@ -374,19 +374,20 @@ impl ClusterBundle<'_> {
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
         // The goal from Git, even if it is still queued or awaits promotion.
-        let goal = fleet.pair_of(bundle.latest_goal().get(&number).copied());
-        let removing = bundle.removing.contains(number);
+        let goal = fleet.pair_of(bundle.goals.latest_goal().get(&number).copied());
+        let removing = bundle.assignments.removing().contains(number);
         if assigned.is_none() && goal.is_none() && !removing {
             return None;
         }
         // Ignore reports from before this assignment, including those of a replaced cluster.
         let report = replica.report(cluster, name).filter(|report| match assigned {
             Some(pair) => {
-                report.is_about(pair.variant, pair.variables) && !bundle.is_stale_report(number, report.generation)
+                report.is_about(pair.variant, pair.variables)
+                    && !bundle.reports.is_stale_report(number, report.generation)
             }
             None => removing,
         });
-        let reported_suspended = bundle.observed_status(number).2 & deployment::SUSPENDED != 0;
+        let reported_suspended = bundle.reports.observed_status(number).2 & deployment::SUSPENDED != 0;
         let suspensions =
             suspension::of_bundle(fleet, (cluster, name), connection, reported_suspended, report.as_deref());
         let is_up_to_date = assigned == goal && !removing;
@@ -399,7 +400,7 @@ impl ClusterBundle<'_> {
             kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
             may_be_rolled_back: assigned != goal
                 && bundle.rollout.is_some()
-                && (bundle.gone_back.contains(number) || assigned.is_some() && bundle.may_be_rolled_back()),
+                && (bundle.proofs.gone_back().contains(number) || assigned.is_some() && bundle.may_be_rolled_back()),
             suspensions,
             failing: None,
             report,
@@ -419,21 +420,23 @@ fn commit(
 ) -> Option<String> {
     let source = fleet.sources().get(name.split('/').next()?)?;
     // A restore drops a later stage's candidates, so its goal at the head is unknown until Git has been read.
-    let knows_head = !bundle.stale || bundle.promoted_from().is_none() || bundle.published_goal().is_some();
-    if knows_head && bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
+    let knows_head =
+        !bundle.goals.stale() || bundle.goals.promoted_from().is_none() || bundle.published_goal().is_some();
+    if knows_head && bundle.goals.latest_goal().get(&number) == bundle.assigned().get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
     // Releases do not tell which commits had the same variables, nor which ones a later stage left out.
-    let may_differ = bundle.discovered.contains(number) || pair.has_variables() && !bundle.commits.is_empty();
-    if bundle.promoted_from().is_some() || may_differ {
+    let may_differ = bundle.assignments.discovered().contains(number)
+        || pair.has_variables() && !bundle.assignments.commits().is_empty();
+    if bundle.goals.promoted_from().is_some() || may_differ {
         return fleet.delivery().assigned_commit(bundle, number).map(str::to_owned);
     }
-    let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;
-    let first = &bundle.releases.get(at)?.commit;
+    let at = bundle.past.releases().iter().rposition(|release| release.variants.contains(&pair.variant))?;
+    let first = &bundle.past.releases().get(at)?.commit;
     if is_defective {
         return Some(first.clone());
     }
-    let superseded = bundle.releases.get(at + 1).map(|release| &release.commit);
+    let superseded = bundle.past.releases().get(at + 1).map(|release| &release.commit);
     Some(last_before(source, superseded).unwrap_or(first).clone())
 }
 

@@ -124,7 +124,7 @@ impl Visible {
         }
         let Some(bundle) = fleet.bundles().get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
         let (covered, affected) = (self.clusters_of(name), clusters(bundle));
-        let failed = bundle.history.iter().flat_map(|record| &record.failed);
+        let failed = bundle.past.rollouts().iter().flat_map(|record| &record.failed);
         let failed = failed.filter_map(|failed| Some(fleet.clusters().get(&failed.0)?.number));
         let mut failed = failed.chain(bundle.rollout.iter().flat_map(|rollout| &rollout.failed.0));
         if affected.is_disjoint(&covered) {
@@ -208,10 +208,10 @@ fn includes<'a>(mut areas: impl Iterator<Item = &'a Area>, fleet: &Fleet, cluste
 
 /// The clusters that have the bundle, are removing it, or will get it from the current or the queued goal or by promotion.
 fn affected_clusters(bundle: &Bundle) -> RoaringBitmap {
-    let queued = bundle.queued.iter().map(|queued| &queued.goal);
-    let sets = [&bundle.goal, &bundle.assigned]
+    let queued = bundle.goals.queued().iter().map(|queued| &queued.goal);
+    let sets = [bundle.goal(), bundle.assigned()]
         .into_iter()
         .chain(queued)
-        .chain(bundle.promoted_from().map(|_| bundle.latest_goal()));
-    sets.fold(bundle.removing.0.clone(), |all, set| all | set.keys().copied().collect::<RoaringBitmap>())
+        .chain(bundle.goals.promoted_from().map(|_| bundle.goals.latest_goal()));
+    sets.fold(bundle.assignments.removing().0.clone(), |all, set| all | set.keys().copied().collect::<RoaringBitmap>())
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use hub_desired::goal::Pair;
+use proto_model::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -38,8 +40,10 @@ fn fleet(bindings: &str) -> Fleet {
     let declare = Command::Declare { source: "main".into(), declared: declared.into(), undeclared: BTreeSet::new() };
     apply(&mut fleet, 0, vec![Command::Level(Feature::Access.level()), declare]).unwrap();
     for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
-        let goal = clusters.iter().map(|number| (*number, 0_u32)).collect();
-        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::new() }));
+        let pair = Pair { variant: Digest::default(), variables: Digest::default() };
+        let pair = fleet.edit_for_test().pairs.intern(pair);
+        let goal = clusters.iter().map(|number| (*number, pair)).collect();
+        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(Bundle::new().with_goal(goal)));
     }
     let parsed = parse(bindings, None, None);
     assert_eq!(parsed.defects, []);
@@ -124,7 +128,7 @@ fn roles_and_areas_of_different_bindings_do_not_mix() {
         assert_eq!(decide(&fleet, action), "forbidden", "{action:?}");
     }
     // The bundle is still being removed from a cluster outside the scope.
-    Arc::make_mut(fleet.edit_for_test().bundles.get_mut("a/eu").unwrap()).removing.0.insert(1);
+    Arc::make_mut(fleet.edit_for_test().bundles.get_mut("a/eu").unwrap()).edit_for_test().removing.0.insert(1);
     assert_eq!(steer(&fleet)[0], "forbidden");
 }
 

@@ -100,11 +100,11 @@ pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
 
 fn entered(bundle: &Bundle, &Observation { cluster, generation, status, .. }: &Observation) -> [Option<Reported>; 2] {
     match status {
-        _ if bundle.is_stale_report(cluster, generation) => [None, None],
-        None => [bundle.removing.contains(cluster).then_some(Reported::Removed), None],
-        Some(_) if !bundle.assigned.contains_key(&cluster) => [None, None],
+        _ if bundle.reports.is_stale_report(cluster, generation) => [None, None],
+        None => [bundle.assignments.removing().contains(cluster).then_some(Reported::Removed), None],
+        Some(_) if !bundle.assigned().contains_key(&cluster) => [None, None],
         Some(Observed(sync, health, _)) => {
-            let (old_sync, old_health) = (bundle.sync(cluster), bundle.health(cluster));
+            let (old_sync, old_health) = (bundle.reports.sync(cluster), bundle.reports.health(cluster));
             let outcome = match sync {
                 Sync::Applied => Some(Reported::Applied),
                 Sync::Failed => Some(Reported::Failed),

@@ -20,7 +20,7 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
         let is_new = heads.insert(&publish.source, &publish.commit).or_else(accepted) != Some(&publish.commit);
         let mut bundles = published_bundles(before, entry, publish);
         // A head is published again when a cluster joins, which is no event, and when a slow rendering finishes.
-        let release = |fleet: &Fleet, name: &str| fleet.bundles().get(name).map(|bundle| bundle.release);
+        let release = |fleet: &Fleet, name: &str| fleet.bundles().get(name).map(|bundle| bundle.past.release());
         bundles.retain(|name| is_new || release(before, name) != release(after, name));
         bundles.retain(|name| !only_gains_built_in_soak(before, after, name));
         if is_new || !bundles.is_empty() {
@@ -35,13 +35,14 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
 /// A first deployment skips the built-in soak times. The next publish restores them, whatever its commit changes.
 fn only_gains_built_in_soak(before: &Fleet, after: &Fleet, name: &str) -> bool {
     let (Some(old), Some(new)) = (before.bundles().get(name), after.bundles().get(name)) else { return false };
-    let (goal, guard, Some(policy)) = new.wanted() else { return false };
+    let (goal, guard, Some(policy)) = new.goals.wanted() else { return false };
     // Replicas of different versions must derive the same events.
     after.supports(Feature::Applications)
-        && new.promoted_from().is_none()
+        && new.goals.promoted_from().is_none()
         && policy.has_built_in_waves()
-        && (old.release, &old.path, &old.site_dependencies) == (new.release, &new.path, &new.site_dependencies)
-        && old.wanted() == (goal, guard, Some(&(**policy).clone().without_soak().into()))
+        && (old.past.release(), old.declaration.path(), old.declaration.site_dependencies())
+            == (new.past.release(), new.declaration.path(), new.declaration.site_dependencies())
+        && old.goals.wanted() == (goal, guard, Some(&(**policy).clone().without_soak().into()))
 }
 
 /// The bundles whose goal a publish changes, including those in its staged parts.
@@ -145,7 +146,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
             ..
         } => about(cluster, Some(bundle)),
         OperatorAction::Rollout { bundle, action: RolloutAction::RollBack { to }, .. } => {
-            let target = fleet.bundles().get(bundle).and_then(|known| known.release_and_commit(to));
+            let target = fleet.bundles().get(bundle).and_then(|known| known.past.release_and_commit(to));
             Event { commit: target.map(|(_, commit)| commit.to_owned()).unwrap_or_default(), ..about("", Some(bundle)) }
         }
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
@@ -173,7 +174,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
 pub(super) fn remembered(fleet: &Fleet) -> Vec<Event> {
     let mut commits: BTreeMap<(u64, &str, &str), BTreeSet<String>> = BTreeMap::new();
     for (name, bundle) in fleet.bundles() {
-        for release in &bundle.releases {
+        for release in bundle.past.releases() {
             let key = (release.at_unix_millis, source_of(name), &*release.commit);
             commits.entry(key).or_default().insert(name.clone());
         }

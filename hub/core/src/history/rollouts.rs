@@ -17,7 +17,7 @@ pub(super) fn events(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Optio
     }
     if let Some((bundle, rollout)) = current {
         if continued.is_none() {
-            let by = bundle.pinned.as_ref().map(|(_, by)| by).filter(|_| rollout.is_rollback);
+            let by = bundle.goals.pinned().as_ref().map(|(_, by)| by).filter(|_| rollout.is_rollback);
             log.push(rollout, "started", by);
         }
         log.progressed(bundle, continued, rollout);
@@ -52,7 +52,8 @@ impl EventList<'_> {
 
     /// The entry may have ended the rollout before it replaced it. Its final state is then only in the bundle's history.
     fn replaced(&mut self, rollout: &Rollout, next: Option<(&Bundle, &Rollout)>) {
-        let record = next.and_then(|(bundle, _)| bundle.history.back()).filter(|one| one.number == rollout.number);
+        let record =
+            next.and_then(|(bundle, _)| bundle.past.rollouts().back()).filter(|one| one.number == rollout.number);
         if let Some(record) = record {
             self.clusters_failed(Some(rollout), rollout, &record.failed);
             self.state_changed(rollout, &rollout.state, &record.state, record.unrestored);
@@ -60,7 +61,7 @@ impl EventList<'_> {
         let is_over = matches!(record.map_or(&rollout.state, |one| &one.state), State::Done | State::Aborted(_));
         match next {
             Some((bundle, next)) if next.is_rollback && !rollout.is_rollback => {
-                self.push(rollout, "is being rolled back", bundle.pinned.as_ref().map(|(_, by)| by));
+                self.push(rollout, "is being rolled back", bundle.goals.pinned().as_ref().map(|(_, by)| by));
             }
             _ if is_over => {}
             Some(_) => self.push(rollout, "was superseded", None),
@@ -96,7 +97,7 @@ impl EventList<'_> {
             let failed = self.fleet.rollout_record(bundle, new, 0).failed;
             self.clusters_failed(old, new, &failed);
         }
-        let unrestored = if new.is_rollback { bundle.unrestored.len() as u64 } else { 0 };
+        let unrestored = if new.is_rollback { bundle.assignments.unrestored().len() as u64 } else { 0 };
         self.state_changed(new, old.map_or(&State::Running, |old| &old.state), &new.state, unrestored);
     }
 

@@ -87,7 +87,7 @@ pub(super) fn unpark(fleet: &Fleet) -> Option<Command> {
     fleet
         .bundles()
         .values()
-        .any(|bundle| bundle.frozen.has_leftovers())
+        .any(|bundle| bundle.assignments.frozen().has_leftovers())
         .then_some(Command::Freeze(FreezeCommand::Unpark))
 }
 

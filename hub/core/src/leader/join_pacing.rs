@@ -12,7 +12,7 @@ use crate::state::Fleet;
 /// The time from one publish for new clusters until the next may start.
 #[must_use]
 pub fn pause(fleet: &Fleet) -> Duration {
-    pause_for(fleet.bundles().values().map(|bundle| bundle.goal.len() as u64).sum())
+    pause_for(fleet.bundles().values().map(|bundle| bundle.goal().len() as u64).sum())
 }
 
 fn pause_for(pairs: u64) -> Duration {

@@ -139,7 +139,7 @@ fn filled_gates(
 ) -> Vec<MetricGate> {
     let mut clusters = bundle.gated_clusters(rollout, members);
     // A cluster with a head start runs another commit.
-    rollout.turns.iter().for_each(|turns| clusters -= &turns.ahead.0);
+    clusters -= &rollout.turns.ahead.0;
     // Cluster names are DNS labels, so they need no escaping.
     let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
     if names.is_empty() {

@@ -83,15 +83,20 @@ impl Planned {
     fn is_current(&self, fleet: &Fleet) -> bool {
         self.moves.iter().zip(&self.bundles).all(|(moves, old)| {
             fleet.bundles().get(&moves.bundle).is_some_and(|now| {
-                let same_moves = now.goal.ptr_eq(&old.goal) && now.assigned.ptr_eq(&old.assigned);
-                let same_guard = now.held.ptr_eq(&old.held)
-                    && now.approved.ptr_eq(&old.approved)
-                    && now.deleted.ptr_eq(&old.deleted)
-                    && now.emptied.ptr_eq(&old.emptied)
-                    && now.releases.back().map(|one| &one.took_over) == old.releases.back().map(|one| &one.took_over)
-                    && now.guard == old.guard;
+                let same_moves = now.goal().ptr_eq(old.goal()) && now.assigned().ptr_eq(old.assigned());
+                let same_guard = now.deletions.held().ptr_eq(old.deletions.held())
+                    && now.deletions.approved().ptr_eq(old.deletions.approved())
+                    && now.deletions.deleted().ptr_eq(old.deletions.deleted())
+                    && now.deletions.emptied().ptr_eq(old.deletions.emptied())
+                    && now.past.releases().back().map(|one| &one.took_over)
+                        == old.past.releases().back().map(|one| &one.took_over)
+                    && now.deletions.guard() == old.deletions.guard();
                 let same_rollout = now.rollout.as_ref().map(Arc::as_ptr) == old.rollout.as_ref().map(Arc::as_ptr);
-                same_moves && same_guard && same_rollout && now.declared == old.declared && now.frozen == old.frozen
+                same_moves
+                    && same_guard
+                    && same_rollout
+                    && now.declaration.declared() == old.declaration.declared()
+                    && now.assignments.frozen() == old.assignments.frozen()
             })
         })
     }
@@ -331,7 +336,11 @@ impl ProposalQueue {
     /// Marks the bundles that a command affects.
     fn mark_dirty(&mut self, fleet: &Fleet, command: &Command) {
         // A deletion may be held only for another bundle's withheld goal.
-        let held = fleet.bundles().iter().filter(|(_, bundle)| !bundle.held.is_empty()).map(|(name, _)| name.clone());
+        let held = fleet
+            .bundles()
+            .iter()
+            .filter(|(_, bundle)| !bundle.deletions.held().is_empty())
+            .map(|(name, _)| name.clone());
         match command {
             Command::Heads(part) => {
                 self.publishing.extend(part.bundles.iter().map(|head| head.bundle.clone()));
@@ -353,7 +362,7 @@ impl ProposalQueue {
                 // A rollback or a promotion changes a goal, as a publish does.
                 Scope::Bundle(bundle) => {
                     self.all_dirty |=
-                        fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty());
+                        fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past.transfers().is_empty());
                     self.dirty.extend(changing(fleet).cloned().chain([bundle.to_owned()]));
                 }
                 Scope::Fleet => self.all_dirty = true,
@@ -365,12 +374,13 @@ impl ProposalQueue {
                 self.all_dirty |= known.is_some_and(|known| known.backend() != *backend);
                 // The first Hello can show that a spoke will never run a bundle that its site waits for.
                 if known.is_some_and(|known| known.reported_backend().is_none()) {
-                    let waiting = fleet.bundles().iter().filter(|(_, bundle)| !bundle.site_dependencies.is_empty());
+                    let waiting =
+                        fleet.bundles().iter().filter(|(_, bundle)| !bundle.declaration.site_dependencies().is_empty());
                     self.dirty.extend(waiting.map(|(name, _)| name.clone()));
                 }
             }
             Command::Prepull { bundle, .. } | Command::MetricGate(GateResult { bundle, .. }) => {
-                self.all_dirty |= fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty());
+                self.all_dirty |= fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past.transfers().is_empty());
                 self.dirty.insert(bundle.clone());
             }
             Command::Level(_)
@@ -458,14 +468,15 @@ impl ProposalQueue {
             let needs_replan =
                 |one: &BundleMoves| !one.steps.is_empty() || one.has_side_moves() || !one.held.is_empty();
             // The end of a guard hold can free another bundle's first install.
-            let was_held =
-                |moves: &BundleMoves| fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.held.is_empty());
+            let was_held = |moves: &BundleMoves| {
+                fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.deletions.held().is_empty())
+            };
             if clusters > 0 || moves.iter().any(|moves| needs_replan(moves) || was_held(moves)) {
                 self.replan.extend(moves.iter().map(|one| one.bundle.clone()));
             }
             // A rollback that begins or ends here changes the goals of the bundles that follow it.
             let has_partners = |moves: &BundleMoves| {
-                fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.past_transfers.is_empty())
+                fleet.bundles().get(&moves.bundle).is_some_and(|bundle| !bundle.past.transfers().is_empty())
             };
             self.all_dirty |= moves.iter().any(|moves| !moves.steps.is_empty() && has_partners(moves));
             self.planned.pop_front();
@@ -500,7 +511,7 @@ impl ProposalQueue {
         dirty.append(&mut self.waiting);
         // Always replan held bundles: the fleet-wide guard sums all deletions, and its limit grows with new
         // assignments.
-        let held = fleet.bundles().iter().filter(|(_, bundle)| !bundle.held.is_empty());
+        let held = fleet.bundles().iter().filter(|(_, bundle)| !bundle.deletions.held().is_empty());
         dirty.extend(held.map(|(name, _)| name.clone()));
         dirty.extend(dependents(&self.index, fleet, facts));
         let later = fleet.delivery().stages_after(|name| dirty.contains(name));
@@ -542,7 +553,7 @@ fn affected_by<'a>(fleet: &'a Fleet, publish: &'a Publish) -> impl Iterator<Item
 /// The bundles that may exchange objects with one whose goal changes.
 fn changing(fleet: &Fleet) -> impl Iterator<Item = &String> {
     let changing = fleet.bundles().iter().filter(|(_, bundle)| {
-        !bundle.declared
+        !bundle.declaration.declared()
             || bundle.followed_rollback().is_some()
             || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
     });
@@ -558,10 +569,10 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<Str
         if is_judged && links.is_linked(name, bundle) || !bundle.findings().is_empty() {
             return true;
         }
-        if !bundle.depends_on.is_empty() && !index.is_at_goal(name, bundle) {
+        if !bundle.declaration.depends_on().is_empty() && !index.is_at_goal(name, bundle) {
             return true;
         }
-        if (may_repeat_withdrawn || !bundle.site_dependencies.is_empty()) && !bundle.is_at_goal() {
+        if (may_repeat_withdrawn || !bundle.declaration.site_dependencies().is_empty()) && !bundle.is_at_goal() {
             return true;
         }
         if index.awaits_current_dependency(name) || bundle.followed_rollback().is_some() {
@@ -569,7 +580,7 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<Str
         }
         let Some(rollout) = &bundle.rollout else { return false };
         // The fallback for a cluster that missed a release may contain objects that another bundle owns there.
-        if !rollout.blocked.is_empty() || !bundle.missed.is_empty() && rollout.state != State::Done {
+        if !rollout.blocked.is_empty() || !bundle.proofs.missed().is_empty() && rollout.state != State::Done {
             return true;
         }
         let depends = |cluster: &u32| {
@@ -597,12 +608,13 @@ fn failure_messages(
     let message = |cluster: u32| {
         let (name, _) = fleet.by_number(cluster)?;
         // A site reports its revert as it reconnects, which is before the next sample of connections.
-        let message = match inputs.connectivity.disconnected.contains(cluster) && !bundle.reverted.contains(cluster) {
-            true => stored_text::SPOKE_DISCONNECTED.to_owned(),
-            false => fleet.delivery().status_message(&moves.bundle, bundle, cluster, |bundle| {
-                failures.explaining(fleet, facts, name, bundle)
-            }),
-        };
+        let message =
+            match inputs.connectivity.disconnected.contains(cluster) && !bundle.reports.reverted().contains(cluster) {
+                true => stored_text::SPOKE_DISCONNECTED.to_owned(),
+                false => fleet.delivery().status_message(&moves.bundle, bundle, cluster, |bundle| {
+                    failures.explaining(fleet, facts, name, bundle)
+                }),
+            };
         // Leave room for the state and the object, which come before the cause.
         Some((cluster, message[..message.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX)].to_owned()))
     };
@@ -657,34 +669,31 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     let known = fleet.clusters().get(cluster).filter(|known| known.session_id() == session)?;
     let bundle = fleet.bundles().get(&report.bundle)?;
     let number = known.number;
-    if report.generation > known.generation || bundle.is_stale_report(number, report.generation) {
+    if report.generation > known.generation || bundle.reports.is_stale_report(number, report.generation) {
         return None;
     }
     // Only a removal clears this flag, so a report without it changes nothing.
-    let is_installed = report.installed || bundle.installed.contains(number);
+    let is_installed = report.installed || bundle.reports.installed().contains(number);
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(is_installed) << 2;
     let is_crashing = report.has_crashing_update() && fleet.supports(Feature::Relapses);
     let is_reverted = report.has_reason(ProblemReason::CutOff) && fleet.supports(Feature::CutOffReverts);
     let flags = flags | u8::from(is_crashing) << 3 | u8::from(is_reverted) << 4;
-    let verdict = if fleet.supports(Feature::Verdicts) {
-        crate::state::Verdicts::flags_of(&report.release, fleet.level())
-    } else {
-        0
-    };
+    let verdict = crate::state::verdict_flags(&report.release, fleet.level());
     let status = Observed(report.sync, report.health, u16::from(flags) | verdict);
     let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {
         if !report.is_about(pair.variant, pair.variables) {
             return None;
         }
-        let is_changed = bundle.unconfirmed.contains_key(&number) || bundle.observed_status(number) != status;
+        let is_changed =
+            bundle.reports.unconfirmed().contains_key(&number) || bundle.reports.observed_status(number) != status;
         return if is_changed { observation(Some(status)) } else { None };
     }
-    if !bundle.removing.contains(number) {
+    if !bundle.assignments.removing().contains(number) {
         return None;
     }
     if report.variant.is_none() && report.objects == 0 {
         return observation(None);
     }
-    (bundle.observed_status(number) != status).then(|| observation(Some(status))).flatten()
+    (bundle.reports.observed_status(number) != status).then(|| observation(Some(status))).flatten()
 }

@@ -109,13 +109,13 @@ impl Hub {
         self.requested = goals.missing;
         self.is_sampled = goals.sampled.contains("main/b");
         let Some(bundle) = self.fleet.bundles().get("main/b") else { return "held".into() };
-        let word = |cluster: &u32| match self.fleet.delivery().goal_in(bundle.latest_goal(), *cluster) {
+        let word = |cluster: &u32| match self.fleet.delivery().goal_in(bundle.goals.latest_goal(), *cluster) {
             Goal::Run(_) => "run",
             Goal::Unchecked { .. } => "unchecked",
             Goal::Withheld { .. } => "refused",
             Goal::Pending { .. } | Goal::Remove => "other",
         };
-        Vec::from_iter(bundle.latest_goal().keys().map(word)).join(" ")
+        Vec::from_iter(bundle.goals.latest_goal().keys().map(word)).join(" ")
     }
 }
 
@@ -129,7 +129,7 @@ fn each_set_is_checked_once_before_its_clusters_get_content() {
     assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
     assert_eq!(hub.requested.len(), 3);
     assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
-    let revision = |hub: &Hub| hub.fleet.bundles()["main/b"].revisions.newest().unwrap().id;
+    let revision = |hub: &Hub| hub.fleet.bundles()["main/b"].past.revisions().newest().unwrap().id;
     let first = revision(&hub);
     assert_eq!(hub.check("pilot").publish(), "run unchecked unchecked refused");
 

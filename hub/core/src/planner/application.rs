@@ -18,6 +18,7 @@
 
 mod suspects;
 
+use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
@@ -46,14 +47,14 @@ pub(super) fn new_findings<'a>(
     bundle: &'a Bundle,
     offline: &RoaringBitmap,
 ) -> Option<Vec<Finding>> {
-    let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_some() && !bundle.stale)?;
+    let rollout = bundle.rollout.as_deref().filter(|_| !bundle.goals.stale())?;
     if !links.is_linked(name, bundle) && bundle.findings().is_empty() {
         return None;
     }
     let scope = if bundle.is_soaking() {
         &rollout.moved.0 - &rollout.skipped.0
     } else if rollout.is_rollback {
-        bundle.unrestored.keys().copied().collect::<RoaringBitmap>() & &rollout.moved.0
+        bundle.assignments.unrestored().keys().copied().collect::<RoaringBitmap>() & &rollout.moved.0
     } else {
         RoaringBitmap::new()
     };
@@ -81,8 +82,9 @@ struct Trouble {
 
 /// The clusters in which a proven bundle has never worked, as after a rename or `drover cluster replace`.
 fn failing_after_reinstall(bundle: &Bundle) -> RoaringBitmap {
-    let failing = bundle.failing_alone() - &bundle.installed.0 - &bundle.verdicts.with_own_fault.0;
-    failing.into_iter().filter(|cluster| bundle.proven.contains_key(cluster)).collect()
+    let failing =
+        bundle.reports.failing_alone() - &bundle.reports.installed().0 - &bundle.reports.verdicts().with_own_fault.0;
+    failing.into_iter().filter(|cluster| bundle.proofs.proven().contains_key(cluster)).collect()
 }
 
 struct Judge<'a> {
@@ -108,35 +110,39 @@ impl<'a> Judge<'a> {
         for finding in self.bundle.findings() {
             let Some(other) = self.fleet.bundles().get(&finding.bundle) else { continue };
             let lasting = ((&finding.clusters.0 - &self.scope) & other.unready()).into_iter();
-            let deployed = lasting.filter(|cluster| self.bundle.assigned.contains_key(cluster));
+            let deployed = lasting.filter(|cluster| self.bundle.assigned().contains_key(cluster));
             self.add(finding.effect.clone(), &finding.bundle, deployed.collect());
         }
     }
 
     /// A spoke of apply rules 7 reports no failure while a dependency is down, or while the bundle recovers from that.
-    fn knows_dependencies(&self, cluster: u32) -> bool {
+    fn knows_dependencies(&self, cluster: ClusterId) -> bool {
         self.fleet.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= APPLICATION_RULES)
     }
 
     /// Finds the causes in other bundles where the release itself does not work.
     fn excuse(&mut self) {
         let Self { fleet, links, name, bundle, rollout, .. } = *self;
-        let troubled = (bundle.unready() & &self.scope) - &bundle.verdicts.with_own_fault.0 - bundle.apply_failed();
+        let troubled = (bundle.unready() & &self.scope)
+            - &bundle.reports.verdicts().with_own_fault.0
+            - bundle.reports.apply_failed();
         if troubled.is_empty() {
             return;
         }
-        let failing = bundle.failing_alone() & &troubled;
-        let inexcusable: RoaringBitmap =
-            (&failing & &bundle.crashing.0).into_iter().filter(|cluster| self.knows_dependencies(*cluster)).collect();
+        let failing = bundle.reports.failing_alone() & &troubled;
+        let inexcusable: RoaringBitmap = (&failing & &bundle.reports.crashing().0)
+            .into_iter()
+            .filter(|cluster| self.knows_dependencies(*cluster))
+            .collect();
         let was_unready = rollout.application.baseline(name).unready.0;
         for (other_name, other) in fleet.delivery().dependencies(bundle) {
             // The bundle worked in spite of that trouble.
             let harmless = rollout.application.baseline(other_name).unready.0 - &was_unready;
-            let down = (other.unready() & &troubled) - harmless - (&inexcusable - other.failing_alone());
+            let down = (other.unready() & &troubled) - harmless - (&inexcusable - other.reports.failing_alone());
             self.add(Effect::DependencyDown, other_name, down);
         }
         let suspects = Suspects::of(fleet, links.watchers_of(bundle), name, bundle);
-        let starting = bundle.updating(&troubled) - &failing - &*bundle.with_health(Health::Degraded);
+        let starting = bundle.updating(&troubled) - &failing - &*bundle.reports.with_health(Health::Degraded);
         for cluster in troubled - starting {
             let effect = match suspects.blame(name, cluster) {
                 Blame::Alone | Blame::Unexplained => continue,
@@ -155,17 +161,18 @@ impl<'a> Judge<'a> {
         let earlier = self.bundle.findings().iter().filter(is_earlier);
         let earlier = earlier.fold(RoaringBitmap::new(), |all, finding| all | &finding.clusters.0);
         let unready = other.unready();
-        let degraded = &*other.with_health(Health::Degraded) - &other.suspended.0;
+        let degraded = &*other.reports.with_health(Health::Degraded) - &other.reports.suspended().0;
         // Its own next release hides the trouble: first it has no report, and then the spoke finds it "already broken".
-        let is_hidden = |cluster: &u32| {
-            let is_unreported = other.unconfirmed.contains_key(cluster) && other.assigned.contains_key(cluster);
-            other.generation(*cluster) >= self.bundle.generation(*cluster)
+        let is_hidden = |cluster: &ClusterId| {
+            let is_unreported =
+                other.reports.unconfirmed().contains_key(cluster) && other.assigned().contains_key(cluster);
+            other.reports.generation(*cluster) >= self.bundle.reports.generation(*cluster)
                 && (is_unreported || degraded.contains(*cluster))
         };
         let hidden: RoaringBitmap = (earlier - &unready).into_iter().filter(is_hidden).collect();
         let undecided = match is_dependent {
             true => {
-                let doubtful = &degraded & (failing_after_reinstall(other) | &other.verdicts.no_evidence.0);
+                let doubtful = &degraded & (failing_after_reinstall(other) | &other.reports.verdicts().no_evidence.0);
                 (doubtful | self.unrecovered_installations(name, other)) - &hidden
             }
             false => RoaringBitmap::new(),
@@ -173,7 +180,7 @@ impl<'a> Judge<'a> {
         let troubled = Some((unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
         let baseline = self.rollout.application.baseline(name);
         let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
-        let broken = &troubled & ((other.failing_alone() - &undecided) | (hidden & degraded));
+        let broken = &troubled & ((other.reports.failing_alone() - &undecided) | (hidden & degraded));
         let others = troubled - &broken - &baseline.unready.0;
         Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
     }
@@ -183,15 +190,16 @@ impl<'a> Judge<'a> {
     fn unrecovered_installations(&self, name: &str, other: &Bundle) -> RoaringBitmap {
         let is_hold = |finding: &&Finding| finding.bundle == name && finding.effect == Effect::NeighbourBroken;
         let Some(hold) = self.bundle.findings().iter().find(is_hold) else { return RoaringBitmap::new() };
-        let exempt = &other.suspended.0 | &other.removing.0 | &other.verdicts.with_own_fault.0;
-        let unrecovered = &hold.clusters.0 - &other.installed.0 - exempt;
-        unrecovered.into_iter().filter(|cluster| other.assigned.contains_key(cluster)).collect()
+        let exempt =
+            &other.reports.suspended().0 | &other.assignments.removing().0 | &other.reports.verdicts().with_own_fault.0;
+        let unrecovered = &hold.clusters.0 - &other.reports.installed().0 - exempt;
+        unrecovered.into_iter().filter(|cluster| other.assigned().contains_key(cluster)).collect()
     }
 
     fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {
         let Some(Trouble { broken, unready, undecided }) = self.trouble_of(name, other, is_dependent) else { return };
         if self.rollout.is_rollback {
-            let affected = (broken | unready) - &other.verdicts.with_own_fault.0;
+            let affected = (broken | unready) - &other.reports.verdicts().with_own_fault.0;
             return self.add(Effect::Disturbs, name, if is_dependent { affected } else { RoaringBitmap::new() });
         }
         self.wait(Effect::NeighbourBroken, name, undecided - &self.rollout.passed.0, is_dependent);
@@ -205,13 +213,13 @@ impl<'a> Judge<'a> {
             self.wait(Effect::NeighbourUnready, name, &waiting - &self.rollout.passed.0, is_dependent);
         }
         // Its old Pods still serve there.
-        let without_outage = (other.updating(&broken) & other.failing_alone()) - &other.crashing.0;
+        let without_outage = (other.updating(&broken) & other.reports.failing_alone()) - &other.reports.crashing().0;
         for cluster in (unready - waiting) | &broken {
             let is_broken = broken.contains(cluster);
             let effect = match suspects.blame(self.name, cluster) {
                 Blame::Alone if is_dependent => {
                     let is_certain = is_broken && !without_outage.contains(cluster) && self.knows_dependencies(cluster);
-                    let breaks = is_certain && self.bundle.is_passing_alone(cluster);
+                    let breaks = is_certain && self.bundle.reports.is_passing_alone(cluster);
                     self.add(if breaks { Effect::Breaks } else { Effect::Disturbs }, name, [cluster].into());
                     continue;
                 }
@@ -236,8 +244,8 @@ impl<'a> Judge<'a> {
     /// once a minute would otherwise get a new deadline each time.
     fn wait(&mut self, effect: Effect, name: &'a str, clusters: RoaringBitmap, is_dependent: bool) {
         let is_brief = effect == Effect::NeighbourUnready;
-        let works = |cluster: &u32| {
-            self.bundle.is_passing_alone(*cluster) && !(is_brief && self.rollout.has_been_failing(*cluster))
+        let works = |cluster: &ClusterId| {
+            self.bundle.reports.is_passing_alone(*cluster) && !(is_brief && self.rollout.has_been_failing(*cluster))
         };
         let working: RoaringBitmap = clusters.iter().filter(works).collect();
         if is_dependent {

@@ -1,5 +1,6 @@
 //! The working state of one bundle during planning, and its conversion into moves.
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -142,9 +143,9 @@ impl<'a> BundlePlan<'a> {
         // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
         // may have forgotten.
-        let needs_approval = (undeclared | (&bundle.discovered.0 - &self.members.targeted)) & available;
-        let changes_stage = |cluster: u32| {
-            bundle.is_in_other_stage(cluster)
+        let needs_approval = (undeclared | (&bundle.assignments.discovered().0 - &self.members.targeted)) & available;
+        let changes_stage = |cluster: ClusterId| {
+            bundle.goals.is_in_other_stage(cluster)
                 && removals.get(&cluster).is_some_and(|removals| removals.objects.is_empty())
         };
         held.extend(
@@ -154,17 +155,17 @@ impl<'a> BundlePlan<'a> {
         self.holds.add(Reason::Guard, held - self.holds.of(Reason::Transfer));
     }
 
-    pub(super) fn pull(&self, cluster: u32) -> Pull {
+    pub(super) fn pull(&self, cluster: ClusterId) -> Pull {
         let is_running = self.bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running);
         let has_waves = is_running && self.members.groups().len() > 1;
-        Pull { has_waves, is_stage: self.bundle.stage.is_some(), in_window: self.in_window.contains(cluster) }
+        Pull { has_waves, is_stage: self.bundle.goals.stage().is_some(), in_window: self.in_window.contains(cluster) }
     }
 
     /// The route on which a cluster moves together with a bundle that this one exchanges objects with.
-    pub(super) fn joint_route(&self, cluster: u32) -> Route {
+    pub(super) fn joint_route(&self, cluster: ClusterId) -> Route {
         if self.members.targeted.contains(cluster) {
             Route::Transfer
-        } else if self.bundle.is_in_other_stage(cluster) {
+        } else if self.bundle.goals.is_in_other_stage(cluster) {
             Route::Relabel
         } else {
             Route::Handover
@@ -179,13 +180,13 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// Tries to move in a cluster together with a bundle that it exchanges objects with, and returns whether it may.
-    pub(super) fn try_joint_move(&mut self, cluster: u32, pull: Pull) -> bool {
+    pub(super) fn try_joint_move(&mut self, cluster: ClusterId, pull: Pull) -> bool {
         let route = self.joint_route(cluster);
         let is_rollback = self.bundle.is_rolling_back();
         // A removal or a rollback brings no new revision, so an earlier wave has nothing to test.
         let may_skip_waves = self.is_stalled || route != Route::Transfer || is_rollback;
         let would_never_end = |reason: &Reason| match reason {
-            Reason::Wave => pull.has_waves && may_skip_waves || pull.is_stage && !self.bundle.declared,
+            Reason::Wave => pull.has_waves && may_skip_waves || pull.is_stage && !self.bundle.declaration.declared(),
             Reason::Window => pull.in_window || is_rollback,
             _ => false,
         };
@@ -203,7 +204,7 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// Whether a cluster that another bundle has pulled along gets a new revision beyond `maxConcurrent`.
-    pub(super) fn exceeds_concurrency_in(&self, cluster: u32) -> bool {
+    pub(super) fn exceeds_concurrency_in(&self, cluster: ClusterId) -> bool {
         let Some(rollout) = self.bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { return false };
         let updating = (self.moving().clusters() & &self.members.targeted) - self.holds.of(Reason::Observing);
         let own = self.members.groups().iter().find(|(_, members)| members.contains(cluster));
@@ -213,20 +214,20 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// Leaves a cluster for a later plan, without giving its slot to another.
-    pub(super) fn postpone(&mut self, cluster: u32) {
+    pub(super) fn postpone(&mut self, cluster: ClusterId) {
         for clusters in self.requested.values_mut() {
             clusters.remove(cluster);
         }
     }
 
     /// Whether this bundle's side of a transfer is held for a reason that its wave does not wait for.
-    pub(super) fn is_left_behind(&self, cluster: u32) -> bool {
+    pub(super) fn is_left_behind(&self, cluster: ClusterId) -> bool {
         let stops = |route: Route| self.holds.against(route, cluster).any(|reason| self.holds.leaves_behind(reason));
         stops(self.joint_route(cluster)) && stops(self.holds.goal_route())
     }
 
     /// Holds a cluster for the other bundle of a transfer, and returns whether that is new.
-    pub(super) fn hold(&mut self, reason: Reason, cluster: u32) -> bool {
+    pub(super) fn hold(&mut self, reason: Reason, cluster: ClusterId) -> bool {
         let was_held = self.holds.has(reason, cluster);
         self.holds.add(reason, [cluster].into());
         self.holds.has(reason, cluster) != was_held
@@ -247,30 +248,34 @@ impl<'a> BundlePlan<'a> {
     /// The observing clusters that have a withdrawn release. They would apply it when they stop observing.
     pub(super) fn recalls(&self, fleet: &Fleet) -> RoaringBitmap {
         let bundle = self.bundle;
-        let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_some()) else {
+        let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_stored()) else {
             return RoaringBitmap::new();
         };
         let is_stopped = matches!(rollout.state, State::Failed(_) | State::Aborted(_));
-        let is_withdrawn = |cluster: &u32| {
-            let Some(pair) = bundle.assigned.get(cluster) else { return false };
+        let is_withdrawn = |cluster: &ClusterId| {
+            let Some(pair) = bundle.assigned().get(cluster) else { return false };
             if rollout.is_rollback {
                 return !bundle.has_goal(*cluster);
             }
-            bundle.proven.get(cluster) != Some(pair)
-                && if bundle.has_goal(*cluster) { is_stopped } else { bundle.rejected_in.contains(&(*cluster, *pair)) }
+            bundle.proofs.proven().get(cluster) != Some(pair)
+                && if bundle.has_goal(*cluster) {
+                    is_stopped
+                } else {
+                    bundle.proofs.rejected_in().contains(&(*cluster, *pair))
+                }
         };
         // One that has applied the bundle before gets the proven revision back. In a rollback, it gets the goal.
-        let can_return = |cluster: u32| {
-            !rollout.is_rollback && bundle.proven.contains_key(&cluster) && fleet.supports(Feature::Decisions)
+        let can_return = |cluster: ClusterId| {
+            !rollout.is_rollback && bundle.proofs.proven().contains_key(&cluster) && fleet.supports(Feature::Decisions)
         };
         let observing = self.holds.of(Reason::Observing).into_iter();
         observing
-            .filter(|cluster| !bundle.installed.contains(*cluster) || can_return(*cluster))
+            .filter(|cluster| !bundle.reports.installed().contains(*cluster) || can_return(*cluster))
             .filter(is_withdrawn)
             .collect()
     }
 
-    pub(super) fn moves_in(&self, cluster: u32) -> bool {
+    pub(super) fn moves_in(&self, cluster: ClusterId) -> bool {
         self.requested
             .iter()
             .any(|(route, clusters)| clusters.contains(cluster) && self.holds.against(*route, cluster).next().is_none())
@@ -313,7 +318,7 @@ impl<'a> BundlePlan<'a> {
         kept.retain(|cluster, _| clusters.contains(*cluster) && moving.clusters().contains(*cluster));
         for (cluster, removals) in self.moving_removals().filter(|(cluster, _)| clusters.contains(*cluster)) {
             let mut permit = removals.permit(hub);
-            permit.protected.extend(removals.permit(&self.bundle.guard).protected);
+            permit.protected.extend(removals.permit(self.bundle.deletions.guard()).protected);
             permit.keep.extend(kept.remove(&cluster).unwrap_or_default());
             if permit != Permit::default() {
                 moves.permits.push((cluster, permit, removals.counted));
@@ -321,7 +326,7 @@ impl<'a> BundlePlan<'a> {
             if !removals.transferred.is_empty() {
                 moves.transfers.0.insert(cluster);
             }
-            for (new_owner, objects) in removals.transferred.iter().filter(|_| fleet.supports(Feature::Rollouts)) {
+            for (new_owner, objects) in &removals.transferred {
                 if objects.iter().any(|one| !one.kind.is_shared()) {
                     moves.new_owners.entry(new_owner.clone()).or_default().0.insert(cluster);
                 }
@@ -329,15 +334,16 @@ impl<'a> BundlePlan<'a> {
             if !removals.kept.is_empty() {
                 moves.orphans.0.insert(cluster);
             }
-            if removals.surviving() > 0 && !self.bundle.goal.contains_key(&cluster) {
+            if removals.surviving() > 0 && !self.bundle.goal().contains_key(&cluster) {
                 moves.keeps_objects.0.insert(cluster);
             }
         }
         moves
             .permits
             .extend(kept.into_iter().map(|(cluster, keep)| (cluster, Permit { keep, ..Permit::default() }, 0)));
-        let objects =
-            |cluster: u32| (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64));
+        let objects = |cluster: ClusterId| {
+            (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64))
+        };
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
         let proven = proven.collect();
         let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
@@ -352,7 +358,7 @@ impl<'a> BundlePlan<'a> {
 /// Whether the moves would change the state: an assignment, a rollout step or the guard's holds.
 pub(super) fn changes_state(fleet: &Fleet, moves: &BundleMoves) -> bool {
     let bundle = fleet.bundles().get(&moves.bundle);
-    let before = bundle.into_iter().flat_map(|bundle| &bundle.held);
+    let before = bundle.into_iter().flat_map(|bundle| bundle.deletions.held());
     let before = by_objects(before.map(|(cluster, hold)| (*cluster, hold.objects)));
     let moves_any = !moves.clusters.0.is_empty() || moves.has_side_moves();
     moves_any || !moves.steps.is_empty() || before != moves.held

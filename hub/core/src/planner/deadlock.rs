@@ -41,10 +41,14 @@ pub(crate) fn find<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<Deadlock<'a>>
 
 /// The clusters that a rollout waits for, if no deadline will end that wait and a queued goal could take over.
 fn stalled_clusters(fleet: &Fleet, bundle: &Bundle) -> Option<RoaringBitmap> {
-    let (rollout, queued) = (bundle.rollout.as_deref()?, bundle.queued.as_ref()?);
+    let (rollout, queued) = (bundle.rollout.as_deref()?, bundle.goals.queued().as_ref()?);
     let is_idle = rollout.state == State::Running && rollout.in_flight() <= rollout.blocked.0.len();
     // A rejected goal would not start, and a rollback that is cut short for it would leave the failed content in place.
-    if !is_idle || bundle.stale || bundle.pinned.is_some() || fleet.delivery().is_rejected(bundle, &queued.goal) {
+    if !is_idle
+        || bundle.goals.stale()
+        || bundle.goals.pinned().is_some()
+        || fleet.delivery().is_rejected(bundle, &queued.goal)
+    {
         return None;
     }
     let members = (&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0;
@@ -84,7 +88,7 @@ impl<'a> WaitGraph<'a, '_> {
     fn awaited_queued_goals(&mut self, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<String> {
         let transfers = self.queued.awaited(self.fleet, self.facts, name, bundle).into_iter();
         let transfers = transfers.filter(|(_, there)| !there.is_disjoint(clusters)).map(|(other, _)| other);
-        let failed = bundle.apply_failed() & clusters;
+        let failed = bundle.reports.apply_failed() & clusters;
         transfers
             .chain(self.queued.releasing(self.fleet, self.facts, (name, bundle), &failed).map(str::to_owned))
             .collect()
@@ -95,7 +99,7 @@ impl<'a> WaitGraph<'a, '_> {
         let links = self.transfers.iter().filter(|(cluster, _)| clusters.contains(**cluster)).flat_map(|(_, all)| all);
         let both_ways = links.flat_map(|(one, two)| [(*one, *two), (*two, *one)]);
         let partners: BTreeSet<&str> = both_ways.filter(|(one, _)| *one == name).map(|(_, two)| two).collect();
-        let mut waiting = bundle.with_sync(Sync::Waiting).into_owned();
+        let mut waiting = bundle.reports.with_sync(Sync::Waiting).into_owned();
         waiting.extend(bundle.rollout.iter().flat_map(|rollout| &rollout.blocked.0));
         let variants: BTreeSet<Digest> =
             (waiting & clusters).iter().filter_map(|at| Some(self.fleet.assigned(bundle, at)?.variant)).collect();

@@ -19,6 +19,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
@@ -285,19 +286,19 @@ impl Holds {
         self.clusters.get(&reason).cloned().unwrap_or_default()
     }
 
-    pub fn has(&self, reason: Reason, cluster: u32) -> bool {
+    pub fn has(&self, reason: Reason, cluster: ClusterId) -> bool {
         self.clusters.get(&reason).is_some_and(|clusters| clusters.contains(cluster))
     }
 
     /// The reasons that keep a cluster from a route, most important first.
-    pub(crate) fn against(&self, route: Route, cluster: u32) -> impl Iterator<Item = Reason> {
+    pub(crate) fn against(&self, route: Route, cluster: ClusterId) -> impl Iterator<Item = Reason> {
         let held =
             self.clusters.iter().filter(move |(reason, clusters)| clusters.contains(cluster) && reason.stops(route));
         held.map(|(reason, _)| *reason)
     }
 
     /// The reasons that keep a cluster from the goal, most important first.
-    pub fn reasons(&self, cluster: u32) -> impl Iterator<Item = Reason> {
+    pub fn reasons(&self, cluster: ClusterId) -> impl Iterator<Item = Reason> {
         self.against(self.goal_route, cluster)
     }
 

@@ -8,6 +8,7 @@
 //! **Invariant:** a wave waits for a cluster here only while the dependency's own rollout would wait for it.
 //! Otherwise one store that is offline would stop the dependent bundle in the whole fleet.
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::SiteDependency;
@@ -38,7 +39,8 @@ pub type SiteWaits = BTreeMap<SiteDependency, RoaringBitmap>;
 pub fn site_waits(fleet: &Fleet, name: &str, bundle: &Bundle) -> SiteWaits {
     let mut found = SiteWaits::new();
     for (dependency, other) in site_dependencies(fleet, bundle) {
-        let updates = bundle.goal.changed_keys(&bundle.assigned).filter(|cluster| bundle.goal.contains_key(cluster));
+        let updates =
+            bundle.goal().changed_keys(bundle.assigned()).filter(|cluster| bundle.goal().contains_key(cluster));
         let behind = behind(fleet, name, bundle, &dependency.bundle, other);
         let waiting = at_sites_of(fleet, dependency, &unready(fleet, dependency, other, behind), &updates.collect());
         if !waiting.is_empty() {
@@ -65,12 +67,16 @@ pub(super) fn hold(
     let mut waits = Vec::new();
     for (dependency, other) in site_dependencies(fleet, bundle) {
         let unready = unready(fleet, dependency, other, behind(fleet, name, bundle, &dependency.bundle, other));
-        let joint =
-            moving_together(fleet, facts, [(name, bundle), (&dependency.bundle, other)], &(&unready & other.settled()));
+        let joint = moving_together(
+            fleet,
+            facts,
+            [(name, bundle), (&dependency.bundle, other)],
+            &(&unready & other.reports.settled()),
+        );
         let mut unready = unready - joint;
         // A site that has undone a transfer has it ahead again, and the dependency fails on the objects until then.
-        if bundle.transfer_partners().any(|partner| partner == dependency.bundle) {
-            unready -= (&bundle.reverted.0 & other.apply_failed()) - &other.reverted.0;
+        if bundle.past.transfer_partners().any(|partner| partner == dependency.bundle) {
+            unready -= (&bundle.reports.reverted().0 & other.reports.apply_failed()) - &other.reports.reverted().0;
         }
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
@@ -78,10 +84,11 @@ pub(super) fn hold(
         // A new cluster may install what its peers run, which needs the dependency only to be healthy.
         let mut newcomers = &clusters - &members.deployed;
         if !newcomers.is_empty() {
-            newcomers -= at_sites_of(fleet, dependency, &(unready - other.settled()), &newcomers);
+            newcomers -= at_sites_of(fleet, dependency, &(unready - other.reports.settled()), &newcomers);
         }
         let clusters = clusters - (installing() & &newcomers);
-        let can_install = |cluster: &u32| bundle.starts_with_proven(*cluster) && bundle.proven.contains_key(cluster);
+        let can_install =
+            |cluster: &ClusterId| bundle.starts_with_proven(*cluster) && bundle.proofs.proven().contains_key(cluster);
         let updating = &clusters - newcomers.iter().filter(can_install).collect::<RoaringBitmap>();
         holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &updating));
         holds.add(Reason::SiteDependency, &clusters - &newcomers);
@@ -121,7 +128,7 @@ pub fn shared_commit_waits(
     updates: impl Fn() -> RoaringBitmap,
 ) -> Vec<DependencyWait> {
     let rollout = bundle.rollout.as_deref();
-    if bundle.depends_on.is_empty() || rollout.is_some_and(Rollout::skips_gates) {
+    if bundle.declaration.depends_on().is_empty() || rollout.is_some_and(Rollout::skips_gates) {
         return Vec::new();
     }
     let updates = updates();
@@ -149,15 +156,16 @@ pub fn shared_commit_waits(
 /// The clusters that wait for a dependency, and would also have to for the bundle's last proven release. The dependency
 /// catches up first there.
 pub(super) fn lacking_proven(fleet: &Fleet, name: &str, bundle: &Bundle, holds: &Holds) -> RoaringBitmap {
-    let waiting = (holds.of(Reason::Dependency) | holds.of(Reason::SharedCommit)) & &bundle.missed.0;
+    let waiting = (holds.of(Reason::Dependency) | holds.of(Reason::SharedCommit)) & &bundle.proofs.missed().0;
     let mut lacking = RoaringBitmap::new();
     let Some(proven) = bundle.last_completed_revision().filter(|_| !waiting.is_empty()) else { return lacking };
     for (other_name, other) in fleet.delivery().dependencies(bundle) {
         let is_later =
             |commit: &str| is_same_source(name, other_name) && fleet.commit_order(name, commit, &proven.commit).is_gt();
-        let behind = &waiting - other.behind_since.clusters_where(|commit| is_later(commit));
-        let has_missed =
-            |cluster: &u32| !other.has_goal(*cluster) && other.proven.get(cluster) != other.assigned.get(cluster);
+        let behind = &waiting - other.past.behind_since().clusters_where(|commit| is_later(commit));
+        let has_missed = |cluster: &ClusterId| {
+            !other.has_goal(*cluster) && other.proofs.proven().get(cluster) != other.assigned().get(cluster)
+        };
         lacking.extend(behind.into_iter().filter(has_missed));
     }
     lacking
@@ -165,7 +173,7 @@ pub(super) fn lacking_proven(fleet: &Fleet, name: &str, bundle: &Bundle, holds: 
 
 /// A promoted release had its first wave in an earlier stage.
 fn is_in_first_wave(bundle: &Bundle) -> bool {
-    bundle.promoted_from().is_none() && bundle.rollout.as_deref().is_some_and(Rollout::is_in_first_wave)
+    bundle.goals.promoted_from().is_none() && bundle.rollout.as_deref().is_some_and(Rollout::is_in_first_wave)
 }
 
 /// Those of `clusters` in which two named bundles exchange objects. Neither can go first there, so no site waits for that.
@@ -190,38 +198,39 @@ fn site_dependencies<'a>(
     fleet: &'a Fleet,
     bundle: &'a Bundle,
 ) -> impl Iterator<Item = (&'a SiteDependency, &'a Bundle)> {
-    let all = bundle.site_dependencies.iter().filter(|_| !bundle.is_rolling_back() && !bundle.is_at_goal());
+    let all =
+        bundle.declaration.site_dependencies().iter().filter(|_| !bundle.is_rolling_back() && !bundle.is_at_goal());
     all.filter_map(|dependency| Some((dependency, &**fleet.bundles().get(&dependency.bundle)?)))
 }
 
 /// The clusters in which a dependency lacks a change up to the commit that the dependent bundle deploys.
 fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &Bundle) -> RoaringBitmap {
-    let latest = other.latest_goal();
+    let latest = other.goals.latest_goal();
     let mut outdated: RoaringBitmap =
-        latest.changed_keys(&other.assigned).filter(|cluster| latest.contains_key(cluster)).collect();
+        latest.changed_keys(other.assigned()).filter(|cluster| latest.contains_key(cluster)).collect();
     let own = bundle.current_revision().filter(|_| is_same_source(name, other_name) && !outdated.is_empty());
     let is_due = |commit: &str| own.is_none_or(|own| fleet.commit_order(name, commit, &own.commit).is_le());
     // A force-push drops the waiting candidates. The first one since has the changes that remain.
-    let candidate = other.stage.as_ref().and_then(|stage| {
-        let is_behind = || !other.behind_since.clusters_where(|commit| is_due(commit)).is_disjoint(&outdated);
+    let candidate = other.goals.stage().as_ref().and_then(|stage| {
+        let is_behind = || !other.past.behind_since().clusters_where(|commit| is_due(commit)).is_disjoint(&outdated);
         let was_dropped = stage.get(stage.promoted).is_some_and(|promoted| promoted.content.is_none());
         let due = stage.waiting().rfind(|candidate| is_due(candidate.commit()));
         due.or_else(|| stage.waiting().next().filter(|_| was_dropped && is_behind()))
     });
     let content = candidate.and_then(|candidate| candidate.content.as_ref());
-    let due = content.map_or(other.wanted().0, |content| &content.goal);
-    outdated &= due.changed_keys(&other.assigned).collect::<RoaringBitmap>();
-    outdated - other.behind_since.clusters_where(|commit| !is_due(commit))
+    let due = content.map_or(other.goals.wanted().0, |content| &content.goal);
+    outdated &= due.changed_keys(other.assigned()).collect::<RoaringBitmap>();
+    outdated - other.past.behind_since().clusters_where(|commit| !is_due(commit))
 }
 
 /// Clusters that should run the dependency and are `behind`, or not Applied and Healthy. A spoke of the wrong
 /// kind never will be, and may be the very cluster that waits.
 fn unready(fleet: &Fleet, dependency: &SiteDependency, other: &Bundle, behind: RoaringBitmap) -> RoaringBitmap {
-    let can_run = |cluster: &u32| {
+    let can_run = |cluster: &ClusterId| {
         let known = fleet.by_number(*cluster).map(|(_, known)| known.reported_backend());
         known.is_some_and(|backend| backend.is_none_or(|backend| backend == dependency.backend))
     };
-    let unsettled = other.latest_goal().keys().copied().collect::<RoaringBitmap>() - other.settled();
+    let unsettled = other.goals.latest_goal().keys().copied().collect::<RoaringBitmap>() - other.reports.settled();
     (unsettled | behind).iter().filter(can_run).collect()
 }
 
@@ -234,7 +243,7 @@ fn left_behind(
     clusters: &RoaringBitmap,
 ) -> RoaringBitmap {
     let tolerated = match other.rollout.as_deref() {
-        None => other.apply_failed() | &*other.with_health(Health::Degraded),
+        None => other.reports.apply_failed() | &*other.reports.with_health(Health::Degraded),
         Some(rollout) if rollout.is_rollback || !matches!(rollout.state, State::Running | State::Done) => {
             RoaringBitmap::new()
         }
@@ -243,7 +252,7 @@ fn left_behind(
     // A bundle with waves records these as deferred, and one without has few clusters off its goal.
     let unassigned = clusters.iter().filter(|cluster| other.rollout.is_none() && !other.has_goal(*cluster)).collect();
     let held = own_holds(fleet, facts, name, other, &unassigned).left_behind();
-    clusters & (tolerated | held | &other.suspended.0 | suspended_at_hub(fleet, name))
+    clusters & (tolerated | held | &other.reports.suspended().0 | suspended_at_hub(fleet, name))
 }
 
 /// Those of `clusters` that share a site with one of `peers`. A cluster without the label belongs to no site.
@@ -253,7 +262,7 @@ fn at_sites_of(
     peers: &RoaringBitmap,
     clusters: &RoaringBitmap,
 ) -> RoaringBitmap {
-    let site = |cluster: u32| fleet.by_number(cluster)?.1.label(&dependency.label);
+    let site = |cluster: ClusterId| fleet.by_number(cluster)?.1.label(&dependency.label);
     let sites: BTreeSet<&String> = peers.iter().filter_map(site).collect();
     if sites.is_empty() {
         return RoaringBitmap::new();

@@ -5,6 +5,8 @@
 //! the stage that a relabelled cluster has left. If it would, the cluster waits for the goal instead. So it does if the
 //! release has failed somewhere and is healthy nowhere.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,40 +49,45 @@ pub(super) fn plan_fallback(
     let bundle = plan.bundle;
     // The goal of a restored stage reaches nobody, even if its rollout had ended.
     let is_unfinished = |rollout: &&Rollout| {
-        bundle.stale || rollout.is_in_progress() && !rollout.is_rollback || matches!(rollout.state, State::Aborted(_))
+        bundle.goals.stale()
+            || rollout.is_in_progress() && !rollout.is_rollback
+            || matches!(rollout.state, State::Aborted(_))
     };
     let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Fallback::default() };
-    if bundle.proven.is_empty() {
+    if bundle.proofs.proven().is_empty() {
         return Fallback::default();
     }
     // No dependency holds a cluster that is to lose the bundle, so it must not catch up either.
-    let behind = &plan.members.off_goal & &bundle.missed.0 & &plan.members.targeted;
+    let behind = &plan.members.off_goal & &bundle.proofs.missed().0 & &plan.members.targeted;
     let mut waiting = (&plan.members.off_goal - &plan.members.deployed) | behind;
     if waiting.is_empty() {
         return Fallback::default();
     }
     waiting -= plan.moving().clusters();
     // An expedite lets only the goal itself through a freeze or a closed window.
-    waiting -= &bundle.frozen.clusters.0;
+    waiting -= &bundle.assignments.frozen().clusters.0;
     waiting -= inputs.windowed(&rollout.policy, plan.members.waves()).closed;
     let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
     let mut fallback = Fallback::default();
-    let new = plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.removing.0));
+    let new =
+        plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.assignments.removing().0));
     let installs = fleet.delivery().first_installs(bundle, new.clusters()).into_iter().filter(|(cluster, pair)| {
         let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
         fallback.awaits_other_bundle |= !is_free;
         is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
     });
-    let installs: BTreeMap<u32, Pair> = installs.collect();
+    let installs: BTreeMap<ClusterId, Pair> = installs.collect();
     for cluster in &with_slots(plan, rollout, slots, installs.keys().copied().collect()) {
         let Some(pair) = installs.get(&cluster) else { continue };
         fallback.assignments.entry((Route::FirstInstall, *pair)).or_default().insert(cluster);
     }
-    let missed = (waiting & &bundle.missed.0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
-    let missed = plan.holds.admit(Route::CatchUp, &(missed - bundle.relabels.outdated_in(&bundle.proven)));
+    let missed =
+        (waiting & &bundle.proofs.missed().0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
+    let missed =
+        plan.holds.admit(Route::CatchUp, &(missed - bundle.goals.relabels().outdated_in(bundle.proofs.proven())));
     if !missed.clusters().is_empty() && !fleet.supports(Feature::Decisions) {
         // Catch-ups are not tracked, so a cluster keeps its slot only until it reports.
-        slots.updating |= bundle.unconfirmed.key_set() - &inputs.connectivity.disconnected;
+        slots.updating |= bundle.reports.unconfirmed().key_set() - &inputs.connectivity.disconnected;
     }
     let mut catch_ups = for_reconnected_clusters(fleet, (facts, hub), plan, rollout, missed.clusters());
     catch_ups.retain(|_, (pair, _)| !disproven.contains(&pair.variant));
@@ -106,17 +113,18 @@ fn with_slots(plan: &BundlePlan<'_>, rollout: &Rollout, slots: &mut Slots, waiti
 /// rollback proves its release without waiting for healthy clusters, and a proven release can fail later.
 fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
     // A new cluster's own variant is healthy nowhere, and only its variables may have been withdrawn.
-    let has_other_proof = |(cluster, pair): &(u32, u32)| {
-        !bundle.assigned.contains_key(cluster) && bundle.proven.get(cluster).is_some_and(|proven| proven != pair)
+    let has_other_proof = |(cluster, pair): &(ClusterId, PairId)| {
+        !bundle.assigned().contains_key(cluster)
+            && bundle.proofs.proven().get(cluster).is_some_and(|proven| proven != pair)
     };
-    let rejected = bundle.rejected_in.iter().filter(|rejection| !has_other_proof(rejection));
+    let rejected = bundle.proofs.rejected_in().iter().filter(|rejection| !has_other_proof(rejection));
     let rejected = rejected.filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
     let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
     if !variants.is_empty() {
         // After a rename, the peers still run the bundle under its old name.
-        let removed = fleet.bundles().values().map(|other| &**other).filter(|other| !other.declared);
+        let removed = fleet.bundles().values().map(|other| &**other).filter(|other| !other.declaration.declared());
         for owner in removed.chain([bundle]) {
-            for pair in owner.settled().iter().filter_map(|cluster| fleet.assigned(owner, cluster)) {
+            for pair in owner.reports.settled().iter().filter_map(|cluster| fleet.assigned(owner, cluster)) {
                 variants.remove(&pair.variant);
             }
         }
@@ -124,7 +132,7 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
     variants
 }
 
-fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: u32, pair: &Pair) -> bool {
+fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, pair: &Pair) -> bool {
     !pair.is_withheld()
         && facts.has_all_variables(pair)
         && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
@@ -132,9 +140,15 @@ fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: u32, pair: &Pair) -> bool 
 }
 
 /// Whether a first installation leaves no object with two owners. Objects of another bundle may be newer than `pair`.
-fn is_free_to_install(fleet: &Fleet, facts: &dyn Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
+fn is_free_to_install(
+    fleet: &Fleet,
+    facts: &dyn Facts,
+    plan: &BundlePlan<'_>,
+    cluster: ClusterId,
+    pair: &Pair,
+) -> bool {
     // The bundle's former name is still to be installed there.
-    if fleet.delivery().renamed_from(plan.bundle).any(|(_, old)| old.goal.contains_key(&cluster)) {
+    if fleet.delivery().renamed_from(plan.bundle).any(|(_, old)| old.goal().contains_key(&cluster)) {
         return false;
     }
     owners(fleet, facts, plan.name, cluster, pair).all(|(name, owner)| {
@@ -151,7 +165,9 @@ fn is_free_to_install(fleet: &Fleet, facts: &dyn Facts, plan: &BundlePlan<'_>, c
             };
             Some(is_free && guard::have_new_owners(fleet, facts, cluster, &removals, first))
         };
-        owner.is_in_other_stage(cluster) && !owner.held.contains_key(&cluster) && gives_way() == Some(true)
+        owner.goals.is_in_other_stage(cluster)
+            && !owner.deletions.held().contains_key(&cluster)
+            && gives_way() == Some(true)
     })
 }
 
@@ -162,7 +178,7 @@ fn for_reconnected_clusters(
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
     reconnected: &RoaringBitmap,
-) -> BTreeMap<u32, (Pair, Permit)> {
+) -> BTreeMap<ClusterId, (Pair, Permit)> {
     let bundle = plan.bundle;
     if reconnected.is_empty() {
         return BTreeMap::new();
@@ -180,15 +196,18 @@ fn for_reconnected_clusters(
         if rollout.prepulls_in(group) {
             continue;
         }
-        let is_wanted = |cluster: &u32| !reverts.is_taken_back(fleet, facts, bundle, &bundle.proven, *cluster);
+        let is_wanted =
+            |cluster: &ClusterId| !reverts.is_taken_back(fleet, facts, bundle, bundle.proofs.proven(), *cluster);
         eligible.extend((members & reconnected).iter().filter(is_wanted).take(limits::FALLBACKS_PER_ENTRY_MAX));
     }
     let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());
     let all_removals = guard::RemovalCache::new(fleet, facts).for_clusters(plan.name, &with_proven, eligible);
-    let harmless = all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, &bundle.guard]));
+    let harmless =
+        all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, bundle.deletions.guard()]));
     let moves = harmless.filter_map(|(cluster, removals)| {
-        let pair =
-            fleet.pair_of(bundle.proven.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
+        let pair = fleet
+            .pair_of(bundle.proofs.proven().get(&cluster).copied())
+            .filter(|pair| can_run(fleet, facts, cluster, pair))?;
         let is_free = owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
         is_free.then(|| (cluster, (pair, removals.permit(hub))))
     });
@@ -200,7 +219,7 @@ pub(super) fn owners<'a>(
     fleet: &'a Fleet,
     facts: &'a dyn Facts,
     name: &'a str,
-    cluster: u32,
+    cluster: ClusterId,
     pair: &Pair,
 ) -> impl Iterator<Item = (&'a str, &'a Bundle)> {
     let wanted = facts.identities(pair);

@@ -9,6 +9,8 @@ mod queued_transfers;
 mod removal_cache;
 mod sparing;
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -118,7 +120,7 @@ pub(super) fn identities(fleet: &Fleet, facts: &dyn Facts, pair: &Pair) -> Optio
 pub fn removals_for(
     fleet: &Fleet,
     (name, bundle): (&str, &Bundle),
-    cluster: u32,
+    cluster: ClusterId,
     facts: &dyn Facts,
 ) -> Option<Arc<Removals>> {
     RemovalCache::new(fleet, facts).for_clusters(name, bundle, [cluster]).remove(&cluster)
@@ -127,35 +129,35 @@ pub fn removals_for(
 /// Whether a cluster that Git no longer declares keeps its assignment of a bundle, whatever the goal.
 #[must_use]
 pub fn keeps_assignment(known: &Cluster, bundle: &Bundle) -> bool {
-    known.is_undeclared() && bundle.declared
+    known.is_undeclared() && bundle.declaration.declared()
 }
 
 /// The apply rules that a variant needs, if the spoke of a cluster does not support them.
 #[must_use]
-pub fn unsupported_rules(fleet: &Fleet, facts: &dyn Facts, cluster: u32, variant: &Digest) -> Option<u32> {
+pub fn unsupported_rules(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, variant: &Digest) -> Option<u32> {
     let (_, known) = fleet.by_number(cluster)?;
     facts.required_rules(variant).filter(|required| *required > known.supported_rules())
 }
 
 /// The backend that a variant needs, if the spoke of a cluster has another.
 #[must_use]
-pub fn missing_backend(fleet: &Fleet, facts: &dyn Facts, cluster: u32, variant: &Digest) -> Option<Backend> {
+pub fn missing_backend(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, variant: &Digest) -> Option<Backend> {
     let (_, known) = fleet.by_number(cluster)?;
     facts.backend(variant).filter(|needed| *needed != known.backend())
 }
 
 /// Whether an operator approved the deletions of exactly this move.
 #[must_use]
-pub fn is_approved(bundle: &Bundle, cluster: u32) -> bool {
-    bundle.approved.get(&cluster).is_some_and(|goal| *goal == bundle.goal.get(&cluster).copied())
+pub fn is_approved(bundle: &Bundle, cluster: ClusterId) -> bool {
+    bundle.deletions.approved().get(&cluster).is_some_and(|goal| *goal == bundle.goal().get(&cluster).copied())
 }
 
 /// A copy of the bundle in which the goal of these clusters is the last proven release.
 pub(super) fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
-    let mut copy = bundle.clone();
-    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proven.get(&cluster)?)));
-    copy.goal.extend(proven);
-    copy
+    let mut goal = bundle.goal().clone();
+    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proofs.proven().get(&cluster)?)));
+    goal.extend(proven);
+    bundle.with_goal(goal)
 }
 
 /// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
@@ -176,13 +178,13 @@ pub(super) fn guarded(
     let moves = unapproved.map(|(&cluster, removals)| UnapprovedMove {
         cluster,
         removals,
-        recently_deleted: bundle.recently_deleted(cluster, now_unix_millis),
+        recently_deleted: bundle.deletions.recently_deleted(cluster, now_unix_millis),
     });
     let guard = BundleGuard {
-        own: &bundle.guard,
+        own: bundle.deletions.guard(),
         hub,
-        clusters: bundle.assigned.len() as u64,
-        recently_emptied: bundle.recently_emptied(now_unix_millis),
+        clusters: bundle.assigned().len() as u64,
+        recently_emptied: bundle.deletions.recently_emptied(now_unix_millis),
         is_rolling_back: bundle.is_rolling_back(),
     };
     guard.held(&moves.collect::<Vec<_>>())
@@ -194,8 +196,8 @@ pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> 
     let mut total = 0;
     let mut clusters = BTreeSet::new();
     for bundle in fleet.bundles().values() {
-        let mut by_pair: BTreeMap<u32, u64> = BTreeMap::new();
-        for (cluster, pair) in &bundle.assigned {
+        let mut by_pair: BTreeMap<PairId, u64> = BTreeMap::new();
+        for (cluster, pair) in bundle.assigned() {
             clusters.insert(*cluster);
             *by_pair.entry(*pair).or_default() += 1;
         }
@@ -211,7 +213,13 @@ pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> 
 pub(super) fn fleet_recently_deleted(fleet: &Fleet, now_unix_millis: u64) -> u64 {
     let bundles = fleet.bundles().values();
     bundles
-        .flat_map(|bundle| bundle.deleted.keys().map(|cluster| bundle.recently_deleted(*cluster, now_unix_millis)))
+        .flat_map(|bundle| {
+            bundle
+                .deletions
+                .deleted()
+                .keys()
+                .map(|cluster| bundle.deletions.recently_deleted(*cluster, now_unix_millis))
+        })
         .sum()
 }
 
@@ -221,25 +229,25 @@ pub enum InvalidMove {
     #[error("{0}: unknown bundle")]
     NoBundle(String),
     #[error("{bundle}: unknown cluster {cluster}")]
-    NoCluster { bundle: String, cluster: u32 },
+    NoCluster { bundle: String, cluster: ClusterId },
     #[error("{bundle}: the move of cluster {cluster} changes nothing")]
-    NoChange { bundle: String, cluster: u32 },
+    NoChange { bundle: String, cluster: ClusterId },
     #[error("{bundle}: cannot compute the deletions in cluster {cluster} because a body is missing")]
-    MissingBody { bundle: String, cluster: u32 },
+    MissingBody { bundle: String, cluster: ClusterId },
     #[error("{bundle}: the permit for cluster {cluster} allows {permitted} deletions, but the move needs {needed}")]
-    Permit { bundle: String, cluster: u32, permitted: u64, needed: u64 },
+    Permit { bundle: String, cluster: ClusterId, permitted: u64, needed: u64 },
     #[error("{bundle}: the orphan or confirm flag of the permit for cluster {cluster} does not match the objects")]
-    PermitFlags { bundle: String, cluster: u32 },
+    PermitFlags { bundle: String, cluster: ClusterId },
     #[error("{bundle}: cluster {cluster} would move before bundle {to}, which takes objects over from it")]
-    BeforeNewOwner { bundle: String, cluster: u32, to: String },
+    BeforeNewOwner { bundle: String, cluster: ClusterId, to: String },
     #[error("{bundle}: the deletion guard holds the move of cluster {cluster}")]
-    Guarded { bundle: String, cluster: u32 },
+    Guarded { bundle: String, cluster: ClusterId },
     #[error("{bundle}: cluster {cluster} is no longer declared and must keep its assignment")]
-    Undeclared { bundle: String, cluster: u32 },
+    Undeclared { bundle: String, cluster: ClusterId },
     #[error("{bundle}: cluster {cluster} must not move until the hub's recovery is complete")]
-    Recovering { bundle: String, cluster: u32 },
+    Recovering { bundle: String, cluster: ClusterId },
     #[error("{bundle}: the bundle is suspended in cluster {cluster}")]
-    Suspended { bundle: String, cluster: u32 },
+    Suspended { bundle: String, cluster: ClusterId },
 }
 
 /// Validates moves that go into one entry, before they are proposed.
@@ -277,7 +285,9 @@ fn validate_bundle(
         if known.is_undeclared() && (keeps_assignment(known, bundle) || !is_approved(bundle, cluster)) {
             errors.push(InvalidMove::Undeclared { bundle: name(), cluster });
         }
-        if fleet.recovery().is_some() || bundle.stale && !bundle.must_release(known.number) || !fleet.is_resynced(known)
+        if fleet.recovery().is_some()
+            || bundle.goals.stale() && !bundle.goals.must_release(known.number)
+            || !fleet.is_resynced(known)
         {
             errors.push(InvalidMove::Recovering { bundle: name(), cluster });
         }
@@ -313,15 +323,16 @@ fn validate_bundle(
 /// Clusters whose fallback move would delete guarded objects or has the wrong permit.
 fn unsafe_fallbacks(hub: &Guard, cache: &mut RemovalCache<'_>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
     let joins = moves.fallbacks.iter().flat_map(|(_, clusters)| &clusters.0);
-    let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
+    let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned().contains_key(cluster)).collect();
     if returning.is_empty() {
         return Vec::new();
     }
     let proven = with_proven_goal(bundle, returning.iter().copied());
     let all_removals = cache.for_clusters(&moves.bundle, &proven, returning.iter().copied());
-    let is_fine = |cluster: &u32| {
+    let is_fine = |cluster: &ClusterId| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
-        let removals = all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, &bundle.guard]));
+        let removals =
+            all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, bundle.deletions.guard()]));
         removals.is_some_and(|removals| removals.objects.len() as u64 == permit)
     };
     returning.into_iter().filter(|cluster| !is_fine(cluster)).collect()

@@ -9,6 +9,7 @@
 //!
 //! Plans are named by their index. A *link* is the pair (previous owner, new owner), here (`shop`, `infra`).
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bundle_plan::{BundlePlan, Pull};
@@ -26,7 +27,7 @@ pub type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 pub fn pending_transfers<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> PendingTransfers<'a> {
     let (mut cache, mut transfers) = (RemovalCache::new(fleet, facts), PendingTransfers::new());
     for (old_owner, bundle) in fleet.bundles().iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
-        let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
+        let off_goal = bundle.assigned().keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
         for (cluster, removals) in cache.for_clusters(old_owner, bundle, off_goal) {
             for (new_owner, _) in
                 removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles().get_key_value(new_owner))
@@ -44,7 +45,7 @@ pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {
     let mut open = outgoing_transfers(plans);
     // Repeat, because a delayed move may be one that another move depends on.
     loop {
-        let moves_too = |to: &String, cluster: u32| {
+        let moves_too = |to: &String, cluster: ClusterId| {
             by_name.get(to.as_str()).and_then(|at| plans.get(*at)).is_some_and(|plan| plan.moves_in(cluster))
         };
         let (ready, delayed): (Vec<OutgoingTransfer>, Vec<OutgoingTransfer>) =
@@ -95,12 +96,12 @@ pub(super) fn leave_behind(fleet: &Fleet, plans: &mut [BundlePlan<'_>]) {
 
 /// Whether the new owner's goal predates the commit that moves the objects, with a newer one to follow.
 /// A cluster that changes stages is meant to get what its new stage runs.
-pub fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bundle, cluster: u32) -> bool {
-    let is_outdated = !new.assigned.contains_key(&cluster)
-        && new.latest_goal().get(&cluster).is_some_and(|latest| new.goal.get(&cluster) != Some(latest));
+pub fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bundle, cluster: ClusterId) -> bool {
+    let is_outdated = !new.assigned().contains_key(&cluster)
+        && new.goals.latest_goal().get(&cluster).is_some_and(|latest| new.goal().get(&cluster) != Some(latest));
     let commits = || new.current_revision().zip(old.current_revision());
     is_outdated
-        && !old.is_in_other_stage(cluster)
+        && !old.goals.is_in_other_stage(cluster)
         && commits().is_some_and(|(goal, release)| fleet.commit_order(new_name, &goal.commit, &release.commit).is_lt())
 }
 
@@ -137,8 +138,8 @@ fn link_new_clusters(plans: &[BundlePlan<'_>], links: &mut BTreeMap<u32, Vec<(us
 }
 
 /// Whether the new owner's goal could keep a cluster from installing what the previous owner's peers run.
-pub fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: u32) -> bool {
-    !old.assigned.contains_key(&cluster) && old.starts_with_proven(cluster) && new.starts_with_proven(cluster)
+pub fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: ClusterId) -> bool {
+    !old.assigned().contains_key(&cluster) && old.starts_with_proven(cluster) && new.starts_with_proven(cluster)
 }
 
 fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, usize)>>) {
@@ -164,7 +165,7 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
     let bundles: BTreeMap<&str, &Bundle> = plans.iter().map(|plan| (plan.name, plan.bundle)).collect();
     for (at, plan) in plans.iter_mut().enumerate() {
         // A dependency that is busy with an older commit can be superseded, which skips no wave.
-        let awaits_older_rollout = |cluster: u32| {
+        let awaits_older_rollout = |cluster: ClusterId| {
             let waits = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
             waits.filter_map(|wait| bundles.get(&*wait.bundle)).any(|other| other.has_goal(cluster))
         };
@@ -185,7 +186,7 @@ fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, 
 
 /// A rollback goes through the waves in reverse. Where a bundle waits for it as a dependency and so cannot pull it
 /// along, it takes that bundle's turn.
-fn start_awaited_rollbacks(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) {
+fn start_awaited_rollbacks(plans: &mut [BundlePlan<'_>], cluster: ClusterId, links: &[(usize, usize)]) {
     for (dependent, rollback) in links.iter().flat_map(|(old, new)| [(*old, *new), (*new, *old)]) {
         let is_due = |plan: &&BundlePlan<'_>| {
             !plan.holds.has(Reason::Wave, cluster)
@@ -198,7 +199,7 @@ fn start_awaited_rollbacks(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[
     }
 }
 
-fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) -> bool {
+fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: ClusterId, links: &[(usize, usize)]) -> bool {
     let mut has_held = false;
     loop {
         // A bundle that waits for a third one pulls nothing along.

@@ -3,7 +3,7 @@
 //! These are the reasons that do not depend on a rollout's position; `rollout::add_gates` adds those. The planner also
 //! compares the bundles' moves, which gives it the guard's holds and the other side of each transfer.
 
-use hub_desired::feature::Feature;
+use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use super::cluster_index::ClusterIndex;
@@ -45,10 +45,11 @@ impl Subject<'_> {
             Reason::Observing,
             (&clusters.observing & &members.targeted) | (&clusters.observing & &members.deployed),
         );
-        holds.add(Reason::Frozen, &bundle.frozen.parked.0 - off_goal);
-        if fleet.supports(Feature::AppliedVersions) {
-            holds.add(Reason::SuspendedAfterAssignment, bundle.applied.not_started(&bundle.suspended.0) - off_goal);
-        }
+        holds.add(Reason::Frozen, &bundle.assignments.frozen().parked.0 - off_goal);
+        holds.add(
+            Reason::SuspendedAfterAssignment,
+            bundle.assignments.applied().not_started(&bundle.reports.suspended().0) - off_goal,
+        );
         holds.add(Reason::NoEvidence, bundle.without_evidence());
         bundle.rollout.iter().for_each(|rollout| super::application::set_holds(&mut holds, rollout));
         if off_goal.is_empty() {
@@ -57,42 +58,40 @@ impl Subject<'_> {
         let mut hold = |reason: Reason, held: &RoaringBitmap| holds.add(reason, held & off_goal);
         // A goal from before a hub recovery would redeploy old content.
         hold(Reason::Recovery, if fleet.recovery().is_some() { off_goal } else { &clusters.unsynced });
-        if bundle.stale {
+        if bundle.goals.stale() {
             let newcomers = fleet.newcomers_before_promotion(bundle);
             let others = off_goal - &newcomers;
-            hold(Reason::Recovery, &others.iter().filter(|cluster| !bundle.must_release(*cluster)).collect());
+            hold(Reason::Recovery, &others.iter().filter(|cluster| !bundle.goals.must_release(*cluster)).collect());
             hold(Reason::Unpromoted, &newcomers);
         }
         hold(Reason::Rendering, &(&members.pending - &members.unchecked));
         hold(Reason::LateCheck, &members.unchecked);
         hold(Reason::ClusterValue, &members.withheld);
-        hold(Reason::Relabelled, &bundle.relabels.outdated_in(&bundle.goal));
+        hold(Reason::Relabelled, &bundle.goals.relabels().outdated_in(bundle.goal()));
         hold(Reason::WrongBackend, &members.with_wrong_backend(clusters));
         hold(Reason::SpokeTooOld, &members.with_old_spoke(clusters, bundle.required_rules()));
         hold(Reason::Suspended, &suspended_at_hub(fleet, name));
-        hold(Reason::SuspendedOnSite, &bundle.suspended.0);
+        hold(Reason::SuspendedOnSite, &bundle.reports.suspended().0);
         hold(Reason::Frozen, &bundle.frozen_clusters());
         if fleet.forbids_policy_of(name, bundle) {
             hold(Reason::ForbiddenPolicy, off_goal);
         }
-        if bundle.declared {
+        if bundle.declaration.declared() {
             hold(Reason::Undeclared, &clusters.undeclared);
         }
         if let Some(rollout) = &bundle.rollout {
             hold(Reason::Skipped, &rollout.skipped.0);
             if rollout.is_rollback {
-                hold(Reason::FailedHere, &bundle.track_record.failed_on(&bundle.goal));
+                hold(Reason::FailedHere, &bundle.proofs.track_record().failed_on(bundle.goal()));
             } else if matches!(rollout.state, State::Aborted(_)) {
                 hold(Reason::Withdrawn, off_goal);
             }
-            if let Some(turns) = &rollout.turns {
-                hold(Reason::Ahead, &turns.ahead.0);
-                if !rollout.ignores_revert() {
-                    hold(Reason::Reverted, &turns.reverted.0);
-                }
-                if !rollout.is_rollback && rollout.state != State::Done && !clusters.observing.is_empty() {
-                    hold(Reason::Unproven, &self.observers_of_tried_release(rollout));
-                }
+            hold(Reason::Ahead, &rollout.turns.ahead.0);
+            if !rollout.ignores_revert() {
+                hold(Reason::Reverted, &rollout.turns.reverted.0);
+            }
+            if !rollout.is_rollback && rollout.state != State::Done && !clusters.observing.is_empty() {
+                hold(Reason::Unproven, &self.observers_of_tried_release(rollout));
             }
             if fleet.delivery().lapsed_proof(bundle).is_some() {
                 hold(Reason::LapsedProof, &rollout.without_exempt(off_goal));
@@ -101,7 +100,7 @@ impl Subject<'_> {
                 hold(Reason::LapsedGate, &rollout.without_exempt(off_goal));
             }
             if bundle.may_be_rolled_back() {
-                hold(Reason::GoneBack, &(rollout.without_exempt(off_goal) | &bundle.gone_back.0));
+                hold(Reason::GoneBack, &(rollout.without_exempt(off_goal) | &bundle.proofs.gone_back().0));
             }
         }
         holds
@@ -112,17 +111,17 @@ impl Subject<'_> {
     fn observers_of_tried_release(&self, rollout: &Rollout) -> RoaringBitmap {
         let observing = &self.clusters.observing;
         // A bundle that has taken objects over, as from a renamed folder, has only its name for the first time.
-        let has_past = !self.bundle.past_transfers.is_empty()
-            || self.bundle.last_completed_revision().is_some() && !self.bundle.installed.is_empty();
-        let applies_nothing = |cluster: &u32| {
+        let has_past = !self.bundle.past.transfers().is_empty()
+            || self.bundle.last_completed_revision().is_some() && !self.bundle.reports.installed().is_empty();
+        let applies_nothing = |cluster: &ClusterId| {
             self.fleet.by_number(*cluster).is_none_or(|(_, known)| known.observing || known.key.is_none())
         };
-        if self.fleet.supports(Feature::Decisions) && self.bundle.goal.keys().all(applies_nothing) {
+        if self.bundle.goal().keys().all(applies_nothing) {
             // No cluster could try the release, and `compare` has to follow Git.
             RoaringBitmap::new()
-        } else if !self.bundle.proven.is_empty() || has_past {
+        } else if !self.bundle.proofs.proven().is_empty() || has_past {
             rollout.without_exempt(observing)
-        } else if self.bundle.installed.is_empty() && rollout.moved.is_empty() {
+        } else if self.bundle.reports.installed().is_empty() && rollout.moved.is_empty() {
             RoaringBitmap::new()
         } else {
             observing & &self.members.deployed
@@ -155,14 +154,15 @@ impl Subject<'_> {
     }
 
     /// Whether a cluster waits for the queued goal of a bundle that this one exchanges objects with, there or elsewhere.
-    fn awaits_queued(&self, other: &Bundle, cluster: u32, has_transfer: bool) -> bool {
-        if self.bundle.is_in_other_stage(cluster) && other.goal.contains_key(&cluster) {
+    fn awaits_queued(&self, other: &Bundle, cluster: ClusterId, has_transfer: bool) -> bool {
+        if self.bundle.goals.is_in_other_stage(cluster) && other.goal().contains_key(&cluster) {
             // A relabelled cluster gets what its new stage runs, and not that stage's later commits.
             return false;
         }
-        let is_new = !other.assigned.contains_key(&cluster) && other.latest_goal().contains_key(&cluster);
+        let is_new = !other.assigned().contains_key(&cluster) && other.goals.latest_goal().contains_key(&cluster);
         if is_new
-            && (self.bundle.starts_with_proven(cluster) || other.pinned.is_some() && self.bundle.assigned.is_empty())
+            && (self.bundle.starts_with_proven(cluster)
+                || other.goals.pinned().is_some() && self.bundle.assigned().is_empty())
         {
             // It goes through the transfer like its peers.
             return true;
@@ -212,7 +212,9 @@ impl<'a> Decider<'a> {
         let members = &BundleIndex::of(fleet, facts, bundle, scope);
         let subject = Subject { fleet, name, bundle, members, clusters: &self.clusters };
         let mut decision = subject.decide(facts, &mut self.queued, offline);
-        decision.holds.add(Reason::Guard, scope.iter().filter(|cluster| bundle.held.contains_key(cluster)).collect());
+        decision
+            .holds
+            .add(Reason::Guard, scope.iter().filter(|cluster| bundle.deletions.held().contains_key(cluster)).collect());
         decision
     }
 }

@@ -6,6 +6,7 @@
 //! **Invariant:** a plan made with this index equals one made with an empty index. The simulation checks this whenever
 //! nothing is left to plan.
 
+use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -36,13 +37,13 @@ pub struct PlannerIndex {
 /// The clusters of one bundle, as sets of cluster numbers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BundleIndex {
-    goal: Column<u32>,
-    assigned: Column<u32>,
+    goal: Column<PairId>,
+    assigned: Column<PairId>,
     pub(super) targeted: RoaringBitmap,
     pub(super) deployed: RoaringBitmap,
     pub(super) off_goal: RoaringBitmap,
     /// The goal at the head, and the clusters for which it differs from the goal in force.
-    latest: Column<u32>,
+    latest: Column<PairId>,
     pub(super) outdated: RoaringBitmap,
     /// Those of them for which it undoes a change that they have yet to get.
     pub(super) taken_back: RoaringBitmap,
@@ -115,12 +116,12 @@ impl PlannerIndex {
             let Some(other) = fleet.bundles().get(bundle) else { continue };
             let other_index = self.members(bundle, other, cache);
             let met = match until {
-                Until::Installed => other.installed.0.clone(),
-                Until::Healthy => &other.installed.0 & &*other.with_health(Health::Healthy),
-                Until::Current => other.settled(),
+                Until::Installed => other.reports.installed().0.clone(),
+                Until::Healthy => &other.reports.installed().0 & &*other.reports.with_health(Health::Healthy),
+                Until::Current => other.reports.settled(),
             };
-            let latest = other.latest_goal();
-            let wanted = if latest.ptr_eq(&other.goal) {
+            let latest = other.goals.latest_goal();
+            let wanted = if latest.ptr_eq(other.goal()) {
                 other_index.targeted.clone()
             } else {
                 latest.keys().copied().collect()
@@ -141,14 +142,14 @@ impl PlannerIndex {
     pub(crate) fn is_at_goal(&self, name: &str, bundle: &Bundle) -> bool {
         self.bundles.get(name).is_some_and(|members| {
             members.off_goal.is_empty()
-                && members.goal.ptr_eq(&bundle.goal)
-                && members.assigned.ptr_eq(&bundle.assigned)
+                && members.goal.ptr_eq(bundle.goal())
+                && members.assigned.ptr_eq(bundle.assigned())
         })
     }
 
     /// Whether the bundle's goal has any dependencies; `None` if the goal is not fully indexed.
     pub(crate) fn has_dependencies(&self, name: &str, bundle: &Bundle) -> Option<bool> {
-        let members = self.bundles.get(name).filter(|members| members.goal.ptr_eq(&bundle.goal))?;
+        let members = self.bundles.get(name).filter(|members| members.goal.ptr_eq(bundle.goal()))?;
         members.unknown_dependencies.is_empty().then_some(!members.dependencies.is_empty())
     }
 }
@@ -156,9 +157,9 @@ impl PlannerIndex {
 impl BundleIndex {
     fn update(&mut self, bundle: &Bundle, cache: &mut RemovalCache<'_>) {
         let mut changed = std::mem::take(&mut self.unknown_removals) | std::mem::take(&mut self.unknown_dependencies);
-        changed.extend(self.goal.changed_keys(&bundle.goal));
-        changed.extend(self.assigned.changed_keys(&bundle.assigned));
-        (self.goal, self.assigned) = (bundle.goal.clone(), bundle.assigned.clone());
+        changed.extend(self.goal.changed_keys(bundle.goal()));
+        changed.extend(self.assigned.changed_keys(bundle.assigned()));
+        (self.goal, self.assigned) = (bundle.goal().clone(), bundle.assigned().clone());
         self.index_head(bundle, cache, &changed);
         for (_, clusters) in &mut self.dependencies {
             *clusters -= &changed;
@@ -174,19 +175,19 @@ impl BundleIndex {
     }
 
     fn index_head(&mut self, bundle: &Bundle, cache: &RemovalCache<'_>, changed: &RoaringBitmap) {
-        let latest = bundle.latest_goal();
+        let latest = bundle.goals.latest_goal();
         let before = std::mem::replace(&mut self.latest, latest.clone());
-        if latest.ptr_eq(&bundle.goal) {
+        if latest.ptr_eq(bundle.goal()) {
             self.outdated.clear();
             self.taken_back.clear();
             return;
         }
         let mut finder = RevertFinder::default();
         for cluster in before.changed_keys(latest).collect::<RoaringBitmap>() | changed {
-            let is_outdated = latest.get(&cluster) != bundle.goal.get(&cluster);
+            let is_outdated = latest.get(&cluster) != bundle.goal().get(&cluster);
             set_membership(&mut self.outdated, cluster, is_outdated);
             let is_taken_back =
-                is_outdated && finder.is_taken_back(cache.fleet(), cache.facts(), bundle, &bundle.goal, cluster);
+                is_outdated && finder.is_taken_back(cache.fleet(), cache.facts(), bundle, bundle.goal(), cluster);
             set_membership(&mut self.taken_back, cluster, is_taken_back);
         }
     }
@@ -201,9 +202,9 @@ impl BundleIndex {
     fn index_goals(&mut self, fleet: &Fleet, facts: &dyn Facts, bundle: &Bundle, clusters: &RoaringBitmap) {
         let mut by_variant: BTreeMap<Digest, RoaringBitmap> = BTreeMap::new();
         for cluster in clusters {
-            let goal = fleet.delivery().goal_in(&bundle.goal, cluster);
+            let goal = fleet.delivery().goal_in(bundle.goal(), cluster);
             set_membership(&mut self.targeted, cluster, goal != Goal::Remove);
-            set_membership(&mut self.deployed, cluster, bundle.assigned.contains_key(&cluster));
+            set_membership(&mut self.deployed, cluster, bundle.assigned().contains_key(&cluster));
             set_membership(&mut self.off_goal, cluster, !bundle.has_goal(cluster));
             set_membership(&mut self.pending, cluster, matches!(goal, Goal::Pending { .. } | Goal::Unchecked { .. }));
             set_membership(&mut self.unchecked, cluster, matches!(goal, Goal::Unchecked { .. }));

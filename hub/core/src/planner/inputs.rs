@@ -1,6 +1,7 @@
 //! The planner's unreplicated inputs: spoke connectivity, the time and maintenance windows. Window schedules are
 //! evaluated at most once a minute.
 
+use crate::state::ClusterId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
@@ -145,7 +146,7 @@ impl PlannerInputs {
 
     /// Whether a wave may update a cluster now.
     #[must_use]
-    pub fn gate_of(&self, wave: Option<&Wave>, cluster: u32) -> Gate {
+    pub fn gate_of(&self, wave: Option<&Wave>, cluster: ClusterId) -> Gate {
         match wave.and_then(|wave| wave.windows.as_ref()) {
             None => Gate::Open,
             Some(Windows::Own(windows)) => self.gate(windows),

@@ -5,6 +5,7 @@ mod gates;
 #[cfg(test)]
 mod tests;
 
+use crate::state::ClusterId;
 use std::borrow::Cow;
 use std::ops::Bound;
 
@@ -146,7 +147,7 @@ impl<'a> Evaluator<'a> {
         }
         let has_goal = &rollout.moved.0 - inputs.off_goal;
         let unhealthy = self.unhealthy();
-        let counts_against_release = |cluster: &u32| unhealthy.contains(*cluster) || !self.has_soaked(*cluster);
+        let counts_against_release = |cluster: &ClusterId| unhealthy.contains(*cluster) || !self.has_soaked(*cluster);
         let offline: RoaringBitmap = (&has_goal & (&inputs.connectivity.offline | self.disconnected_in_soak()))
             .iter()
             .filter(counts_against_release)
@@ -175,7 +176,7 @@ impl<'a> Evaluator<'a> {
 
     /// Whether a cluster was healthy for its wave's whole soak before it disconnected. Edge sites do go offline, and
     /// after the soak that is no evidence against the release.
-    fn has_soaked(&self, cluster: u32) -> bool {
+    fn has_soaked(&self, cluster: ClusterId) -> bool {
         let rollout = self.rollout;
         if rollout.state == State::Done || rollout.passed.contains(cluster) {
             return true;
@@ -293,7 +294,7 @@ impl<'a> Evaluator<'a> {
         let is_busy =
             !self.pending(members).is_empty() || self.in_flight(members) > 0 || self.awaits_approval(at, members);
         let absent = if is_busy { RoaringBitmap::new() } else { self.absent_witnesses(at, members) };
-        if rollout.turns.as_ref().is_some_and(|turns| turns.awaited.0 != absent) {
+        if rollout.turns.awaited.0 != absent {
             return Some(Step::Await(Bits(absent)));
         }
         if is_busy || !absent.is_empty() {
@@ -325,13 +326,13 @@ impl<'a> Evaluator<'a> {
     fn awaits_approval(&self, group: &WaveGroup, members: &RoaringBitmap) -> bool {
         let has_updates = || !(members & self.inputs.off_goal).is_subset(&self.rollout.skipped.0);
         // The views list no empty group, so the next one asks for its approval.
-        let gates_later_groups = self.rollout.approval_scope.is_some() && !members.is_empty();
+        let gates_later_groups = self.rollout.approval_scope.is_stored() && !members.is_empty();
         self.rollout.needs_approval(group) && (gates_later_groups || has_updates())
     }
 
     /// Waives a missing approval for as long as it would gate no cluster.
     fn waiver_step(&self, current: &WaveGroup) -> Option<Step> {
-        let scope = self.rollout.approval_scope.as_ref()?;
+        let scope = self.rollout.approval_scope.stored()?;
         let is_needless = self.rollout.missing_approval(current).is_some() && {
             // A cluster that lacks a value has no content to approve.
             let changing = self.rollout.without_exempt(self.inputs.off_goal)
@@ -358,9 +359,7 @@ impl<'a> Evaluator<'a> {
     fn soaks_until(&self, members: &RoaringBitmap) -> Option<u64> {
         let at = self.rollout.current.as_ref()?;
         // A soak goes on if its clusters are relabelled, because an emptied wave proves nothing.
-        let was_emptied = members.is_empty()
-            && self.rollout.approval_scope.is_some()
-            && !self.rollout.moved.0.is_subset(&self.rollout.passed.0);
+        let was_emptied = members.is_empty() && !self.rollout.moved.0.is_subset(&self.rollout.passed.0);
         let has_moved = was_emptied || !members.is_disjoint(&self.rollout.moved.0);
         has_moved.then_some(self.rollout.soak_start + self.soak_millis(at))
     }
@@ -520,6 +519,6 @@ pub fn awaited(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGroup)
     let Some(members) = inputs.groups.get(group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
     let pending = evaluator.pending(members);
     let deferred = if pending.is_empty() { evaluator.untried(group, members) } else { RoaringBitmap::new() };
-    let absent = rollout.turns.as_ref().map(|turns| turns.awaited.0.clone()).unwrap_or_default();
-    (pending & &inputs.connectivity.offline) | deferred | absent
+
+    (pending & &inputs.connectivity.offline) | deferred | &rollout.turns.awaited.0
 }

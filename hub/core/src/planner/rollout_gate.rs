@@ -1,5 +1,6 @@
 //! Connects a bundle's plan to its rollout, which decides whose turn it is.
 
+use crate::state::ClusterId;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,12 +38,12 @@ pub(super) fn evaluate_plan(
     application::set_holds(&mut plan.holds, rollout);
     let with_findings = rollout.application.clusters_where(|_| true);
     // A hook that has failed permanently leaves nothing to wait for.
-    let failed_hooks = &bundle.verdicts.with_failed_hook.0 - plan.holds.without_deadline();
+    let failed_hooks = &bundle.reports.verdicts().with_failed_hook.0 - plan.holds.without_deadline();
     let reverted = succession::reverted(fleet, plan);
     plan.holds.set(Reason::Reverted, if rollout.ignores_revert() { RoaringBitmap::new() } else { reverted.clone() });
     let members = &*plan.members;
     // A completed removal counts as healthy.
-    let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
+    let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.assignments.removing().0;
     let observing = plan.holds.of(Reason::Observing);
     let Windowed { open, closed } = inputs.windowed(&rollout.policy, members.waves());
     let closed = bundle.awaiting_window(&closed);
@@ -55,12 +56,12 @@ pub(super) fn evaluate_plan(
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
         targeted: &members.targeted,
-        missed: &bundle.missed.0,
+        missed: &bundle.proofs.missed().0,
         handed_over: &plan.handed_over(),
         holds: &plan.holds,
         connectivity: &inputs.connectivity,
-        healthy: &(((bundle.passing_alone() - &clusters.unsynced) | removed) - with_findings),
-        apply_failed: &(bundle.apply_failed() | failed_hooks),
+        healthy: &(((bundle.reports.passing_alone() - &clusters.unsynced) | removed) - with_findings),
+        apply_failed: &(bundle.reports.apply_failed() | failed_hooks),
         failing: &bundle.failing(),
         with_untried_values: &with_untried_values(fleet, facts, plan, rollout, &absent),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
@@ -72,7 +73,7 @@ pub(super) fn evaluate_plan(
     steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
     let mut first_observed = (&observing & &members.off_goal) - &members.deployed;
-    if rollout.turns.is_some() && !bundle.proven.is_empty() {
+    if !bundle.proofs.proven().is_empty() {
         first_observed.clear();
     }
     plan.requested = BTreeMap::from([
@@ -87,7 +88,7 @@ pub(super) fn evaluate_plan(
     plan.busy_slots = busy_slots;
     plan.slots = slots;
     // A rollout from before a hub recovery takes no steps.
-    plan.steps = if bundle.stale || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
+    plan.steps = if bundle.goals.stale() || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
 }
@@ -113,7 +114,7 @@ fn with_untried_values(
         return RoaringBitmap::new();
     }
     let table = |pair: Option<Pair>| facts.variable_table(&pair.filter(|pair| !pair.is_withheld())?.variables);
-    let has_untried_value = |cluster: &u32| {
+    let has_untried_value = |cluster: &ClusterId| {
         let tables = table(fleet.assigned(bundle, *cluster)).zip(table(fleet.goal(bundle, *cluster)));
         let Some((before, goal)) = tables else { return false };
         let witnesses = &rollout.moved.0 | &rollout.passed.0;

@@ -9,6 +9,8 @@
 //!
 //! **Invariant:** a store loses at most one window to newer commits, however many arrive.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
@@ -48,11 +50,11 @@ impl RevertFinder {
         fleet: &Fleet,
         facts: &dyn Facts,
         bundle: &Bundle,
-        goal: &Column<u32>,
-        cluster: u32,
+        goal: &Column<PairId>,
+        cluster: ClusterId,
     ) -> bool {
         let [assigned, goal, latest] =
-            [&bundle.assigned, goal, bundle.latest_goal()].map(|pairs| pairs.get(&cluster).copied());
+            [bundle.assigned(), goal, bundle.goals.latest_goal()].map(|pairs| pairs.get(&cluster).copied());
         if goal == latest || goal == assigned || assigned.is_none() {
             return false;
         }
@@ -85,10 +87,18 @@ impl RevertFinder {
     }
 }
 
+/// A rollout below level 11 cannot store what this module finds.
+fn replaceable_rollout(bundle: &Bundle) -> Option<&Rollout> {
+    bundle
+        .rollout
+        .as_deref()
+        .filter(|rollout| rollout.turns.is_stored() && !rollout.is_rollback && !bundle.goals.stale())
+}
+
 /// The clusters whose part of the rollout the head has taken back, whether or not that has been approved since.
 pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
     let BundlePlan { bundle, members, .. } = plan;
-    let Some(turns) = bundle.turns().filter(|_| !bundle.is_rolling_back() && !bundle.stale) else {
+    let Some(Rollout { turns, .. }) = replaceable_rollout(bundle) else {
         return RoaringBitmap::new();
     };
     let mut reverted = members.taken_back.clone();
@@ -98,7 +108,7 @@ pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
         let arriving = unfinished.map(|rollout| rollout.without_exempt(&members.targeted)).unwrap_or_default();
         reverted |= &members.outdated & &members.off_goal & (arriving | &members.deployed);
     }
-    reverted - &turns.ahead.0 - &bundle.other_stages.0
+    reverted - &turns.ahead.0 - &bundle.goals.other_stages().0
 }
 
 /// Call it after the rollout has been evaluated.
@@ -110,33 +120,30 @@ pub(super) fn make_way(
 ) {
     let bundle = plan.bundle;
     plan.head_start = HeadStart::default();
-    let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback && !bundle.stale) else {
-        return;
-    };
-    let Some(turns) = rollout.turns.as_ref().filter(|_| rollout.state == State::Running && plan.withdrawn_in.is_none())
-    else {
-        return;
-    };
+    let is_running = |rollout: &&Rollout| rollout.state == State::Running && plan.withdrawn_in.is_none();
+    let Some(rollout) = replaceable_rollout(bundle).filter(is_running) else { return };
+    let turns = &rollout.turns;
     let waiting = &plan.members.off_goal & &plan.members.deployed;
     if turns.is_postponed && !turns.has_used_window && !plan.in_window.is_disjoint(&waiting) {
         return plan.steps.push(Step::UseWindow);
     }
     let candidate = || Some(&fleet.delivery().next_candidate(bundle)?.content.as_ref()?.goal);
-    let Some(next) = bundle.queued.as_ref().map(|queued| &queued.goal).or_else(candidate).filter(|_| !turns.makes_way)
+    let Some(next) =
+        bundle.goals.queued().as_ref().map(|queued| &queued.goal).or_else(candidate).filter(|_| !turns.makes_way)
     else {
         return;
     };
     // The commit that awaits approval in a stage stays, with a warning, so that nobody approves another by mistake.
     if let Some(cluster) = plan.holds.of(Reason::Reverted).min().filter(|_| !rollout.is_awaiting_approval()) {
         // A commit between the change and its revert has the change too.
-        let has_change = bundle.queued.is_none()
+        let has_change = bundle.goals.queued().is_none()
             && RevertFinder::default().is_taken_back(fleet, guard_context.0, bundle, next, cluster);
         return plan.steps.extend((!has_change).then_some(Step::MakeWay(false)));
     }
-    if has_lost_other_part(fleet, plan, rollout) && *next != bundle.goal {
+    if has_lost_other_part(fleet, plan, rollout) && *next != *bundle.goal() {
         return plan.steps.push(Step::MakeWay(false));
     }
-    if !only_waits_for_windows(plan, rollout) || *next == bundle.goal || fleet.delivery().is_rejected(bundle, next) {
+    if !only_waits_for_windows(plan, rollout) || *next == *bundle.goal() || fleet.delivery().is_rejected(bundle, next) {
         return;
     }
     let windowed = inputs.windowed(&rollout.policy, plan.members.waves());
@@ -178,20 +185,20 @@ fn head_start(
     rollout: &Rollout,
 ) -> Option<HeadStart> {
     let bundle = plan.bundle;
-    let queued = bundle.queued.as_ref()?;
+    let queued = bundle.goals.queued().as_ref()?;
     let policy = queued.policy.as_deref().filter(|policy| policy.has_same_approvals(&rollout.policy))?;
     let (group, members) = plan.members.groups().first_key_value().filter(|(group, _)| rollout.has_passed(group))?;
     let mut waves = policy.waves.iter().take(group.wave as usize + 1);
     if waves.any(|wave| wave.approval != Approval::None || wave.windows.is_some() || wave.prepull)
-        || !bundle.site_dependencies.is_empty()
+        || !bundle.declaration.site_dependencies().is_empty()
     {
         return None;
     }
-    let next = Bundle { goal: queued.goal.clone(), ..bundle.clone() };
-    let is_due = |cluster: &u32| {
+    let next = bundle.with_goal(queued.goal.clone());
+    let is_due = |cluster: &ClusterId| {
         let has_returned = rollout.is_ahead(*cluster) && bundle.has_goal(*cluster);
-        next.assigned.contains_key(cluster)
-            && next.goal.contains_key(cluster)
+        next.assigned().contains_key(cluster)
+            && next.goal().contains_key(cluster)
             && !next.has_goal(*cluster)
             && !has_returned
     };
@@ -212,10 +219,10 @@ fn head_start(
             fleet
                 .bundles()
                 .get(&dependency.bundle)
-                .is_some_and(|other| other.latest_goal().get(&cluster) == other.assigned.get(&cluster))
+                .is_some_and(|other| other.goals.latest_goal().get(&cluster) == other.assigned().get(&cluster))
         });
         let is_free = fallback::owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
-        if is_independent && is_free && guard::is_harmless(&removals, [hub, &bundle.guard]) {
+        if is_independent && is_free && guard::is_harmless(&removals, [hub, bundle.deletions.guard()]) {
             starting.insert(cluster);
             permits
                 .extend(Some((cluster, removals.permit(hub), 0)).filter(|(_, permit, _)| *permit != Permit::default()));
@@ -226,7 +233,7 @@ fn head_start(
 
 /// Stores a change of the reverted clusters, for the views. Once they are approved, each move would change them.
 pub(super) fn revert_step(rollout: &Rollout, reverted: RoaringBitmap) -> Option<Step> {
-    let stored = &rollout.turns.as_ref()?.reverted.0;
+    let stored = &rollout.turns.reverted.0;
     let is_accepted = rollout.ignores_revert() && !stored.is_empty();
     (*stored != reverted && !is_accepted).then_some(Step::Reverted(Bits(reverted)))
 }

@@ -1,6 +1,7 @@
 //! The reasons to wait that lie outside one bundle's decision table: the goal from Git is not in force yet, or the other
 //! side of a transfer has not moved.
 
+use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use super::guard::{self, Facts, RemovalCache};
@@ -20,9 +21,9 @@ pub enum QueueWait<'a> {
 /// `None` if no goal is queued.
 #[must_use]
 pub fn in_queue(bundle: &Bundle) -> Option<QueueWait<'_>> {
-    let rollout = bundle.rollout.as_ref().filter(|_| bundle.queued.is_some())?;
+    let rollout = bundle.rollout.as_ref().filter(|_| bundle.goals.queued().is_some())?;
     Some(match bundle.followed_rollback() {
-        _ if bundle.pinned.is_some() => QueueWait::Pin,
+        _ if bundle.goals.pinned().is_some() => QueueWait::Pin,
         Some(leader) => QueueWait::FollowedRollback(leader),
         None if rollout.is_rollback => QueueWait::Rollback,
         None => QueueWait::Rollout,
@@ -31,12 +32,12 @@ pub fn in_queue(bundle: &Bundle) -> Option<QueueWait<'_>> {
 
 /// Whether a cluster has all that was promoted, and Git has more.
 #[must_use]
-pub fn for_promotion(bundle: &Bundle, cluster: u32) -> bool {
-    let assigned = || bundle.assigned.get(&cluster);
-    bundle.promoted_from().is_some()
+pub fn for_promotion(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let assigned = || bundle.assigned().get(&cluster);
+    bundle.goals.promoted_from().is_some()
         && bundle.has_goal(cluster)
-        && bundle.wanted().0.get(&cluster) == assigned()
-        && bundle.latest_goal().get(&cluster) != assigned()
+        && bundle.goals.wanted().0.get(&cluster) == assigned()
+        && bundle.goals.latest_goal().get(&cluster) != assigned()
 }
 
 /// Why a bundle cannot give its objects up yet.
@@ -51,7 +52,13 @@ pub enum OutgoingWait {
     },
 }
 
-pub fn to_give(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, cluster: u32) -> Option<OutgoingWait> {
+pub fn to_give(
+    fleet: &Fleet,
+    facts: &dyn Facts,
+    name: &str,
+    bundle: &Bundle,
+    cluster: ClusterId,
+) -> Option<OutgoingWait> {
     if bundle.has_goal(cluster) || guard::keeps_assignment(fleet.by_number(cluster)?.1, bundle) {
         return None;
     }
@@ -80,7 +87,7 @@ pub fn to_take<'a>(
     facts: &dyn Facts,
     name: &str,
     bundle: &Bundle,
-    cluster: u32,
+    cluster: ClusterId,
 ) -> Option<IncomingWait<'a>> {
     let mut cache = RemovalCache::new(fleet, facts);
     let (owner, old) = fleet.bundles().iter().find(|(owner, old)| {
@@ -107,13 +114,13 @@ pub fn slots_kept_for<'a>(
     name: &'a str,
     members: &RoaringBitmap,
     slots: u64,
-    cluster: u32,
+    cluster: ClusterId,
 ) -> Option<&'a str> {
     let rollout_of = |bundle: &str| fleet.bundles().get(bundle)?.rollout.as_deref();
     let rollout = rollout_of(name).filter(|rollout| !rollout.deferred.contains(cluster))?;
     let free = usize::try_from(slots.checked_sub(rollout.busy_slots())?).ok()?;
     let is_busy = |other: &&str| *other != name && rollout_of(other).is_some_and(|other| other.in_flight() > 0);
-    let is_due = |earlier: u32| members.contains(earlier) && !rollout.deferred.contains(earlier);
+    let is_due = |earlier: ClusterId| members.contains(earlier) && !rollout.deferred.contains(earlier);
     let earlier = transfers.range(..cluster).filter(|(earlier, _)| is_due(**earlier));
     earlier.filter_map(|(_, links)| connected(links, name).into_iter().find(is_busy)).nth(free.checked_sub(1)?)
 }

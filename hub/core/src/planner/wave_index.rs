@@ -48,10 +48,10 @@ fn labels(cluster: &Cluster) -> impl PartialEq + '_ {
 /// Groups the clusters that have or should have a bundle by the waves of a policy.
 #[must_use]
 pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -> GroupMembers {
-    let targeted = bundle.goal.key_set();
-    let clusters = bundle.assigned.key_set() | &targeted;
+    let targeted = bundle.goal().key_set();
+    let clusters = bundle.assigned().key_set() | &targeted;
     let TakeChoice(preferences) = match &bundle.rollout {
-        Some(rollout) => TakeChoice::new(rollout, &bundle.goal.changed_set(&bundle.assigned), &targeted),
+        Some(rollout) => TakeChoice::new(rollout, &bundle.goal().changed_set(bundle.assigned()), &targeted),
         None => TakeChoice::default(),
     };
     let keys = preferences.label_keys(policy);

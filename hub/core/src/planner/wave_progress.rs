@@ -1,5 +1,6 @@
 //! The progress of a rollout's current wave, read from the steps that the planner has stored.
 
+use crate::state::ClusterId;
 use std::ops::RangeInclusive;
 
 use hub_desired::source::catalog::spec::Approval;
@@ -66,7 +67,7 @@ impl<'a> WaveProgress<'a> {
     pub fn is_soaking(self) -> bool {
         let Self { bundle, rollout } = self;
         let exempt = bundle.without_evidence() | &rollout.failed.0 | &rollout.skipped.0;
-        let is_updating = |cluster: &u32| rollout.members.contains(*cluster) && !exempt.contains(*cluster);
+        let is_updating = |cluster: &ClusterId| rollout.members.contains(*cluster) && !exempt.contains(*cluster);
         !rollout.skips_gates()
             && !rollout.members.0.is_disjoint(&rollout.moved.0)
             && !rollout.unhealthy.keys().any(is_updating)
@@ -83,7 +84,7 @@ impl<'a> WaveProgress<'a> {
 
     /// Whether a cluster finds all slots of its group in use.
     #[must_use]
-    pub fn lacks_slot(self, cluster: u32, slots: u64) -> bool {
+    pub fn lacks_slot(self, cluster: ClusterId, slots: u64) -> bool {
         self.rollout.busy_slots() >= slots && !self.rollout.deferred.contains(cluster)
     }
 

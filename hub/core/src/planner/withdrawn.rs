@@ -8,8 +8,8 @@
 //! | the ConfigMap to `settings` | nothing | `web` stays withdrawn |
 //! | either | either | a fix, because the cluster would run something else |
 
+use crate::state::PairId;
 use hub_desired::desired::Contents;
-use hub_desired::feature::Feature;
 
 use super::bundle_plan::BundlePlan;
 use super::decision::Reason;
@@ -25,16 +25,16 @@ pub(super) struct MovedRelease<'a> {
 
 /// Usually there are none, and no bundle needs a closer look.
 pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<MovedRelease<'a>> {
-    let objects = |pair: Option<&u32>| facts.object_set(&fleet.pair_of(pair.copied())?.variant);
+    let objects = |pair: Option<&PairId>| facts.object_set(&fleet.pair_of(pair.copied())?.variant);
     let mut found = Vec::new();
-    for (name, bundle) in fleet.bundles().iter().filter(|_| fleet.supports(Feature::TrackRecords)) {
-        let Some(withdrawal) = &bundle.withdrawal else { continue };
+    for (name, bundle) in fleet.bundles() {
+        let Some(withdrawal) = bundle.proofs.withdrawal() else { continue };
         let has_moved = |sample: &&WithdrawnPair| {
-            let latest = bundle.latest_goal().get(&sample.cluster);
+            let latest = bundle.goals.latest_goal().get(&sample.cluster);
             let is_same = latest == Some(&sample.pair)
                 || objects(latest).is_some_and(|now| objects(Some(&sample.pair)) == Some(now));
             // A relabelled cluster gets what its new stage runs.
-            (withdrawal.origin.is_some() || !is_same) && !bundle.is_in_other_stage(sample.cluster)
+            (withdrawal.origin.is_some() || !is_same) && !bundle.goals.is_in_other_stage(sample.cluster)
         };
         found.extend(withdrawal.samples.iter().filter(has_moved).map(|sample| MovedRelease { bundle: name, sample }));
     }
@@ -58,7 +58,7 @@ pub(super) fn hold_repetition(
         .rollout
         .as_ref()
         .is_none_or(|rollout| !rollout.is_rollback && matches!(rollout.state, State::Running | State::Paused(_)));
-    if !is_open || plan.members.off_goal.is_empty() || plan.bundle.stale {
+    if !is_open || plan.members.off_goal.is_empty() || plan.bundle.goals.stale() {
         return;
     }
     let source = |name: &str| name.split('/').next().map(str::to_owned);
@@ -74,17 +74,17 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
     let WithdrawnPair { cluster, pair, earlier } = release.sample;
     // The cluster was given this goal as a fix. What the fix added is deployed now, and would look as if it had moved.
     if bundle
-        .assigned
+        .assigned()
         .get(cluster)
-        .is_some_and(|assigned| assigned != pair && bundle.goal.get(cluster) == Some(assigned))
+        .is_some_and(|assigned| assigned != pair && bundle.goal().get(cluster) == Some(assigned))
     {
         return Some(false);
     }
-    let contents = |pair: Option<&u32>| match fleet.pair_of(pair.copied()) {
+    let contents = |pair: Option<&PairId>| match fleet.pair_of(pair.copied()) {
         Some(pair) => facts.contents(&pair),
         None => Some(Contents::new()),
     };
-    let goal = contents(bundle.goal.get(cluster))?;
+    let goal = contents(bundle.goal().get(cluster))?;
     let withdrawn = contents(Some(pair))?;
     let before = contents(earlier.as_ref())?;
     let mut changed = withdrawn.iter().filter(|(object, content)| before.get(object) != Some(content)).peekable();
@@ -102,9 +102,10 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
     for (other_name, other) in fleet.bundles() {
         // Restoring an object that the failed release deleted is a fix, although the rollback has deployed it again.
         if other_name != release.bundle || !other.has_failed_without_transfer() {
-            deployed.extend(contents(other.assigned.get(cluster)).unwrap_or_default());
+            deployed.extend(contents(other.assigned().get(cluster)).unwrap_or_default());
         }
-        let latest = contents(other.latest_goal().get(cluster)).filter(|_| other_name != name).unwrap_or_default();
+        let latest =
+            contents(other.goals.latest_goal().get(cluster)).filter(|_| other_name != name).unwrap_or_default();
         if latest.keys().any(|object| withdrawn.contains_key(object) && !object.kind.is_shared()) {
             involved.extend(latest.clone());
         }

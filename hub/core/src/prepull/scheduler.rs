@@ -255,7 +255,7 @@ fn check(fleet: &Fleet, name: &str, number: u32, round: Option<Round>) -> Option
         }
         Some(Some(goal)) => {
             // A site that undid its assignment may never have had those images.
-            let bundle = fleet.bundles().get(name).filter(|bundle| !bundle.reverted.contains(number));
+            let bundle = fleet.bundles().get(name).filter(|bundle| !bundle.reports.reverted().contains(number));
             Task::Pull { goal, assigned: bundle.and_then(|bundle| fleet.assigned(bundle, number)) }
         }
     };

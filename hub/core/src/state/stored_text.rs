@@ -40,8 +40,8 @@ pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
         return text;
     }
     if let RolloutAction::RollBack { to } = kind
-        && let Some(known) = fleet.bundles().get(bundle).filter(|known| !known.revisions.is_empty())
-        && let Some((release, commit)) = known.release_and_commit(to)
+        && let Some(known) = fleet.bundles().get(bundle).filter(|known| !known.past.revisions().is_empty())
+        && let Some((release, commit)) = known.past.release_and_commit(to)
     {
         let target = release_name(release, commit);
         if known.is_pinned_to(*to) {

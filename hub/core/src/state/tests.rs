@@ -259,11 +259,11 @@ fn guard_allows_few_deletions_and_holds_many() {
     hub.publish("c2", &[("web", twenty_nine)]);
     let bundle = hub.bundle("web");
     assert!(bundle.is_at_goal());
-    assert_eq!(bundle.permit(0).deletions, 1);
+    assert_eq!(bundle.assignments.permit(0).deletions, 1);
     hub.publish("c3", &[("web", ten)]);
     let bundle = hub.bundle("web");
     assert_eq!(hub.fleet.assigned(&bundle, 0), Some(twenty_nine));
-    assert_eq!(bundle.held[&0].objects, 19);
+    assert_eq!(bundle.deletions.held()[&0].objects, 19);
 }
 
 #[test]
@@ -272,15 +272,15 @@ fn emptied_repository_is_held_until_approved() {
     let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
-    assert_eq!(hub.bundle("web").held.len(), 2, "emptying a cluster is held however few objects it has");
-    assert_eq!(hub.bundle("web").assigned.len(), 2);
+    assert_eq!(hub.bundle("web").deletions.held().len(), 2, "emptying a cluster is held however few objects it has");
+    assert_eq!(hub.bundle("web").assigned().len(), 2);
     let first = hub.approve("web", "r1");
     assert!(matches!(&first[..], [CommandOutput::Operator { .. }]));
-    assert_eq!(hub.bundle("web").removing.0.len(), 2);
-    assert_eq!(hub.bundle("web").permit(0).deletions, 2);
+    assert_eq!(hub.bundle("web").assignments.removing().0.len(), 2);
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 2);
     let generation = hub.generation("a");
     hub.report("a", "web", generation, None);
-    assert_eq!(hub.bundle("web").removing.0.len(), 1);
+    assert_eq!(hub.bundle("web").assignments.removing().0.len(), 1);
     assert_eq!(hub.generation("a"), generation + 1, "the cluster's assignments changed");
     hub.report("b", "web", generation, None);
     assert!(!hub.fleet.bundles().contains_key("main/web"), "dropped once it is removed everywhere");
@@ -293,9 +293,9 @@ fn single_protected_object_is_held() {
     let one = hub.facts.variant("PersistentVolumeClaim", &names(1));
     hub.publish("c1", &[("db", two)]);
     hub.publish("c2", &[("db", one)]);
-    assert_eq!(hub.bundle("db").held[&0].objects, 1);
+    assert_eq!(hub.bundle("db").deletions.held()[&0].objects, 1);
     hub.approve("db", "r1");
-    let permit = hub.bundle("db").permit(0);
+    let permit = hub.bundle("db").assignments.permit(0);
     assert!(permit.protected.contains(&GroupKind::of("v1", "PersistentVolumeClaim")));
 }
 
@@ -318,8 +318,8 @@ fn label_change_is_guarded_like_a_commit() {
         hub.queue.push(command);
     }
     hub.run();
-    assert!(hub.bundle("web").held.contains_key(&1));
-    assert!(hub.bundle("web").assigned.contains_key(&1));
+    assert!(hub.bundle("web").deletions.held().contains_key(&1));
+    assert!(hub.bundle("web").assigned().contains_key(&1));
 }
 
 #[test]
@@ -328,14 +328,14 @@ fn ignores_health_of_an_older_generation() {
     let (first, second) = (hub.facts.variant("ConfigMap", &names(1)), hub.facts.variant("ConfigMap", &names(2)));
     hub.publish("c1", &[("web", first)]);
     hub.report("a", "web", 1, Some(first));
-    assert!(hub.bundle("web").is_settled(0));
+    assert!(hub.bundle("web").reports.is_settled(0));
     hub.publish("c2", &[("web", second)]);
     hub.publish("c3", &[("web", first)]);
     assert_eq!(hub.generation("a"), 3);
     hub.report("a", "web", 1, Some(first));
-    assert!(!hub.bundle("web").is_settled(0), "a report for generation 1 does not count for 3");
+    assert!(!hub.bundle("web").reports.is_settled(0), "a report for generation 1 does not count for 3");
     hub.report("a", "web", 3, Some(first));
-    assert!(hub.bundle("web").is_settled(0));
+    assert!(hub.bundle("web").reports.is_settled(0));
 }
 
 #[test]
@@ -346,10 +346,10 @@ fn permits_accumulate_until_the_cluster_settles() {
     hub.report("a", "web", 1, Some(pairs[0]));
     hub.publish("c2", &[("web", pairs[1])]);
     hub.publish("c3", &[("web", pairs[2])]);
-    assert_eq!(hub.bundle("web").permit(0).deletions, 2, "the spoke may have missed c2");
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 2, "the spoke may have missed c2");
     hub.report("a", "web", 3, Some(pairs[2]));
     hub.publish("c4", &[("web", pairs[0])]);
-    assert_eq!(hub.bundle("web").permit(0).deletions, 0);
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 0);
 }
 
 #[test]
@@ -360,10 +360,10 @@ fn removal_permit_survives_readding_the_bundle() {
     hub.report("a", "web", 1, Some(four));
     hub.publish("c2", &[]);
     hub.approve("web", "r1");
-    assert_eq!(hub.bundle("web").permit(0).deletions, 4);
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 4);
     hub.publish("c3", &[("web", one)]);
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 0), Some(one));
-    assert_eq!(hub.bundle("web").permit(0).deletions, 4, "the four deletions were never confirmed");
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 4, "the four deletions were never confirmed");
 }
 
 #[test]
@@ -378,13 +378,13 @@ fn undeclared_cluster_keeps_its_assignments() {
     let old = hub.facts.variant("ConfigMap", &names(3));
     hub.publish_to("c2", &[("web", old)], &["a"]);
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 1), Some(pair), "neither an update nor a removal");
-    assert!(hub.bundle("web").held.is_empty());
+    assert!(hub.bundle("web").deletions.held().is_empty());
     // A bundle that was removed from Git is removed after approval, as in any other cluster.
     hub.publish("c3", &[]);
-    assert!(hub.bundle("web").held.contains_key(&1));
-    assert!(hub.bundle("web").assigned.contains_key(&1));
+    assert!(hub.bundle("web").deletions.held().contains_key(&1));
+    assert!(hub.bundle("web").assigned().contains_key(&1));
     hub.approve("web", "r1");
-    assert!(hub.bundle("web").removing.contains(1));
+    assert!(hub.bundle("web").assignments.removing().contains(1));
 }
 
 fn token(uses: u32) -> Token {

@@ -34,7 +34,7 @@ impl FieldRequests {
     /// Follows the definitions of the bundles that are assigned to the cluster. Returns whether a request changed.
     pub fn update(&mut self, fleet: &Fleet, cluster: u32, apply_rules: u32) -> bool {
         let is_assigned =
-            |name: &str| fleet.bundles().get(name).is_some_and(|bundle| bundle.assigned.contains_key(&cluster));
+            |name: &str| fleet.bundles().get(name).is_some_and(|bundle| bundle.assigned().contains_key(&cluster));
         let mut changed: Vec<(String, FieldDefinitions)> = Vec::new();
         for (name, fields) in fleet.live_fields().iter().filter(|_| apply_rules >= SPOKE_RULES) {
             if is_assigned(name) && self.bundles.get(name).is_none_or(|known| known.fields != *fields) {

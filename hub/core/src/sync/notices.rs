@@ -44,7 +44,7 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         return None;
     }
     let id = |pair: Pair| release_id(pair.variant, pair.variables);
-    let runs_upgrade_hooks = bundle.rolls_back_with_upgrade_hooks();
+    let runs_upgrade_hooks = bundle.goals.rolls_back_with_upgrade_hooks();
     Some(RolloutNotice {
         bundle: name.to_owned(),
         release: id(fleet.assigned(bundle, cluster)?),
@@ -52,9 +52,9 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         is_soaking: bundle.is_soaking(),
         rollback: rollout.is_rollback.then_some(Rollback {
             runs_upgrade_hooks,
-            is_automatic: bundle.pinned.is_none(),
+            is_automatic: bundle.goals.pinned().is_none(),
             // Below that level, the hub does not know whether Git forbids it.
-            keeps_stuck_pods: bundle.keeps_stuck_pods || !fleet.supports(Feature::Applications),
+            keeps_stuck_pods: bundle.declaration.keeps_stuck_pods() || !fleet.supports(Feature::Applications),
         }),
     })
 }

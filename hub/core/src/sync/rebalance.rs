@@ -116,8 +116,8 @@ pub fn may_redirect(fleet: &Fleet, cluster: &str) -> bool {
         rollout.state == State::Running && rollout.members.contains(number) && rollout.moved.contains(number)
     };
     !fleet.bundles().values().any(|bundle| {
-        let may_revert = bundle.permits.get(&number).is_some_and(|permit| permit.revert.is_some());
-        may_revert && !bundle.is_settled(number) || bundle.rollout.as_deref().is_some_and(is_in_wave)
+        let may_revert = bundle.assignments.permits().get(&number).is_some_and(|permit| permit.revert.is_some());
+        may_revert && !bundle.reports.is_settled(number) || bundle.rollout.as_deref().is_some_and(is_in_wave)
     })
 }
 
@@ -194,7 +194,7 @@ mod tests {
             fleet.edit_for_test().clusters.insert(name.into(), Cluster { number, ..Cluster::default() });
         }
         let revert = Some(Box::new(RevertPermit { after_secs: 4, attempt: 1, protected_kinds: Default::default() }));
-        bundle.permits.insert(0, Permit { revert, ..Permit::default() });
+        bundle.edit_for_test().permits.insert(0, Permit { revert, ..Permit::default() });
         let (members, moved) = (Bits([1, 2].into()), Bits([1, 3].into()));
         bundle.rollout = Some(Arc::new(Rollout { state: State::Running, members, moved, ..Rollout::default() }));
         fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));

@@ -101,16 +101,16 @@ impl Target {
         let mut entries = Vec::with_capacity(self.entries.len());
         let mut claimed = BTreeSet::new();
         for (name, bundle) in fleet.bundles() {
-            let pair = match bundle.assigned.contains_key(&known.number) {
+            let pair = match bundle.assigned().contains_key(&known.number) {
                 true if fleet.delivery().is_stray(bundle, known.number) => continue,
                 true => Some(fleet.assigned(bundle, known.number)?),
-                false if bundle.removing.contains(known.number) => None,
+                false if bundle.assignments.removing().contains(known.number) => None,
                 false => continue,
             };
-            if bundle.discovered.contains(known.number) && !bundle.has_goal(known.number) {
+            if bundle.assignments.discovered().contains(known.number) && !bundle.has_goal(known.number) {
                 claimed.extend(pair.map(|pair| pair.variant));
             }
-            let permit = bundle.permit(known.number);
+            let permit = bundle.assignments.permit(known.number);
             let before = self.holding.position(name).and_then(|at| self.holding.0.get(at).zip(self.entries.get(at)));
             let (held, entry) = match before.filter(|(_, entry)| entry.pair() == pair && entry.permit == permit) {
                 Some((held, entry)) => (held.clone(), entry.clone()),
@@ -184,12 +184,13 @@ impl Target {
 /// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
 /// may be the new owner.
 fn parked(fleet: &Fleet, cluster: u32) -> BTreeMap<String, Vec<Pair>> {
-    if !fleet.bundles().values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
+    if !fleet.bundles().values().any(|bundle| bundle.assignments.frozen().parked.contains(cluster)) {
         return BTreeMap::new();
     }
     let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
-        let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
-        bundle.frozen.parked.contains(cluster) || is_giving
+        let is_giving =
+            bundle.assignments.transferring().contains(cluster) && bundle.reports.unconfirmed().contains_key(&cluster);
+        bundle.assignments.frozen().parked.contains(cluster) || is_giving
     });
     waiting.map(|(name, bundle)| (name.clone(), fleet.delivery().received_pairs(bundle, cluster))).collect()
 }
@@ -222,7 +223,7 @@ mod tests {
     fn assign(fleet: &mut Fleet, name: &str, variant: &str, change: impl FnOnce(&mut Bundle)) {
         let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Variables::default().digest() };
         let mut bundle = Bundle::new();
-        bundle.assigned.insert(0, fleet.edit_for_test().pairs.intern(pair));
+        bundle.edit_for_test().assigned.insert(0, fleet.edit_for_test().pairs.intern(pair));
         change(&mut bundle);
         fleet.edit_for_test().bundles.insert(name.into(), Arc::new(bundle));
     }
@@ -247,11 +248,11 @@ mod tests {
         assign(&mut fleet, "main/added", "v1", |_| {});
         assign(&mut fleet, "main/changed", "v2", |_| {});
         assign(&mut fleet, "main/permit", "v1", |bundle| {
-            bundle.permits.insert(0, Permit { deletions: 1, ..Permit::default() });
+            bundle.edit_for_test().permits.insert(0, Permit { deletions: 1, ..Permit::default() });
         });
         assign(&mut fleet, "main/removed", "v1", |bundle| {
-            bundle.assigned.remove(&0);
-            bundle.removing.0.insert(0);
+            bundle.edit_for_test().assigned.remove(&0);
+            bundle.edit_for_test().removing.0.insert(0);
         });
         fleet.edit_for_test().bundles.remove("main/gone");
         reads.set(0);

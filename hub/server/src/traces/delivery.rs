@@ -1,5 +1,6 @@
 //! Follows one commit's change to one bundle until the affected clusters have acknowledged it.
 
+use hub_core::state::PairId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet};
 use hub_views::status::{Connection, StatusSource};
@@ -83,7 +84,7 @@ impl Delivery {
     }
 }
 
-fn goal_from_git(bundle: &Bundle) -> &Column<u32> {
+fn goal_from_git(bundle: &Bundle) -> &Column<PairId> {
     bundle.queued.as_ref().map_or(&bundle.goal, |queued| &queued.goal)
 }
 

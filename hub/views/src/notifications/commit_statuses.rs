@@ -144,7 +144,7 @@ fn sharing_release<'a>(
 
 /// How many commits before the head can stay pending, and for how long. A stage deploys such commits as a rule.
 fn pending_limits(fleet: &Fleet, source: &str, subscription: &Subscription) -> (usize, u64) {
-    match selected(fleet, source, subscription).any(|bundle| bundle.stage.is_some()) {
+    match selected(fleet, source, subscription).any(|bundle| bundle.goals.stage().is_some()) {
         true => (limits::STAGED_PENDING_COMMITS_MAX, limits::STAGED_PENDING_SECS_MAX),
         false => (limits::SUPERSEDED_PENDING_COMMITS_MAX, limits::SUPERSEDED_PENDING_SECS_MAX),
     }

@@ -68,7 +68,7 @@ pub(super) fn current(fleet: &Fleet, bundle: &Bundle) -> Option<ReportedRollout>
     let rollout = bundle.rollout.as_deref()?;
     let phase = match (&rollout.state, &rollout.current) {
         (State::Paused(_), _) => Phase::Paused,
-        (State::Running | State::Done, _) if !bundle.held.is_empty() => Phase::DeletionsBlocked,
+        (State::Running | State::Done, _) if !bundle.deletions.held().is_empty() => Phase::DeletionsBlocked,
         (State::Running, _) if rollout.lapsed_gate().is_some() || fleet.delivery().awaited_proof(bundle).is_some() => {
             Phase::Lapsed
         }
@@ -84,7 +84,9 @@ pub(super) fn current(fleet: &Fleet, bundle: &Bundle) -> Option<ReportedRollout>
 fn changes_content(bundle: &Bundle) -> bool {
     let updated = bundle.rollout.iter().flat_map(|rollout| &rollout.previous_pairs);
     let updated = updated.filter_map(|(cluster, pair)| Some((cluster, pair.as_ref()?)));
-    updated.chain(&bundle.proven).any(|(cluster, pair)| bundle.goal.get(cluster).is_some_and(|goal| goal != pair))
+    updated
+        .chain(bundle.proofs.proven())
+        .any(|(cluster, pair)| bundle.goal().get(cluster).is_some_and(|goal| goal != pair))
 }
 
 struct BundleEvents<'a> {

@@ -38,7 +38,7 @@ pub(super) fn finding_hold(name: &str, bundle: &Bundle, cluster: &str, number: u
             format!(
                 "bundle {other} is failing after two commits, {:.8} in {name} and {commit:.8} in {rival}, so neither is rolled \
                  back; {}, then push a fix or run `drover rollback` for the bundle at fault",
-                bundle.commits.get(number).map_or("", String::as_str),
+                bundle.assignments.commits().get(number).map_or("", String::as_str),
                 see(other)
             ),
         ),
@@ -146,7 +146,7 @@ pub(super) fn unapproved_part_warning(fleet: &Fleet, name: &str, bundle: &Bundle
     let (other, _) = fleet.delivery().links().dependents(name).into_iter().find(|(other, dependent)| {
         let is_waiting =
             dependent.rollout.as_ref().is_some_and(|own| own.state == State::Running && own.is_awaiting_approval());
-        is_waiting && is_same_source(name, other) && dependent.changes.last_commit() == Some(commit)
+        is_waiting && is_same_source(name, other) && dependent.past.changes().last_commit() == Some(commit)
     })?;
     Some(format!(
         "warning: its dependent {other} has a part of the same commit, which is not approved yet; run `drover rollout approve {other}`"

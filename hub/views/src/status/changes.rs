@@ -5,6 +5,7 @@
 mod content;
 mod merged;
 
+use hub_core::state::PairId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,10 +90,10 @@ pub struct FieldChange {
 /// The transitions of the bundle's current rollout, including those that it has made already.
 #[must_use]
 pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
-    let earlier = bundle.releases.iter().rev().nth(1);
+    let earlier = bundle.past.releases().iter().rev().nth(1);
     let completed = bundle.rollout.is_none().then(|| fleet.delivery().last_completed_pairs(bundle)).flatten();
     let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
-    let clusters: BTreeSet<u32> = bundle.goal.keys().chain(bundle.assigned.keys()).chain(moved).copied().collect();
+    let clusters: BTreeSet<u32> = bundle.goal().keys().chain(bundle.assigned().keys()).chain(moved).copied().collect();
     let superseded = superseded_pairs(fleet, bundle);
     let transition = |cluster: u32| {
         let (assigned, after) = (fleet.assigned(bundle, cluster), fleet.goal(bundle, cluster));
@@ -126,7 +127,7 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
 fn superseded_pairs(fleet: &Fleet, bundle: &Bundle) -> BTreeMap<u32, Pair> {
     let mut pairs = BTreeMap::new();
     let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return pairs };
-    let earlier = bundle.history.iter().rev().filter(|record| record.number < rollout.number);
+    let earlier = bundle.past.rollouts().iter().rev().filter(|record| record.number < rollout.number);
     for record in earlier.take_while(|record| record.state != State::Done && !record.is_rollback) {
         let Some(id) = record.revision.filter(|id| Some(*id) != rollout.revision) else { continue };
         let content = fleet.delivery().retained_pairs(bundle, GoalId::Revision(id));
@@ -157,22 +158,22 @@ pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTar
     let mut transitions: Vec<Transition> =
         restored.filter(|one| one.before.is_some() || has_joined(one.cluster)).collect();
     // A bundle that began with another's objects gives them back, and is removed.
-    if !bundle.past_transfers.is_empty() {
+    if !bundle.past.transfers().is_empty() {
         let kept: BTreeSet<u32> = target.pairs.iter().map(|(cluster, _)| *cluster).collect();
         let is_removed = |cluster: &u32| {
             let is_in_fleet = fleet.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none());
-            is_in_fleet && !kept.contains(cluster) && !bundle.other_stages.contains(*cluster)
+            is_in_fleet && !kept.contains(cluster) && !bundle.goals.other_stages().contains(*cluster)
         };
         let removal = |cluster: u32| Transition { cluster, before: fleet.assigned(bundle, cluster), after: None };
-        transitions.extend(bundle.assigned.keys().copied().filter(is_removed).map(removal));
+        transitions.extend(bundle.assigned().keys().copied().filter(is_removed).map(removal));
     }
     transitions
 }
 
 /// The transitions from the clusters' assignments to a goal that has not started.
 #[must_use]
-pub fn transitions_to(fleet: &Fleet, bundle: &Bundle, wanted: &Column<u32>) -> Vec<Transition> {
-    let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned.keys()).copied().collect();
+pub fn transitions_to(fleet: &Fleet, bundle: &Bundle, wanted: &Column<PairId>) -> Vec<Transition> {
+    let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned().keys()).copied().collect();
     let transition = |cluster: u32| Transition {
         cluster,
         before: fleet.assigned(bundle, cluster),

@@ -44,33 +44,33 @@ impl Position<'_> {
     /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
     pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
         let own = fleet.bundles().iter().filter(|(name, _)| name.split('/').next() == Some(source));
-        let releases = own.flat_map(|(_, bundle)| &bundle.releases);
+        let releases = own.flat_map(|(_, bundle)| bundle.past.releases());
         releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
     }
 
     /// Whether a later commit changed the bundle.
     fn is_replaced_in(&self, bundle: &Bundle) -> bool {
-        let queued = bundle.queued.iter().map(|queued| &queued.commit);
+        let queued = bundle.goals.queued().iter().map(|queued| &queued.commit);
         let rollout = bundle.rollout.iter().filter(|rollout| !rollout.is_rollback).map(|rollout| &rollout.commit);
-        let release = bundle.releases.back().map(|release| &release.commit);
+        let release = bundle.past.releases().back().map(|release| &release.commit);
         queued.chain(rollout).chain(release).any(|commit| self.is_before(commit))
     }
 
     /// Whether the commit changed the bundle, and no rollout has delivered that change.
     fn is_only_queued_in(&self, bundle: &Bundle) -> bool {
-        bundle.queued.as_ref().is_some_and(|queued| self.is_included_in(&queued.commit))
-            && !bundle.history.iter().any(|record| self.is_included_in(&record.commit))
+        bundle.goals.queued().as_ref().is_some_and(|queued| self.is_included_in(&queued.commit))
+            && !bundle.past.rollouts().iter().any(|record| self.is_included_in(&record.commit))
     }
 
     /// Those of `clusters` that the commit changed, and for which Git has returned to the older content that they run.
     fn reverted_in(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
         let is_own = |commit: &String| self.is_included_in(commit) && !self.is_before(commit);
-        let changed = bundle.behind_since.clusters_where(is_own) & clusters;
-        let unreached = changed - bundle.commits.clusters_where(|commit| self.is_included_in(commit));
+        let changed = bundle.past.behind_since().clusters_where(is_own) & clusters;
+        let unreached = changed - bundle.assignments.commits().clusters_where(|commit| self.is_included_in(commit));
         let is_reverted = |cluster: &u32| {
-            let is_kept = [bundle.latest_goal(), &bundle.goal]
+            let is_kept = [bundle.goals.latest_goal(), bundle.goal()]
                 .iter()
-                .all(|goal| goal.get(cluster) == bundle.assigned.get(cluster));
+                .all(|goal| goal.get(cluster) == bundle.assigned().get(cluster));
             is_kept && self.at + 1 < self.source.heads.len()
         };
         unreached.iter().filter(is_reverted).collect()
@@ -78,11 +78,12 @@ impl Position<'_> {
 
     /// The clusters that have never had the commit's change, which Git has reverted, whatever they have had since.
     fn passed_over_in(&self, bundle: &Bundle) -> RoaringBitmap {
-        if bundle.changes.was_reapplied(self.head()) {
+        if bundle.past.changes().was_reapplied(self.head()) {
             return RoaringBitmap::new();
         }
         let own = bundle
-            .reverted_changes
+            .past
+            .reverted_changes()
             .iter()
             .filter(|change| self.is_included_in(&change.commit) && !self.is_before(&change.commit));
         own.fold(RoaringBitmap::new(), |all, change| all | &change.clusters.0)
@@ -93,12 +94,12 @@ impl Position<'_> {
         let mut assigned = RoaringBitmap::new();
         let rollout = bundle.rollout.as_deref();
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
-            assigned |= assigned_to(bundle, &bundle.goal);
+            assigned |= assigned_to(bundle, bundle.goal());
         }
         let records = records(fleet, bundle);
         // A revert has no rollout if a rollback has already restored its content.
         if records.iter().all(|record| record.commit != self.head())
-            && let Some(own) = bundle.revisions.iter().rfind(|revision| revision.commit == self.head())
+            && let Some(own) = bundle.past.revisions().iter().rfind(|revision| revision.commit == self.head())
         {
             let pairs = fleet.delivery().retained_pairs(bundle, GoalId::Revision(own.id));
             let has_pair = |(cluster, pair): &(u32, _)| fleet.assigned(bundle, *cluster) == Some(*pair);
@@ -106,7 +107,7 @@ impl Position<'_> {
         }
         let last_done = records.into_iter().rfind(|record| record.state == State::Done);
         if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
-            let proven = assigned_to(bundle, &bundle.proven);
+            let proven = assigned_to(bundle, bundle.proofs.proven());
             // A rollback leaves the clusters alone that its target had not reached.
             let target = done
                 .revision
@@ -198,7 +199,7 @@ impl<'a> Scope<'a> {
             ready |= settled & position.assigned_meanwhile(self.fleet, bundle);
             // A later commit does not count while it is being rolled back.
             if bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) {
-                ready &= assigned_to(bundle, &bundle.goal);
+                ready &= assigned_to(bundle, bundle.goal());
             }
         }
         let all = all & &self.selected;
@@ -215,7 +216,7 @@ impl<'a> Scope<'a> {
         let current = || {
             let is_affected = !is_replaced || !pending.is_empty();
             let stop = self.blocking_stop(name, bundle).filter(|_| is_affected).map(|message| {
-                let is_behind_pin = bundle.pinned.is_some() && position.is_only_queued_in(bundle);
+                let is_behind_pin = bundle.goals.pinned().is_some() && position.is_only_queued_in(bundle);
                 if is_behind_pin { message.after("not deployed, because an earlier release was ") } else { message }
             });
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
@@ -277,8 +278,8 @@ impl<'a> Scope<'a> {
 
     /// The rollback that kept a commit's change from a later stage. That stage soon drops the commit's candidate.
     fn rollback_in_earlier_stage(&self, position: &Position<'_>, bundle: &Bundle) -> Option<Message> {
-        bundle.promoted_from()?;
-        bundle.changes.was_taken_back(position.head())?;
+        bundle.goals.promoted_from()?;
+        bundle.past.changes().was_taken_back(position.head())?;
         let own = records(self.fleet, bundle);
         let first = own
             .iter()
@@ -324,7 +325,7 @@ impl<'a> Scope<'a> {
     fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<Message> {
         let leader = bundle.followed_rollback().and_then(|leader| self.fleet.bundles().get(leader));
         let leader: &Bundle = leader.map_or(bundle, |leader| &**leader);
-        let has_fix = leader.pinned.is_none() && leader.is_rolling_back() && !wants_rejected_content(leader);
+        let has_fix = leader.goals.pinned().is_none() && leader.is_rolling_back() && !wants_rejected_content(leader);
         stop_with_clusters(self.fleet, self.replica, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
     }
 
@@ -343,10 +344,10 @@ impl<'a> Scope<'a> {
         let at = records.iter().rposition(is_attempt)?;
         let last = records.get(at)?;
         // A commit that left the bundle unchanged shares the outcome of the commit before it.
-        let release = bundle.releases.iter().rfind(|release| !position.is_before(&release.commit));
+        let release = bundle.past.releases().iter().rfind(|release| !position.is_before(&release.commit));
         let is_shared = is_replaced && release.is_some_and(|release| release.release == last.release);
         // A later stage has no release for the commits that it left out.
-        let is_left_out = bundle.stage.as_ref().filter(|stage| stage.from.is_some()).is_some_and(|stage| {
+        let is_left_out = bundle.goals.stage().as_ref().filter(|stage| stage.from.is_some()).is_some_and(|stage| {
             !stage
                 .candidates
                 .iter()

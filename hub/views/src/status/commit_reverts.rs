@@ -33,10 +33,10 @@ enum Change<'a> {
 
 impl<'a> Change<'a> {
     fn of(fleet: &Fleet, bundle: &'a Bundle, commit: &str) -> Option<Self> {
-        if let Some(content) = bundle.changes.content(commit) {
+        if let Some(content) = bundle.past.changes().content(commit) {
             return Some(Self::Recorded(content));
         }
-        let mut steps = bundle.revisions.iter().zip(bundle.revisions.iter().skip(1));
+        let mut steps = bundle.past.revisions().iter().zip(bundle.past.revisions().iter().skip(1));
         let (before, own) = steps.find(|(_, own)| own.commit == commit)?;
         Some(Self::Revisions([before, own].map(|revision| pairs_of(fleet, bundle, revision))))
     }
@@ -63,22 +63,25 @@ pub(super) fn find(
     let records = records(fleet, bundle);
     let mut found = Reverts { lacks_evidence: is_before_history(fleet, position, bundle, &records), ..<_>::default() };
     let mut skipped = later_rollouts(position, &records, ready);
-    skipped
-        .extend(bundle.changes.assigned_instead(position.head()).into_iter().map(|(later, all)| (later, all & ready)));
+    skipped.extend(
+        bundle.past.changes().assigned_instead(position.head()).into_iter().map(|(later, all)| (later, all & ready)),
+    );
     if skipped.is_empty() {
         return found;
     }
     // The first later release may be the revert that Git has taken back since, so only the newest counts.
-    if let Some(newest) = bundle.changes.last_commit().filter(|_| bundle.changes.was_reapplied(position.head())) {
+    if let Some(newest) =
+        bundle.past.changes().last_commit().filter(|_| bundle.past.changes().was_reapplied(position.head()))
+    {
         skipped.iter_mut().for_each(|(commit, _)| *commit = newest);
     }
     let Some(change) = Change::of(fleet, bundle, position.head()) else {
-        found.lacks_evidence |= bundle.changes.was_taken_back(position.head()).is_some();
+        found.lacks_evidence |= bundle.past.changes().was_taken_back(position.head()).is_some();
         return found;
     };
     let mut comparison = RevertComparison::default();
     for (commit, clusters) in skipped {
-        let revision = bundle.revisions.iter().rfind(|revision| includes(position, commit, &revision.commit));
+        let revision = bundle.past.revisions().iter().rfind(|revision| includes(position, commit, &revision.commit));
         let later = revision.map(|revision| pairs_of(fleet, bundle, revision)).unwrap_or_default();
         for (cluster, later) in clusters.iter().filter_map(|cluster| Some((cluster, *later.get(&cluster)?))) {
             if (has_pending || !found.clusters.is_empty())
@@ -118,14 +121,14 @@ fn later_rollouts<'a>(
 fn is_before_history(fleet: &Fleet, position: &Position<'_>, bundle: &Bundle, records: &[RolloutRecord]) -> bool {
     let own = position.head();
     let begins_later = |bundle: &Bundle| {
-        bundle.history.len() >= limits::RELEASES_KEPT
-            && bundle.history.iter().all(|record| record.is_rollback || position.is_before(&record.commit))
+        bundle.past.rollouts().len() >= limits::RELEASES_KEPT
+            && bundle.past.rollouts().iter().all(|record| record.is_rollback || position.is_before(&record.commit))
     };
     let earlier = fleet.delivery().earlier_stages(bundle).filter_map(|name| fleet.bundles().get(name));
     earlier.map(|stage| &**stage).chain([bundle]).any(begins_later)
-        && bundle.changes.was_taken_back(own).is_some()
-        && bundle.changes.last_commit() != Some(own)
-        && bundle.revisions.completed().all(|revision| revision.commit != own)
+        && bundle.past.changes().was_taken_back(own).is_some()
+        && bundle.past.changes().last_commit() != Some(own)
+        && bundle.past.revisions().completed().all(|revision| revision.commit != own)
         && records.iter().all(|record| record.commit != own)
 }
 

@@ -595,7 +595,7 @@ fn abort_keeps_its_actor_when_git_repeats_the_release() {
     let bundle = &hub.publish(3).fleet.bundles()[WEB];
     let rollout = bundle.rollout.as_ref().unwrap();
     assert!(rollout.state.is_refused());
-    assert_eq!(rollout_holds::with_readable_state(bundle, rollout).state, bundle.history.back().unwrap().state);
+    assert_eq!(rollout_holds::with_readable_state(bundle, rollout).state, bundle.past.rollouts().back().unwrap().state);
 }
 
 #[test]

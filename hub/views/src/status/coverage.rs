@@ -74,10 +74,10 @@ impl<'a> Review<'a> {
     pub(crate) fn untested(self, offline: &RoaringBitmap) -> Option<String> {
         let bundle = self.bundle;
         let rollout = self.rollout()?;
-        let changing = bundle.goal.changed_keys(&bundle.assigned).chain(&rollout.moved.0);
-        let changing = changing.filter(|cluster| bundle.goal.contains_key(cluster)).collect();
+        let changing = bundle.goal().changed_keys(bundle.assigned()).chain(&rollout.moved.0);
+        let changing = changing.filter(|cluster| bundle.goal().contains_key(cluster)).collect();
         let mut tried = rollout.without_exempt(&rollout.moved.0) & bundle.passing();
-        rollout.turns.iter().for_each(|turns| tried |= &turns.ahead.0);
+        tried |= &rollout.turns.ahead.0;
         let waiting = rollout.without_exempt(&changing) - &tried - &rollout.skipped.0;
         tried |= self.tried_in_earlier_stages();
 
@@ -111,14 +111,14 @@ impl<'a> Review<'a> {
         if !bundle.current_candidate().is_some_and(|candidate| is_tested_upstream(fleet, name, bundle, candidate)) {
             return RoaringBitmap::new();
         }
-        let completed = bundle.revisions.completed().next();
+        let completed = bundle.past.revisions().completed().next();
         let is_newer =
             |commit: &str| completed.is_none_or(|last| fleet.commit_order(name, commit, &last.commit).is_gt());
         let mut tried = RoaringBitmap::new();
         for earlier in fleet.delivery().earlier_stages(bundle).filter_map(|earlier| fleet.bundles().get(earlier)) {
             let has_run = |cluster: &u32| {
-                let is_current =
-                    earlier.has_goal(*cluster) || earlier.proven.get(cluster) == earlier.assigned.get(cluster);
+                let is_current = earlier.has_goal(*cluster)
+                    || earlier.proofs.proven().get(cluster) == earlier.assigned().get(cluster);
                 is_current && fleet.delivery().assigned_commit(earlier, *cluster).is_some_and(is_newer)
             };
             tried.extend(earlier.passing().iter().filter(has_run));
@@ -129,7 +129,7 @@ impl<'a> Review<'a> {
     fn kinds(self, rollout: &Rollout, clusters: &RoaringBitmap) -> Vec<Kind> {
         let waves = &rollout.policy.waves;
         let covered_keys = Vec::from_iter(waves.iter().flat_map(|wave| wave.cover.iter().flatten()).cloned());
-        let targets: RoaringBitmap = self.bundle.goal.key_set();
+        let targets: RoaringBitmap = self.bundle.goal().key_set();
         let mut covered: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
         let mut keys = BTreeSet::new();
         let mut index = Index::default();

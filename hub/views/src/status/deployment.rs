@@ -93,7 +93,7 @@ impl Deployment {
         suspensions: &[SuspensionView],
     ) -> Self {
         let ClusterBundle { cluster, record, name, bundle, .. } = *target;
-        let status = bundle.observed_status(record.number);
+        let status = bundle.reports.observed_status(record.number);
         let connection = ConnectionState::of(replica, cluster, record, target.connection);
         let is_connected = connection == ConnectionState::Connected;
         // A disconnected cluster's health has been Unknown since its last message.
@@ -107,7 +107,7 @@ impl Deployment {
             folded: Arc::default(),
         });
         Self {
-            sync: if status.0 == Sync::Pending && bundle.removing.contains(record.number) {
+            sync: if status.0 == Sync::Pending && bundle.assignments.removing().contains(record.number) {
                 Sync::Removing
             } else {
                 status.0

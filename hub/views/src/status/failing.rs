@@ -120,7 +120,7 @@ pub(super) fn cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundl
 
 fn own_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
     let report = fleet.names().get(&number).and_then(|cluster| replica.report(cluster, name));
-    let report = report.filter(|report| !bundle.is_stale_report(number, report.generation));
+    let report = report.filter(|report| !bundle.reports.is_stale_report(number, report.generation));
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
         return "the spoke has reported no cause yet".into();
     };
@@ -130,8 +130,9 @@ fn own_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bun
 /// The action taken when a wave exceeds its failure budget.
 fn action_over_budget(bundle: &Bundle, rollout: &Rollout) -> FailureAction {
     let has_way_back = |cluster: u32| {
-        let earlier = [rollout.previous_pairs.get(&cluster).copied().flatten(), bundle.proven.get(&cluster).copied()];
-        earlier.into_iter().flatten().any(|pair| !bundle.rejected_in.contains(&(cluster, pair)))
+        let earlier =
+            [rollout.previous_pairs.get(&cluster).copied().flatten(), bundle.proofs.proven().get(&cluster).copied()];
+        earlier.into_iter().flatten().any(|pair| !bundle.proofs.rejected_in().contains(&(cluster, pair)))
     };
     match rollout.policy.on_failure {
         _ if rollout.state != State::Running || rollout.skips_gates() => FailureAction::MarkFailed,
@@ -153,7 +154,7 @@ pub(super) fn clusters(bundle: &Bundle, connectivity: &Connectivity) -> RoaringB
     let is_on_release = |cluster: &u32| {
         rollout.unhealthy.contains_key(cluster)
             && bundle.has_goal(*cluster)
-            && !bundle.unconfirmed.contains_key(cluster)
+            && !bundle.reports.unconfirmed().contains_key(cluster)
     };
     let open = failing - &rollout.failed.0 - &rollout.skipped.0 - &connectivity.disconnected;
     open.into_iter().filter(is_on_release).collect()

@@ -44,7 +44,8 @@ pub fn freezes(fleet: &Fleet, visible: Option<&Visible>) -> Vec<FreezeView> {
 /// The hold of a cluster whose current or queued goal waits for a freeze.
 pub(super) fn hold_in(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32) -> Option<Hold> {
     let freeze = fleet.holds().freeze_of(name, cluster)?;
-    let is_behind = !bundle.is_rolling_back() && bundle.wanted().0.get(&cluster) != bundle.assigned.get(&cluster);
+    let is_behind =
+        !bundle.is_rolling_back() && bundle.goals.wanted().0.get(&cluster) != bundle.assigned().get(&cluster);
     let waits = bundle.awaits_thaw(cluster) || is_behind && bundle.is_frozen(cluster);
     let FreezePhase::Active { since_unix_millis, until_unix_millis } = freeze.phase else { return None };
     waits.then(|| {
@@ -60,7 +61,7 @@ pub(super) fn hold_in(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u
 
 /// Names the first of `clusters` that waits for a freeze.
 pub(super) fn describe(fleet: &Fleet, (name, bundle): (&str, &Bundle), clusters: &RoaringBitmap) -> Option<String> {
-    let frozen = clusters & &bundle.frozen.clusters.0;
+    let frozen = clusters & &bundle.assignments.frozen().clusters.0;
     let mut waiting = frozen.iter().filter(|cluster| bundle.awaits_thaw(*cluster));
     let first = waiting.next()?;
     let message = format!("{} is {}", fleet.names().get(&first)?, hold_in(fleet, (name, bundle), first)?.message);
@@ -71,9 +72,9 @@ pub(super) fn describe(fleet: &Fleet, (name, bundle): (&str, &Bundle), clusters:
 #[must_use]
 pub fn freeze_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
     let due = match active_rollout(bundle) {
-        None => bundle.frozen.clusters.0.clone(),
+        None => bundle.assignments.frozen().clusters.0.clone(),
         Some(rollout) if rollout.state == State::Running => WaveProgress::of(bundle, rollout).due(),
-        Some(rollout) if rollout.state == State::Done => &bundle.frozen.clusters.0 - &rollout.skipped.0,
+        Some(rollout) if rollout.state == State::Done => &bundle.assignments.frozen().clusters.0 - &rollout.skipped.0,
         Some(_) => return None,
     };
     describe(fleet, (name, bundle), &due)

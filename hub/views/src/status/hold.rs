@@ -296,7 +296,9 @@ fn describe(
     let number = target.record.number;
     match reason {
         Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
-        Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
+        Reason::Guard => {
+            Some(of_guard(fleet, replica, target, target.bundle.deletions.held().get(&number)?.since_unix_millis))
+        }
         Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target, view),
         Reason::Relabelled => of_state(target, view).or_else(|| of_defect(target)).or_else(|| Some(of_relabel(target))),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
@@ -343,7 +345,7 @@ fn describe(
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
         Reason::LapsedProof | Reason::LapsedGate => of_state(target, view).or_else(|| of_lapse(fleet, target)),
-        Reason::FailedCatchUp => of_state(target, view).or_else(|| holds.catch_up_hold(target)),
+        Reason::FailedCatchUp => of_state(target, view).or_else(|| Some(RolloutHolds::catch_up_hold(target))),
         Reason::Relapse => holds.relapse_hold(target),
         Reason::Suspected => holds.suspicion_hold(target),
         Reason::Owned => of_claim(fleet, decision, target),
@@ -359,7 +361,7 @@ fn is_handed_over(view: &BundleView, reason: Reason) -> bool {
 }
 
 fn of_relabel(target: &ClusterBundle<'_>) -> Hold {
-    if target.bundle.relabels.uncomputed().contains(target.record.number) {
+    if target.bundle.goals.relabels().uncomputed().contains(target.record.number) {
         return hold(HoldKind::Rendering, None, "the bundle is being rendered for the cluster's new labels");
     }
     let message = "this release was rendered for the cluster's former labels, so the cluster keeps what it runs until the \
@@ -420,7 +422,7 @@ fn at_goal(
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
-    let recovery = (!view.is_up_to_date || target.bundle.stale).then(|| of_recovery(fleet, target)).flatten();
+    let recovery = (!view.is_up_to_date || target.bundle.goals.stale()).then(|| of_recovery(fleet, target)).flatten();
     let unusable = recovery
         .or_else(|| of_withheld(fleet, replica, target, view))
         .or_else(|| host_holds::of_backend(fleet, replica, target));
@@ -438,8 +440,12 @@ fn at_goal(
 
 /// The cluster still runs what an operator has rolled back elsewhere.
 fn left_out_of_pin(target: &ClusterBundle<'_>) -> Option<Hold> {
-    let (_, attribution) =
-        target.bundle.pinned.as_ref().filter(|_| target.bundle.awaits_restore(target.record.number))?;
+    let (_, attribution) = target
+        .bundle
+        .goals
+        .pinned()
+        .as_ref()
+        .filter(|_| target.bundle.assignments.awaits_restore(target.record.number))?;
     let message = Message::new("not rolled back, because the pinned release has nothing for this cluster")
         .advise(&format!("push a fix, and run `drover rollback {} --unpin`", target.name));
     Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
@@ -519,7 +525,7 @@ fn of_withheld(
     let lacks_value = |reason: &str| {
         hold_with(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs").into())
     };
-    let found = match fleet.delivery().goal_in(target.bundle.latest_goal(), number) {
+    let found = match fleet.delivery().goal_in(target.bundle.goals.latest_goal(), number) {
         Goal::Pending { .. } => {
             let message =
                 "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
@@ -533,7 +539,7 @@ fn of_withheld(
             let table = replica.variable_table(&reason);
             lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
         }
-        Goal::Run(_) | Goal::Remove if fleet.delivery().is_withheld(target.bundle.goal.get(&number)) => {
+        Goal::Run(_) | Goal::Remove if fleet.delivery().is_withheld(target.bundle.goal().get(&number)) => {
             let cause = "the current rollout began without this cluster's values, and its update is queued";
             hold(
                 HoldKind::ClusterValue,
@@ -549,11 +555,11 @@ fn of_withheld(
 /// How to start an update that is queued or not promoted.
 fn queued_update_step(target: &ClusterBundle<'_>) -> String {
     let ClusterBundle { name, bundle, .. } = *target;
-    if bundle.pinned.is_some() {
+    if bundle.goals.pinned().is_some() {
         format!("run `drover rollback {name} --unpin` to follow Git again")
     } else if bundle.is_held_back() || bundle.followed_rollback().is_some() {
         "it starts after the rollback".into()
-    } else if let Some(from) = bundle.promoted_from().filter(|_| bundle.queued.is_none()) {
+    } else if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.queued().is_none()) {
         format!("it needs a promotion from {from} (see `drover get stages {name}`), or {}", hotfix_command(name))
     } else {
         format!("run `drover rollout supersede {name}` to start it now")
@@ -598,9 +604,9 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
         );
         return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
     }
-    let message = if let Some(from) = target.bundle.promoted_from().filter(|_| target.bundle.stale) {
+    let message = if let Some(from) = target.bundle.goals.promoted_from().filter(|_| target.bundle.goals.stale()) {
         format!("{}; the cluster keeps its current release", unpromoted_since_recovery(target.name, from))
-    } else if target.bundle.stale {
+    } else if target.bundle.goals.stale() {
         let source = target.name.split('/').next().unwrap_or_default();
         format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
     } else if target.record.key.is_some() && !fleet.is_resynced(target.record) {
@@ -616,7 +622,7 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
 /// The hold caused by the cluster's own state or its spoke's report.
 pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     // During a rollback, a cluster that is Healthy on the release in Git still has to move.
-    let lacks_evidence = target.bundle.verdicts.no_evidence.contains(target.record.number);
+    let lacks_evidence = target.bundle.reports.verdicts().no_evidence.contains(target.record.number);
     let finding = || super::application::finding_hold(target.name, target.bundle, target.cluster, target.record.number);
     if view.is_settled() && target.bundle.has_goal(target.record.number) && !lacks_evidence {
         return finding();
@@ -689,11 +695,14 @@ fn of_outgoing_transfer(
     let (new_owner, objects, other_owners) = match &wait {
         OutgoingWait::NewOwner { bundle, objects, other_owners } => (bundle, *objects, *other_owners),
         OutgoingWait::Rendering(other) => {
-            let awaited =
-                match fleet.bundles().get(other).map(|other| fleet.delivery().goal_in(other.latest_goal(), number)) {
-                    Some(Goal::Unchecked { .. }) => "check of the late values",
-                    _ => "generated values",
-                };
+            let awaited = match fleet
+                .bundles()
+                .get(other)
+                .map(|other| fleet.delivery().goal_in(other.goals.latest_goal(), number))
+            {
+                Some(Goal::Unchecked { .. }) => "check of the late values",
+                _ => "generated values",
+            };
             let message = format!(
                 "waiting for the {awaited} of bundle {other}, which may take over objects that this change removes"
             );
@@ -813,7 +822,8 @@ fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTran
             )
         }
         PossibleTransfer::TakenOver(object) => {
-            let unpin = target.bundle.pinned.as_ref().map(|_| format!(" and run `drover rollback {name} --unpin`"));
+            let unpin =
+                target.bundle.goals.pinned().as_ref().map(|_| format!(" and run `drover rollback {name} --unpin`"));
             format!(
                 "{object} may have been taken over from another bundle. To keep it, revert the commit that \
                      added it, or commit a fix{}",

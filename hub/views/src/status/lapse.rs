@@ -20,20 +20,20 @@ pub fn lapse_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Strin
         return Some(format!("warning: {lapse}"));
     }
     bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
-    let stage = bundle.promoted_from()?;
+    let stage = bundle.goals.promoted_from()?;
     let previous = fleet.bundles().get(stage)?;
     let proof = previous.rollout.as_ref().filter(|rollout| rollout.state == State::Done)?;
     let is_same_commit = Some(previous.current_candidate()?.number) == bundle.current_candidate()?.upstream;
-    let idle = previous.without_evidence() - &*previous.with_health(Health::Degraded);
+    let idle = previous.without_evidence() - &*previous.reports.with_health(Health::Degraded);
     let unready = &proof.moved.0 - &proof.skipped.0 - previous.passing() - idle;
-    let has_unready = unready.iter().any(|cluster| previous.goal.contains_key(&cluster));
+    let has_unready = unready.iter().any(|cluster| previous.goal().contains_key(&cluster));
     (is_same_commit && has_unready)
         .then(|| format!("warning: {stage} has proven this commit, but is not ready now; see `drover status {stage}`"))
 }
 
 /// Set if a rollback's target was failing when the stage left it.
 pub(super) fn rollback_warning(bundle: &Bundle, to: &Digest) -> Option<String> {
-    let mut candidates = bundle.stage.as_ref()?.candidates.iter();
+    let mut candidates = bundle.goals.stage().as_ref()?.candidates.iter();
     let failed = candidates.find(|candidate| candidate.revisions.contains(to) && !candidate.failed_later.is_empty())?;
     Some(format!(
         "warning: commit {:.8} failed in this stage after its rollout, and did not recover; --to names an older commit",

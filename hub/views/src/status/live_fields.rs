@@ -63,7 +63,7 @@ pub struct LiveField {
 pub(super) fn of(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Arc<Vec<LiveField>>> {
     let definitions = fleet.live_fields().get(target.name)?;
     let is_connected = target.connection.is_some_and(|connection| connection.connected);
-    let (received, missing) = if !target.bundle.assigned.contains_key(&target.record.number) {
+    let (received, missing) = if !target.bundle.assigned().contains_key(&target.record.number) {
         (None, &UNASSIGNED)
     } else if is_connected && target.record.supported_rules() < SPOKE_RULES {
         (None, &TOO_OLD)

@@ -1,5 +1,6 @@
 //! Selects the content and the commits that a preview compares, and finds releases that a cluster is waiting for.
 
+use hub_core::state::PairId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub enum Subject<'a> {
     /// A commit that waits for promotion. It has no release yet.
     Candidate {
         commit: &'a str,
-        goal: &'a Column<u32>,
+        goal: &'a Column<PairId>,
     },
     Rollback(&'a RollbackTarget),
 }
@@ -47,15 +48,15 @@ pub struct Preview<'a> {
 pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'a> {
     let (fleet, bundle) = (check.fleet, check.bundle);
     let rollout = bundle.rollout.as_deref();
-    let newest = (bundle.release, bundle.last_commit().unwrap_or_default());
+    let newest = (bundle.past.release(), bundle.past.last_commit().unwrap_or_default());
     let ((release, commit), mut transitions) = match subject {
         Subject::CurrentRollout => {
             let current = rollout.map(|rollout| (rollout.release, rollout.commit.as_str()));
             (current.unwrap_or(newest), changes::rollout_transitions(fleet, bundle))
         }
         Subject::Queued => {
-            let queued = bundle.queued.as_ref().map(|queued| (bundle.release, queued.commit.as_str()));
-            (queued.unwrap_or(newest), changes::transitions_to(fleet, bundle, bundle.wanted().0))
+            let queued = bundle.goals.queued().as_ref().map(|queued| (bundle.past.release(), queued.commit.as_str()));
+            (queued.unwrap_or(newest), changes::transitions_to(fleet, bundle, bundle.goals.wanted().0))
         }
         Subject::Candidate { commit, goal } => {
             ((Digest::default(), commit), changes::transitions_to(fleet, bundle, goal))
@@ -76,7 +77,7 @@ pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'
             (bases, true, check.preview(target))
         }
         Subject::CurrentRollout if rolls_back => {
-            let undone = bundle.history.back().map_or("", |record| record.commit.as_str());
+            let undone = bundle.past.rollouts().back().map_or("", |record| record.commit.as_str());
             (vec![undone], true, check.unreached(&transitions, rollout))
         }
         Subject::CurrentRollout => {
@@ -95,7 +96,7 @@ pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'
     let bases = if transitions.is_empty() { vec![commit] } else { bases };
     let oldest_commit = match subject {
         Subject::Rollback(target) => {
-            let mut commits = bundle.revisions.iter().map(|revision| revision.commit.as_str());
+            let mut commits = bundle.past.revisions().iter().map(|revision| revision.commit.as_str());
             commits.find(|commit| target.further_back.contains_key(*commit)).unwrap_or(commit)
         }
         _ => commit,
@@ -110,7 +111,7 @@ pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(Str
         return Vec::new();
     };
     let transitions = |(name, bundle): (&String, &Arc<Bundle>)| {
-        let mut all = changes::transitions_to(&after, bundle, &bundle.goal);
+        let mut all = changes::transitions_to(&after, bundle, bundle.goal());
         all.retain(|one| one.before != one.after && check.covered.is_none_or(|own| own.contains(one.cluster)));
         (name.clone(), all)
     };
@@ -121,10 +122,12 @@ pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(Str
 
 /// The commit of the last release before the current one that completed, or that a rollback returned to.
 fn last_release(bundle: &Bundle) -> Option<&str> {
-    let mut records = bundle.history.iter().rev().filter(|_| bundle.rollout.is_some());
+    let mut records = bundle.past.rollouts().iter().rev().filter(|_| bundle.rollout.is_some());
     let record = records.find(|record| record.is_rollback || record.state == State::Done);
     let revision = || Some(bundle.last_completed_revision()?.commit.as_str());
-    let release = || Some(bundle.releases.iter().rev().nth(1).filter(|_| bundle.history.is_empty())?.commit.as_str());
+    let release = || {
+        Some(bundle.past.releases().iter().rev().nth(1).filter(|_| bundle.past.rollouts().is_empty())?.commit.as_str())
+    };
     record.map(|record| record.commit.as_str()).or_else(revision).or_else(release)
 }
 
@@ -147,15 +150,18 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
     let is_queued = assigned == goal || is_ahead(bundle, number);
     let commit = match &bundle.rollout {
         _ if is_queued => {
-            let queued =
-                bundle.queued.as_ref().filter(|queued| queued.goal.get(&number) != bundle.assigned.get(&number));
+            let queued = bundle
+                .goals
+                .queued()
+                .as_ref()
+                .filter(|queued| queued.goal.get(&number) != bundle.assigned().get(&number));
             queued?.commit.as_str()
         }
         Some(rollout) => rollout.commit.as_str(),
-        None => bundle.last_commit().unwrap_or_default(),
+        None => bundle.past.last_commit().unwrap_or_default(),
     };
     let is_rollback = !is_queued && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback);
-    let is_stopped = !is_rollback && fleet.delivery().is_rejected(bundle, bundle.wanted().0);
+    let is_stopped = !is_rollback && fleet.delivery().is_rejected(bundle, bundle.goals.wanted().0);
     let subject = if is_rollback { "A rollback" } else { "A newer release" };
     let state = if is_stopped { "was aborted or rolled back" } else { "is waiting for this cluster" };
     let id = if commit.is_empty() { String::new() } else { format!(" (commit {commit:.8})") };

@@ -18,13 +18,14 @@ pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<St
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
     let Some(revert) = fleet.delivery().reverting_candidate(bundle) else {
         // The stored set no longer changes once the rollout has been approved despite the revert.
-        let is_reverted = |cluster: u32| bundle.latest_goal().get(&cluster) != bundle.goal.get(&cluster);
+        let is_reverted = |cluster: u32| bundle.goals.latest_goal().get(&cluster) != bundle.goal().get(&cluster);
         return bundle.turns()?.reverted.0.iter().any(is_reverted).then(|| {
-            let is_head =
-                |next: &&Candidate| next.content.as_ref().is_some_and(|content| content.goal == *bundle.latest_goal());
+            let is_head = |next: &&Candidate| {
+                next.content.as_ref().is_some_and(|content| content.goal == *bundle.goals.latest_goal())
+            };
             let way_out = match fleet.delivery().next_candidate(bundle).filter(is_head) {
                 Some(next) => deploy_instead(name, next),
-                None if bundle.queued.is_some() => {
+                None if bundle.goals.queued().is_some() => {
                     format!("`drover rollout supersede {name}` starts the newer commit instead")
                 }
                 None => format!("`drover rollout abort {name}` stops it"),
@@ -45,7 +46,7 @@ fn deploy_instead(name: &str, next: &Candidate) -> String {
 
 /// Whether some clusters are held because the head has taken their change back.
 pub(super) fn is_held_by_revert(rollout: &Rollout) -> bool {
-    rollout.turns.as_ref().is_some_and(|turns| !turns.reverted.is_empty()) && !rollout.ignores_revert()
+    !rollout.turns.reverted.is_empty() && !rollout.ignores_revert()
 }
 
 /// The [`approval_warning`] for the rollout that an action would start or approve, or the other bundles that a rollback
@@ -84,7 +85,7 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
         )
     });
     let renamed = fleet.delivery().renamed_from(bundle).filter_map(|(old_name, old)| {
-        let listed = list_clusters(fleet, &old.assigned.keys().copied().collect())?;
+        let listed = list_clusters(fleet, &old.assigned().keys().copied().collect())?;
         Some(format!("warning: still deployed as {old_name} in {listed}"))
     });
     let linked = linked_rollback_note(fleet, name, to);
@@ -141,16 +142,17 @@ fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
 
 /// Set while a change is in a later stage or wave although no earlier one has run it.
 pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'static str> {
-    let rollout = active_rollout(bundle).filter(|rollout| rollout.approval_scope.is_some() && !rollout.is_rollback)?;
+    let rollout =
+        active_rollout(bundle).filter(|rollout| rollout.approval_scope.is_stored() && !rollout.is_rollback)?;
     let current = rollout.current.as_ref()?;
     let moved = rollout.without_exempt(&rollout.moved.0);
     let is_change =
-        |cluster: u32| bundle.goal.contains_key(&cluster) && (moved.contains(cluster) || !bundle.has_goal(cluster));
+        |cluster: u32| bundle.goal().contains_key(&cluster) && (moved.contains(cluster) || !bundle.has_goal(cluster));
     // A cluster with a head start has run the change, although the rollout no longer counts it.
-    if bundle.proven.is_empty() || rollout.has_clusters_ahead() || !moved.is_disjoint(&rollout.passed.0) {
+    if bundle.proofs.proven().is_empty() || rollout.has_clusters_ahead() || !moved.is_disjoint(&rollout.passed.0) {
         return None;
     }
-    let note = match bundle.promoted_from() {
+    let note = match bundle.goals.promoted_from() {
         Some(_) if is_tested_upstream(fleet, name, bundle, bundle.current_candidate()?) => return None,
         Some(_) => "untested: no earlier stage has run this change",
         None if current.wave > 0 => "untested: no earlier wave has run this change",
@@ -161,13 +163,13 @@ pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
 
 /// Whether an earlier stage has changed between this stage's last completed commit and a candidate.
 pub(super) fn is_tested_upstream(fleet: &Fleet, name: &str, bundle: &Bundle, candidate: &Candidate) -> bool {
-    let Some(completed) = bundle.revisions.completed().next() else { return true };
+    let Some(completed) = bundle.past.revisions().completed().next() else { return true };
     let is_between = |commit: &str| {
         fleet.commit_order(name, commit, &completed.commit).is_gt()
             && fleet.commit_order(name, commit, candidate.commit()).is_le()
     };
     let mut earlier = fleet.delivery().earlier_stages(bundle).filter_map(|earlier| fleet.bundles().get(earlier));
-    earlier.any(|earlier| earlier.revisions.completed().any(|revision| is_between(&revision.commit)))
+    earlier.any(|earlier| earlier.past.revisions().completed().any(|revision| is_between(&revision.commit)))
 }
 
 pub(super) fn relapse_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
@@ -179,11 +181,15 @@ pub(super) fn relapse_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
 /// After the rollback of a merge, names the clusters that lack the merged bundle. Git no longer has it for new ones.
 pub(super) fn merged_bundle_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
     bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback || rollout.state.is_refused())?;
-    let (other_name, other) = bundle.transfer_partners().find_map(|name| {
-        fleet.bundles().get_key_value(name).filter(|(_, other)| !other.declared && !other.assigned.is_empty())
+    let (other_name, other) = bundle.past.transfer_partners().find_map(|name| {
+        fleet
+            .bundles()
+            .get_key_value(name)
+            .filter(|(_, other)| !other.declaration.declared() && !other.assigned().is_empty())
     })?;
-    let outdated = bundle.assigned.changed_keys(bundle.latest_goal());
-    let lacks_other = |cluster: &u32| bundle.assigned.contains_key(cluster) && !other.assigned.contains_key(cluster);
+    let outdated = bundle.assigned().changed_keys(bundle.goals.latest_goal());
+    let lacks_other =
+        |cluster: &u32| bundle.assigned().contains_key(cluster) && !other.assigned().contains_key(cluster);
     let listed = list_clusters(fleet, &outdated.filter(lacks_other).collect())?;
     Some(format!(
         "warning: the earlier release runs without {other_name} in {listed}, because Git no longer has that bundle; if it is \
@@ -202,7 +208,7 @@ pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Stri
         notes.push(format!("a commit newer than {:.8} has a head start in {ahead}", rollout.commit));
     }
     let is_broken = |turns: &hub_core::state::Turns| {
-        list_clusters(fleet, &((bundle.failing() | bundle.apply_failed()) & &turns.ahead.0))
+        list_clusters(fleet, &((bundle.failing() | bundle.reports.apply_failed()) & &turns.ahead.0))
     };
     if let Some(broken) = bundle.turns().filter(|turns| !turns.ahead.is_empty()).and_then(is_broken) {
         notes.push(format!(
@@ -210,7 +216,7 @@ pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Stri
              push a fix"
         ));
     }
-    if bundle.wanted().2.is_some_and(|policy| **policy != rollout.policy) {
+    if bundle.goals.wanted().2.is_some_and(|policy| **policy != rollout.policy) {
         notes.push("the rollout uses an older copy of its policy; the one in Git applies from the next rollout".into());
     }
     notes
@@ -233,7 +239,10 @@ pub fn newer_commit_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<S
     Some(match fleet.delivery().next_candidate(bundle) {
         Some(next) => format!("commit {:.8} is eligible too; {}", next.commit(), deploy_instead(name, next)),
         None => {
-            format!("the newer commit {:.8} is queued, and is not part of this rollout", bundle.queued.as_ref()?.commit)
+            format!(
+                "the newer commit {:.8} is queued, and is not part of this rollout",
+                bundle.goals.queued().as_ref()?.commit
+            )
         }
     })
 }

@@ -31,10 +31,11 @@ impl Extent {
     /// Of the bundle's last rollback.
     pub(super) fn of(bundle: &Bundle) -> Self {
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
-        let remaining = || bundle.unrestored.keys().copied();
-        if bundle.unrestored.is_empty() {
+        let remaining = || bundle.assignments.unrestored().keys().copied();
+        if bundle.assignments.unrestored().is_empty() {
             // Below level 9, only the waves tell.
-            let is_running = rollback.is_some_and(|rollback| rollback.is_in_progress() && rollback.relapses.is_none());
+            let is_running =
+                rollback.is_some_and(|rollback| rollback.is_in_progress() && !rollback.relapses.is_stored());
             if is_running { Self::InProgress } else { Self::Complete }
         } else if rollback.is_some_and(|rollback| remaining().any(|cluster| rollback.failed.contains(cluster))) {
             Self::Incomplete
@@ -68,8 +69,8 @@ fn is_last_rollback(bundle: &Bundle, record: &RolloutRecord) -> bool {
     bundle.rollout.as_ref().is_some_and(|current| {
         let is_blocked = current.state.is_refused();
         // A blocked rollout starts no wave, so it is not added to the history.
-        let is_last = bundle.history.back().is_some_and(|last| last.number == record.number);
-        let is_next = is_blocked && is_last && current.relapses.is_some();
+        let is_last = bundle.past.rollouts().back().is_some_and(|last| last.number == record.number);
+        let is_next = is_blocked && is_last && current.relapses.is_stored();
         record.is_rollback && (current.number == record.number || is_next)
     })
 }
@@ -84,7 +85,7 @@ pub fn unrestored_count(bundle: &Bundle, records: &[RolloutRecord], at: usize) -
         Some(undone) if record.moved == 0 && record.release == undone.release && record.revision.is_none() => {
             undone.moved
         }
-        _ if is_last_rollback(bundle, record) => bundle.unrestored.len() as u64,
+        _ if is_last_rollback(bundle, record) => bundle.assignments.unrestored().len() as u64,
         _ => record.unrestored,
     }
 }
@@ -257,17 +258,17 @@ impl<'a> RollbackCheck<'a> {
     #[must_use]
     pub fn remaining(&self) -> Unrestored {
         let bundle = self.bundle;
-        if bundle.unrestored.is_empty() {
+        if bundle.assignments.unrestored().is_empty() {
             return Unrestored::default();
         }
-        let held = self.obstacles(&bundle.unrestored.keys().copied().collect());
+        let held = self.obstacles(&bundle.assignments.unrestored().keys().copied().collect());
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
         let is_paused = rollback.is_some_and(|rollback| matches!(rollback.state, State::Paused(_)));
         let obstacle = |cluster: u32| {
-            let (is_waiting, can_restore) = (bundle.awaits_restore(cluster), bundle.can_restore(cluster));
+            let (is_waiting, can_restore) = (bundle.assignments.awaits_restore(cluster), bundle.can_restore(cluster));
             match held(cluster) {
                 Some(Obstacle::FailedHere) => Obstacle::FailedHere,
-                _ if is_waiting && bundle.has_goal(cluster) && !bundle.discovered.contains(cluster) => {
+                _ if is_waiting && bundle.has_goal(cluster) && !bundle.assignments.discovered().contains(cluster) => {
                     Obstacle::NothingToReturnTo
                 }
                 _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
@@ -276,7 +277,7 @@ impl<'a> RollbackCheck<'a> {
                 None => Obstacle::Updating,
             }
         };
-        self.list(bundle.unrestored.keys().map(|cluster| (obstacle(*cluster), *cluster)))
+        self.list(bundle.assignments.unrestored().keys().map(|cluster| (obstacle(*cluster), *cluster)))
     }
 
     /// The clusters that a rollback would not reach now.
@@ -289,9 +290,9 @@ impl<'a> RollbackCheck<'a> {
         let Some(bundle) = fleet.bundles().get(self.name) else { return Unrestored::default() };
         let after = RollbackCheck { fleet, bundle, ..*self };
         let changed: RoaringBitmap = bundle
-            .goal
-            .changed_keys(&bundle.assigned)
-            .filter(|cluster| bundle.assigned.contains_key(cluster) && !target.spared.contains(*cluster))
+            .goal()
+            .changed_keys(bundle.assigned())
+            .filter(|cluster| bundle.assigned().contains_key(cluster) && !target.spared.contains(*cluster))
             .collect();
         let held = after.obstacles(&changed);
         // The guard's holds are those of the goal before the rollback.
@@ -316,15 +317,17 @@ impl<'a> RollbackCheck<'a> {
                 transitions.iter().filter(|change| self.fleet.goal(self.bundle, change.cluster) != change.after);
             fleet = fleet.with_pairs(changes.clone().filter_map(|change| change.after));
             for &Transition { cluster, after, .. } in changes {
-                bundle.held.remove(&cluster);
-                bundle.goal.remove(&cluster);
-                bundle.goal.extend(after.and_then(|pair| Some((cluster, fleet.pairs().number(&pair)?))));
+                bundle.assume_goal(cluster, after.and_then(|pair| fleet.pairs().number(&pair)));
             }
         }
         let check = RollbackCheck { fleet: &fleet, bundle: &bundle, ..*self };
         let held = check.obstacles(&transitions.iter().map(|change| change.cluster).collect());
         let obstacle = |&Transition { cluster, after, .. }: &Transition| {
-            let is_done = if after.is_some() { bundle.is_passing(cluster) } else { !bundle.removing.contains(cluster) };
+            let is_done = if after.is_some() {
+                bundle.is_passing(cluster)
+            } else {
+                !bundle.assignments.removing().contains(cluster)
+            };
             if fleet.assigned(&bundle, cluster) == after && is_done {
                 return None;
             }
@@ -332,14 +335,15 @@ impl<'a> RollbackCheck<'a> {
             Some((if has_joined { held(cluster)? } else { Obstacle::NotJoined }, cluster))
         };
         let is_rollback = rollout.is_some_and(|rollout| rollout.is_rollback);
-        let is_stranded = |cluster: &u32| is_rollback && bundle.awaits_restore(*cluster) && bundle.has_goal(*cluster);
-        let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
+        let is_stranded =
+            |cluster: &u32| is_rollback && bundle.assignments.awaits_restore(*cluster) && bundle.has_goal(*cluster);
+        let stranded = bundle.assignments.unrestored().keys().copied().filter(is_stranded);
         let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
         // A cluster that lacks a value has no transition.
         let lacks_value = |cluster: &u32| {
-            rollout.is_some() && matches!(fleet.delivery().goal_in(&bundle.goal, *cluster), Goal::Withheld { .. })
+            rollout.is_some() && matches!(fleet.delivery().goal_in(bundle.goal(), *cluster), Goal::Withheld { .. })
         };
-        let withheld = bundle.goal.keys().copied().filter(lacks_value).map(|cluster| (Obstacle::Held, cluster));
+        let withheld = bundle.goal().keys().copied().filter(lacks_value).map(|cluster| (Obstacle::Held, cluster));
         check.list(transitions.iter().filter_map(obstacle).chain(stranded).chain(withheld))
     }
 
@@ -356,7 +360,7 @@ impl<'a> RollbackCheck<'a> {
             if bundle.is_spared_by_rollback(number) {
                 return Some(Obstacle::FailedHere);
             }
-            if bundle.suspended.contains(number) || fleet.suspension(cluster, name).is_some() {
+            if bundle.reports.suspended().contains(number) || fleet.suspension(cluster, name).is_some() {
                 return Some(Obstacle::Suspended);
             }
             let is_offline = connectivity.disconnected.contains(number) || known.key.is_none();

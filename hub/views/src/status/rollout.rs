@@ -181,12 +181,12 @@ impl ViewBuilder<'_> {
             handed_over: &RoaringBitmap::new(),
             groups: &groups,
             off_goal: &off_goal,
-            targeted: &bundle.goal.key_set(),
-            missed: &bundle.missed.0,
+            targeted: &bundle.goal().key_set(),
+            missed: &bundle.proofs.missed().0,
             holds: &self.turns.decision(self.memory, self.name, bundle).holds,
             connectivity: &inputs.connectivity,
             healthy: &healthy,
-            apply_failed: &bundle.apply_failed(),
+            apply_failed: &bundle.reports.apply_failed(),
             failing: &bundle.failing(),
             has_waiting_fix: false,
             with_untried_values: &RoaringBitmap::new(),
@@ -208,10 +208,10 @@ impl ViewBuilder<'_> {
             clusters: all().count() as u64,
             healthy: counted.healthy.len(),
             waves: groups.keys().map(|group| self.wave(group, &counted, &rollout_inputs)).collect(),
-            has_queued_goal: bundle.queued.is_some(),
-            pinned: bundle.pinned.clone(),
+            has_queued_goal: bundle.goals.queued().is_some(),
+            pinned: bundle.goals.pinned().clone(),
             is_impaired: inputs.connectivity.halts(rollout),
-            history: bundle.history.iter().cloned().collect(),
+            history: bundle.past.rollouts().iter().cloned().collect(),
         }
     }
 
@@ -318,7 +318,7 @@ impl ViewBuilder<'_> {
         if super::verdicts::has_left_wave(self.bundle, cluster) {
             return "it has left the wave".into();
         }
-        if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
+        if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reports.reverted().contains(cluster) {
             let is_unknown = self.memory.awaits_reconnect(name);
             return if is_unknown { super::cluster::RECONNECTING } else { "the spoke is not connected" }.into();
         }

@@ -30,12 +30,12 @@ pub(crate) fn rollback_outcome(
     let unrestored = unrestored_count(bundle, records, at);
     let updated = current.and_then(|bundle| bundle.rollout.as_ref()).map(|rollout| &rollout.moved.0);
     let is_restored = updated.map_or(rollback.moved > rollback.failed.len() as u64 + rollback.failed_more, |updated| {
-        updated.iter().any(|cluster| !bundle.unrestored.contains_key(&cluster))
+        updated.iter().any(|cluster| !bundle.assignments.unrestored().contains_key(&cluster))
     });
     if unrestored > 0 && !is_restored {
         return None;
     }
-    let by = current.and_then(|bundle| bundle.pinned.as_ref()).map(|(_, by)| format!(" {}", attributed_to(by)));
+    let by = current.and_then(|bundle| bundle.goals.pinned().as_ref()).map(|(_, by)| format!(" {}", attributed_to(by)));
     let by = by.or_else(|| Some(format!(" together with {}", current?.followed_rollback()?)));
     let cause =
         by.or_else(|| recorded_stop(fleet, name, records, at.checked_sub(1)?)?.rollback_cause).unwrap_or_default();
@@ -91,7 +91,7 @@ pub(crate) fn current_outcome(
         return Some(Outcome::Failed(cause.into()));
     }
     let remaining = &all - &ready;
-    let mut updating = (&remaining - &availability.disconnected) - &bundle.suspended.0;
+    let mut updating = (&remaining - &availability.disconnected) - &bundle.reports.suspended().0;
     if let Some(rollout) = &bundle.rollout {
         updating -= &rollout.skipped.0 | &rollout.deferred.0 | bundle.without_evidence();
     }

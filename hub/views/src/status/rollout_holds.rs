@@ -104,7 +104,7 @@ impl<'a> RolloutHolds<'a> {
             rollout::add_gates(
                 &mut decision.holds,
                 rollout,
-                GateInputs { off_goal, missed: &bundle.missed.0, groups, window_closed, connectivity },
+                GateInputs { off_goal, missed: &bundle.proofs.missed().0, groups, window_closed, connectivity },
             );
         }
         Rc::clone(self.decisions.borrow_mut().entry(name.to_owned()).or_insert(Rc::new(decision)))
@@ -253,13 +253,13 @@ impl<'a> RolloutHolds<'a> {
         Some(hold(HoldKind::Wave, None, format!("{note}; the rollout waits for a recovery, or fails at its deadline")))
     }
 
-    pub(super) fn catch_up_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+    pub(super) fn catch_up_hold(target: &ClusterBundle<'_>) -> Hold {
         let name = target.name;
         let message = format!(
             "the release that this cluster has missed fails in others of its wave that caught up before it; push a fix, or go \
              on without those with `drover rollout skip {name} --cluster NAME`"
         );
-        (!self.is_steady).then(|| hold(HoldKind::Failed, None, message))
+        hold(HoldKind::Failed, None, message)
     }
 
     /// Like [`Self::relapse_hold`], for a release that may have broken another bundle.
@@ -367,7 +367,7 @@ impl<'a> RolloutHolds<'a> {
     pub(super) fn queued_transfer_hold(&self, decision: &Decision, cluster: u32) -> Option<Hold> {
         let (other, _) = decision.queued_transfers.iter().find(|(_, clusters)| clusters.contains(cluster))?;
         let bundle = self.fleet.bundles().get(other)?;
-        let until = match (&bundle.pinned, &bundle.queued) {
+        let until = match (bundle.goals.pinned(), bundle.goals.queued()) {
             (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
             (None, _) if bundle.followed_rollback().is_some() => {
                 let leader = bundle.followed_rollback()?;
@@ -379,7 +379,7 @@ impl<'a> RolloutHolds<'a> {
             (None, Some(_)) => {
                 format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
             }
-            (None, None) if bundle.goal.get(&cluster) == bundle.latest_goal().get(&cluster) => {
+            (None, None) if bundle.goal().get(&cluster) == bundle.goals.latest_goal().get(&cluster) => {
                 format!("is not rendered at this commit yet; see `drover status {other}`")
             }
             (None, None) => format!("is waiting for the commit's promotion; see `drover get stages {other}`"),
@@ -436,7 +436,7 @@ impl<'a> RolloutHolds<'a> {
         let is_withdrawn =
             *self.waits_for_fix.borrow_mut().entry(other.to_owned()).or_insert_with(|| waits_for_fix(bundle));
         let unpin = format!("run `drover rollback {other} --unpin`");
-        match (is_withdrawn, bundle.pinned.is_some()) {
+        match (is_withdrawn, bundle.goals.pinned().is_some()) {
             (true, true) => format!("its release in Git is withdrawn: revert that in Git, or push a fix and {unpin}"),
             (true, false) => "its release in Git is withdrawn: revert that in Git, or push a fix".into(),
             (false, true) => format!("it is pinned: {unpin}"),
@@ -552,7 +552,8 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     if !rollout.state.is_refused() {
         return Arc::clone(rollout);
     }
-    let mut attempts = bundle.history.iter().rev().filter(|record| !record.is_rollback && !record.state.is_refused());
+    let mut attempts =
+        bundle.past.rollouts().iter().rev().filter(|record| !record.is_rollback && !record.state.is_refused());
     let last_attempt = attempts.find(|record| record.release == rollout.release);
     if let Some(aborted) = last_attempt.filter(|one| matches!(one.state, State::Aborted(_)) && one.failed.is_empty()) {
         return Arc::new(Rollout { state: aborted.state.clone(), ..(**rollout).clone() });
@@ -568,7 +569,7 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
 }
 
 pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
-    let (release, attribution) = target.bundle.pinned.as_ref()?;
+    let (release, attribution) = target.bundle.goals.pinned().as_ref()?;
     let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
     let message = Message::new(format!("pinned to {release} {by}"))
         .advise(&format!("run `drover rollback {bundle} --unpin` to follow Git again"));
@@ -616,8 +617,8 @@ pub(super) fn slot_message(slots: u64) -> String {
 fn has_earlier_release(bundle: &Bundle) -> bool {
     let has_run = |record: &RolloutRecord| record.moved > 0 && !matches!(record.state, State::Failed(_));
     // Releases from before the bundle had waves are in no record.
-    let had_no_waves = bundle.history.is_empty() && bundle.releases.len() > 1;
-    had_no_waves || !bundle.proven.is_empty() || bundle.history.iter().any(has_run)
+    let had_no_waves = bundle.past.rollouts().is_empty() && bundle.past.releases().len() > 1;
+    had_no_waves || !bundle.proofs.proven().is_empty() || bundle.past.rollouts().iter().any(has_run)
 }
 
 /// The hold of a rollout that has failed, is paused or was aborted.

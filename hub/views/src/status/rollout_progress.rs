@@ -1,6 +1,7 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
+use hub_core::state::PairId;
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Column, Fleet, stored_text};
 use hub_desired::waves::{GroupMembers, wave_label};
@@ -73,23 +74,23 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
         let Availability { disconnected, unsynced, undeclared, .. } = availability;
-        let (wanted, ..) = bundle.wanted();
+        let (wanted, ..) = bundle.goals.wanted();
         let targeted = wanted.key_set();
-        let off_goal = wanted.changed_set(&bundle.assigned);
+        let off_goal = wanted.changed_set(bundle.assigned());
         let at_goal = &targeted - &off_goal;
-        let mut all = targeted | off_goal | &bundle.removing.0;
-        if bundle.declared {
+        let mut all = targeted | off_goal | &bundle.assignments.removing().0;
+        if bundle.declaration.declared() {
             all -= undeclared;
         }
         let reported = bundle.passing() & &all;
-        let mut failed = &*bundle.with_sync(Sync::Failed) & (&at_goal | &bundle.removing.0);
-        failed |= (&*bundle.with_health(Health::Degraded) & &at_goal) - &reported;
+        let mut failed = &*bundle.reports.with_sync(Sync::Failed) & (&at_goal | &bundle.assignments.removing().0);
+        failed |= (&*bundle.reports.with_health(Health::Degraded) & &at_goal) - &reported;
         failed -= disconnected;
         if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
             // The rollout gives the clusters that it updated until their deadline.
             failed -= &rollout.moved.0;
             let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
-            failed |= if bundle.queued.is_some() { recorded & &at_goal } else { recorded };
+            failed |= if bundle.goals.queued().is_some() { recorded & &at_goal } else { recorded };
         }
         let settled = (reported - disconnected) - unsynced;
         Self { ready: &settled & at_goal, failed: failed & &all, settled, all }
@@ -97,10 +98,10 @@ impl Progress {
 
     /// The settled clusters that have the current rollout's release, which is not what Git asks for while that is queued.
     pub(super) fn on_release(&self, bundle: &Bundle) -> RoaringBitmap {
-        match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.queued.is_some()) {
+        match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.goals.queued().is_some()) {
             Some(rollout) => {
-                let ahead = rollout.turns.as_ref().map(|turns| turns.ahead.0.clone()).unwrap_or_default();
-                ((assigned_to(bundle, &bundle.goal) | ahead) & &self.settled) - stranded(bundle)
+                let ahead = rollout.turns.ahead.0.clone();
+                ((assigned_to(bundle, bundle.goal()) | ahead) & &self.settled) - stranded(bundle)
             }
             None => self.ready.clone(),
         }
@@ -116,7 +117,7 @@ impl Progress {
 
 /// The clusters that keep the release which a rollback undoes, because its goal has nothing else for them.
 pub(super) fn stranded(bundle: &Bundle) -> RoaringBitmap {
-    let unrestored = bundle.unrestored.keys().copied().filter(|_| bundle.is_rolling_back());
+    let unrestored = bundle.assignments.unrestored().keys().copied().filter(|_| bundle.is_rolling_back());
     unrestored.filter(|cluster| bundle.has_goal(*cluster) && !bundle.can_restore(*cluster)).collect()
 }
 
@@ -133,13 +134,13 @@ pub(super) fn recovered(bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
 
 /// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.
 pub(super) fn broken_earlier(bundle: &Bundle, availability: &Availability) -> RoaringBitmap {
-    let last = bundle.history.back().filter(|last| last.state == State::Done && !last.is_rollback);
+    let last = bundle.past.rollouts().back().filter(|last| last.state == State::Done && !last.is_rollback);
     let repeats =
         |rollout: &&Rollout| rollout.revision.is_some() && rollout.revision == last.and_then(|last| last.revision);
     let Some(rollout) = active_rollout(bundle).filter(|rollout| rollout.state == State::Running).filter(repeats) else {
         return RoaringBitmap::new();
     };
-    let broken = (bundle.apply_failed() | &*bundle.with_health(Health::Degraded))
+    let broken = (bundle.reports.apply_failed() | &*bundle.reports.with_health(Health::Degraded))
         - bundle.passing()
         - &availability.disconnected;
     let had_release = |cluster: &u32| bundle.has_goal(*cluster) && rollout.previous_pairs.get(cluster) != Some(&None);
@@ -147,8 +148,8 @@ pub(super) fn broken_earlier(bundle: &Bundle, availability: &Availability) -> Ro
 }
 
 /// The clusters that are assigned their pair in `goal`.
-pub(super) fn assigned_to(bundle: &Bundle, goal: &Column<u32>) -> RoaringBitmap {
-    goal.key_set() - goal.changed_set(&bundle.assigned)
+pub(super) fn assigned_to(bundle: &Bundle, goal: &Column<PairId>) -> RoaringBitmap {
+    goal.key_set() - goal.changed_set(bundle.assigned())
 }
 
 /// The cause or state of the first of `clusters`; `None` if there is none.
@@ -305,5 +306,10 @@ pub(super) fn count_clusters(count: u64) -> String {
 
 /// The clusters that are not assigned what Git asks for.
 pub(super) fn outdated(bundle: &Bundle) -> impl Iterator<Item = u32> {
-    bundle.latest_goal().changed_keys(&bundle.assigned).chain(&bundle.removing.0).chain(&bundle.reverted.0)
+    bundle
+        .goals
+        .latest_goal()
+        .changed_keys(bundle.assigned())
+        .chain(&bundle.assignments.removing().0)
+        .chain(&bundle.reports.reverted().0)
 }

@@ -83,17 +83,17 @@ pub(super) fn active_rollout(bundle: &Bundle) -> Option<&Rollout> {
     let is_outdated = match rollout.state {
         _ if rollout.is_rollback => true,
         State::Aborted(_) => !wants_rejected_content(bundle) && !bundle.is_withdrawn(),
-        State::Failed(_) | State::Paused(_) => rollout.release != bundle.release,
+        State::Failed(_) | State::Paused(_) => rollout.release != bundle.past.release(),
         State::Running | State::Done => false,
     };
-    let follows_git = || bundle.queued.is_none() && bundle.pinned.is_none() && bundle.is_at_goal();
+    let follows_git = || bundle.goals.queued().is_none() && bundle.goals.pinned().is_none() && bundle.is_at_goal();
     (!is_outdated || !follows_git()).then_some(rollout)
 }
 
 /// Whether Git asks for content in a cluster in which it failed, was aborted or was rolled back.
 pub(super) fn wants_rejected_content(bundle: &Bundle) -> bool {
-    let goal = bundle.wanted().0;
-    bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
+    let goal = bundle.goals.wanted().0;
+    bundle.proofs.rejected_in().iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
 }
 
 /// Whether a bundle stays behind Git until Git changes, or an operator deploys the withdrawn release after all.
@@ -112,14 +112,14 @@ pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
 
 /// The action that releases the bundles that follow the rollback of `leader`.
 pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> String {
-    match fleet.bundles().get(leader).is_some_and(|bundle| bundle.pinned.is_some()) {
+    match fleet.bundles().get(leader).is_some_and(|bundle| bundle.goals.pinned().is_some()) {
         true => format!("that ends with `drover rollback {leader} --unpin`"),
         false => format!("that ends with the rollback of {leader}, whose release needs a fix"),
     }
 }
 
 pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
-    if let Some((release, by)) = &bundle.pinned {
+    if let Some((release, by)) = bundle.goals.pinned() {
         let (by, target) = (attributed_to(by), pinned_name(bundle, release));
         let stop = Stop::rollback(Extent::of(bundle), format!(" {by}"));
         return Some(stop.advise(&format!("pinned to {target} until `drover rollback {name} --unpin`")));
@@ -144,7 +144,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
             .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new())),
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
-            let cause = match bundle.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
+            let cause = match bundle.proofs.withdrawal().as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
                 Some(origin) => format!("this release has objects that were withdrawn in {origin}"),
                 None => "this release was stopped earlier".to_owned(),
             };
@@ -183,7 +183,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
 #[must_use]
 pub fn records(fleet: &Fleet, bundle: &Bundle) -> Vec<RolloutRecord> {
     let current = bundle.rollout.iter().map(|one| fleet.rollout_record(bundle, one, one.ended_unix_millis));
-    bundle.history.iter().cloned().chain(current).collect()
+    bundle.past.rollouts().iter().cloned().chain(current).collect()
 }
 
 /// Why `records[at]` stopped; `None` if it completed, is still in progress or made way for a newer release.
@@ -215,7 +215,7 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
 /// The rollout whose outcome `records[at]` shares. That is a later one if its rollback went back beyond both, as it does
 /// after a cluster has joined, and nobody has deployed either again.
 pub(super) fn deciding_record(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> usize {
-    let age = |record: &RolloutRecord| bundle.revisions.iter().position(|one| Some(one.id) == record.revision);
+    let age = |record: &RolloutRecord| bundle.past.revisions().iter().position(|one| Some(one.id) == record.revision);
     let Some(own) = records.get(at).filter(|record| record.state == State::Done).and_then(age) else { return at };
     let (mut last_attempt, mut undone) = (at, None::<usize>);
     for (index, record) in records.iter().enumerate().skip(at + 1).filter(|(_, record)| !record.state.is_refused()) {

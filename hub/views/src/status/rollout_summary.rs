@@ -163,7 +163,7 @@ struct Summarizer<'a> {
 
 impl Summarizer<'_> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
-        let (rollout, release) = (self.rollout, self.bundle.releases.back());
+        let (rollout, release) = (self.rollout, self.bundle.past.releases().back());
         let unrendered = self.fleet.delivery().pending_clusters(self.bundle).intersection_len(&self.progress.all);
         let unchecked = self.fleet.delivery().unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
         let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
@@ -175,12 +175,12 @@ impl Summarizer<'_> {
             }
             activity => activity,
         });
-        let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.last_commit());
+        let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.past.last_commit());
         let wave = rollout.and_then(|rollout| match &rollout.state {
             State::Failed(group) => Some(title(&rollout.policy, group)),
             _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
         });
-        let revision = rollout.and_then(|rollout| self.bundle.revisions.get(rollout.revision.as_ref()?));
+        let revision = rollout.and_then(|rollout| self.bundle.past.revisions().get(rollout.revision.as_ref()?));
         let change_commit = revision.map(|revision| &*revision.commit).filter(|commit| !commit.is_empty()).or(commit);
         let start = match rollout {
             Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
@@ -223,9 +223,10 @@ impl Summarizer<'_> {
     fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, Message)> {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
-            let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
+            let is_suspect =
+                |next: &&Candidate| bundle.goals.stage().as_ref().is_some_and(|stage| stage.precedes_stop(next));
             let next = fleet.delivery().next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
-            let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != bundle.goal));
+            let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != *bundle.goal()));
             let next = next.map(|next| {
                 format!("commit {:.8} is {}", next.commit(), fleet.delivery().describe_eligibility(name, bundle, next))
             });
@@ -270,8 +271,9 @@ impl Summarizer<'_> {
         if let Some(message) = frozen.or_else(waves) {
             return (RolloutState::Running, message);
         }
-        if let Some(from) = bundle.promoted_from().filter(|_| {
-            self.progress.all.is_empty() && !bundle.latest_goal().is_empty() || bundle.has_only_inherited_content()
+        if let Some(from) = bundle.goals.promoted_from().filter(|_| {
+            self.progress.all.is_empty() && !bundle.goals.latest_goal().is_empty()
+                || bundle.has_only_inherited_content()
         }) {
             return (RolloutState::Running, format!("waiting for the first promotion from {from}").into());
         }
@@ -287,7 +289,7 @@ impl Summarizer<'_> {
         if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
             let is_suspended = |number: u32| {
                 let at_hub = |cluster: &String| fleet.suspension(cluster, name).is_some();
-                bundle.suspended.contains(number) || fleet.names().get(&number).is_some_and(at_hub)
+                bundle.reports.suspended().contains(number) || fleet.names().get(&number).is_some_and(at_hub)
             };
             let state =
                 if updating.iter().all(is_suspended) { RolloutState::Incomplete } else { RolloutState::Running };
@@ -329,7 +331,7 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> 
         }
         _ if !bundle.is_at_goal() => None,
         State::Paused(_) => Some(format!("continue it with `drover rollout resume {name}`")),
-        State::Aborted(_) | State::Failed(_) if bundle.stage.is_some() && !rollout.is_rollback => Some(retry()),
+        State::Aborted(_) | State::Failed(_) if bundle.goals.stage().is_some() && !rollout.is_rollback => Some(retry()),
         _ => None,
     }
 }
@@ -341,8 +343,8 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
         let advice = missing_advice(fleet, name, bundle).unwrap_or_default();
         return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(&advice)));
     }
-    if !bundle.held.is_empty() {
-        let clusters = count_clusters(bundle.held.len() as u64);
+    if !bundle.deletions.held().is_empty() {
+        let clusters = count_clusters(bundle.deletions.held().len() as u64);
         let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
         return Some((
             RolloutState::Blocked,
@@ -375,7 +377,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
         return Some((RolloutState::Blocked, Message::advising(failures)));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
-    if let Some(from) = bundle.promoted_from().filter(|_| bundle.stale && fleet.recovery().is_none()) {
+    if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.stale() && fleet.recovery().is_none()) {
         return Some((RolloutState::Blocked, Message::advising(super::hold::unpromoted_since_recovery(name, from))));
     }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
@@ -412,7 +414,7 @@ fn wave_activity(
         .or_else(|| describe_reconnect_wait(fleet, bundle, &inputs.connectivity))
         .unwrap_or_else(|| "is running".into());
     let mut message = soak.unwrap_or_else(|| activity.after(&(wave_label(&rollout.policy, group) + " ")));
-    if let Some(queued) = bundle.queued.as_ref().filter(|_| !rollout.is_rollback) {
+    if let Some(queued) = bundle.goals.queued().as_ref().filter(|_| !rollout.is_rollback) {
         message = message.detail(&format!("commit {:.8} is queued", queued.commit));
     }
     Some(with_review_notes(fleet, name, bundle, message))

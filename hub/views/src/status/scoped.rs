@@ -148,12 +148,14 @@ pub fn rollout_summary(
         RolloutState::RollingBack | RolloutState::RolledBack | RolloutState::Aborted | RolloutState::Blocked => {
             (summary.state, STOPPED.into())
         }
-        RolloutState::Failed if is_in_progress || !bundle.unrestored.is_empty() => (summary.state, STOPPED.into()),
+        RolloutState::Failed if is_in_progress || !bundle.assignments.unrestored().is_empty() => {
+            (summary.state, STOPPED.into())
+        }
         _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
         _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len())).into()),
         _ if all.is_empty()
-            && bundle.promoted_from().is_some()
-            && bundle.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
+            && bundle.goals.promoted_from().is_some()
+            && bundle.goals.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
         {
             (RolloutState::Running, "waiting for the first promotion".into())
         }

@@ -51,7 +51,7 @@ pub fn stages(fleet: &Fleet) -> Vec<StageView> {
 #[must_use]
 pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
     let bundle = fleet.bundles().get(name)?;
-    let (stage, current) = (bundle.stage.as_ref()?, bundle.current_candidate());
+    let (stage, current) = (bundle.goals.stage().as_ref()?, bundle.current_candidate());
     let view = |candidate: &Candidate| {
         let state = fleet.delivery().eligibility(bundle, candidate).0;
         let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
@@ -79,7 +79,8 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
         pipeline: fleet.delivery().earlier_stages(bundle).last().unwrap_or(name).to_owned(),
         depth: fleet.delivery().earlier_stages(bundle).map(|_| 1_u32).sum(),
         commit: commit.filter(|commit| !commit.is_empty()).map(str::to_owned),
-        is_proven: current.is_some_and(|current| current.outcome == Outcome::Proven && !bundle.has_lapsed(current)),
+        is_proven: current
+            .is_some_and(|current| current.outcome == Outcome::Proven && !bundle.goals.has_lapsed(current)),
         hotfix: current.and_then(|current| current.hotfix.clone()),
         next: fleet.delivery().next_candidate(bundle).map(|next| next.commit().to_owned()),
         candidates: stage.waiting().rev().map(view).collect(),
@@ -87,8 +88,8 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
 }
 
 fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBitmap> {
-    let changed = candidate.content.as_ref()?.goal.changed_keys(bundle.wanted().0);
-    Some(changed.filter(|cluster| bundle.latest_goal().contains_key(cluster)).collect())
+    let changed = candidate.content.as_ref()?.goal.changed_keys(bundle.goals.wanted().0);
+    Some(changed.filter(|cluster| bundle.goals.latest_goal().contains_key(cluster)).collect())
 }
 
 /// For a cluster that has all that was promoted. The text does not depend on other bundles, so neither does its row.
@@ -98,7 +99,7 @@ pub(super) fn promotion_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
 
 /// Also names what the stage's own rollout needs before it can take another commit.
 pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
-    let from = target.bundle.promoted_from()?;
+    let from = target.bundle.goals.promoted_from()?;
     let name = target.name;
     let own = super::rollout_stop::active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
         State::Running if rollout.is_awaiting_approval() => {
@@ -132,7 +133,7 @@ pub(super) fn unpromoted(
     commit: &str,
     includes: impl Fn(&str) -> bool,
 ) -> Option<Unpromoted> {
-    let (from, stage) = (bundle.promoted_from()?, bundle.stage.as_ref()?);
+    let (from, stage) = (bundle.goals.promoted_from()?, bundle.goals.stage().as_ref()?);
     let own = stage.candidates.iter().rfind(|candidate| candidate.has_commit(commit));
     let is_promoted = match (own, stage.get(stage.promoted)) {
         // A later fix does not make a withdrawn commit succeed.
@@ -143,15 +144,15 @@ pub(super) fn unpromoted(
         }
         (Some(own), _) => own.number <= stage.promoted,
         (None, Some(promoted)) => promoted.commits.iter().any(|other| includes(other)),
-        (None, None) => bundle.last_commit().is_some_and(&includes),
+        (None, None) => bundle.past.last_commit().is_some_and(&includes),
     };
     if is_promoted {
         return None;
     }
     let clusters = own.and_then(|own| changed_clusters(bundle, own));
-    let clusters = clusters.unwrap_or_else(|| bundle.latest_goal().keys().copied().collect());
+    let clusters = clusters.unwrap_or_else(|| bundle.goals.latest_goal().keys().copied().collect());
     let (cause, has_failed) = match own.map(|own| (own, fleet.delivery().eligibility(bundle, own).0)) {
-        _ if bundle.pinned.is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
+        _ if bundle.goals.pinned().is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
         Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
             (fleet.delivery().describe_eligibility(name, bundle, own), true)
         }

@@ -72,19 +72,15 @@ fn summary(
 ) -> BundleSummary {
     let source = fleet.sources().get(name.split('/').next().unwrap_or_default());
     let head = source.and_then(|source| source.head.as_ref());
-    let goal = bundle.latest_goal();
+    let goal = bundle.goals.latest_goal();
     let current: RoaringBitmap =
-        goal.iter().filter(|(at, pair)| bundle.assigned.get(at) == Some(*pair)).map(|(at, _)| *at).collect();
-    let bits = |sets: &[Bits], at: Option<usize>| {
-        at.and_then(|at| sets.get(at)).map(|bits| bits.0.clone()).unwrap_or_default()
-    };
-    let sync = |value| bits(&bundle.sync, Sync::ALL.iter().position(|one| *one == value));
+        goal.iter().filter(|(at, pair)| bundle.assigned().get(at) == Some(*pair)).map(|(at, _)| *at).collect();
+    let sync = |value| bundle.reports.with_sync(value).into_owned();
     let applied = sync(Sync::Applied);
-    let healthy = bits(&bundle.health, Health::ALL.iter().position(|one| *one == Health::Healthy));
-    let healthy = healthy & &connections.connected;
-    let settled = (&current & &applied & &healthy) - &bundle.removing.0;
-    let mut unsettled: RoaringBitmap = goal.keys().chain(bundle.assigned.keys()).copied().collect();
-    unsettled |= &bundle.removing.0;
+    let healthy = &*bundle.reports.with_health(Health::Healthy) & &connections.connected;
+    let settled = (&current & &applied & &healthy) - &bundle.assignments.removing().0;
+    let mut unsettled: RoaringBitmap = goal.keys().chain(bundle.assigned().keys()).copied().collect();
+    unsettled |= &bundle.assignments.removing().0;
     unsettled -= &settled;
     let is_held = |number: &u32| {
         let Some((cluster, known)) = fleet.by_number(*number) else { return false };
@@ -95,8 +91,8 @@ fn summary(
     BundleSummary {
         bundle: name.clone(),
         commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
-        change_commit: bundle.last_commit().unwrap_or_default().to_owned(),
-        path: bundle.path.clone(),
+        change_commit: bundle.past.last_commit().unwrap_or_default().to_owned(),
+        path: bundle.declaration.path().to_owned(),
         clusters: goal.len() as u64,
         current: current.len(),
         applied: applied.len(),
@@ -113,11 +109,11 @@ fn summary(
 /// Whether an unsettled cluster has a hold.
 fn is_held(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> bool {
     // Counting a guard hold does not require computing its deletions.
-    if target.defect.is_some() || target.bundle.held.contains_key(&target.record.number) {
+    if target.defect.is_some() || target.bundle.deletions.held().contains_key(&target.record.number) {
         return true;
     }
     let is_held = |view: &super::BundleView| {
-        !view.is_up_to_date && (target.bundle.rollout.is_some() || target.bundle.stage.is_some())
+        !view.is_up_to_date && (target.bundle.rollout.is_some() || target.bundle.goals.stage().is_some())
     };
     target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
 }

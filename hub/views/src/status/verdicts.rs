@@ -57,7 +57,7 @@ pub(super) fn describe_undecided(
 ) -> Option<Message> {
     let awaited = undecided(fleet, bundle, offline);
     let (cluster, known) = fleet.by_number(awaited.min()?)?;
-    let cause = match bundle.verdicts.no_evidence.contains(known.number) {
+    let cause = match bundle.reports.verdicts().no_evidence.contains(known.number) {
         true => describe_without_evidence(fleet, replica, name, &awaited)?,
         false => {
             let phase = if bundle.is_passing(known.number) { "its soak" } else { "its update" };
@@ -72,13 +72,13 @@ pub(super) fn describe_undecided(
 fn absent(bundle: &Bundle) -> Option<&Turns> {
     let rollout =
         bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
-    rollout.turns.as_ref().filter(|turns| !turns.awaited.is_empty())
+    Some(&*rollout.turns).filter(|turns| !turns.awaited.is_empty())
 }
 
 /// Whether the current wave waits for a cluster that is no longer in it.
 pub(super) fn has_left_wave(bundle: &Bundle, cluster: u32) -> bool {
     absent(bundle).is_some_and(|turns| {
-        turns.awaited.contains(cluster) && (turns.departed.contains(cluster) || !bundle.goal.contains_key(&cluster))
+        turns.awaited.contains(cluster) && (turns.departed.contains(cluster) || !bundle.goal().contains_key(&cluster))
     })
 }
 
@@ -120,7 +120,7 @@ pub(super) fn notes(
     bundle: &Bundle,
     unjudged: &RoaringBitmap,
 ) -> Vec<String> {
-    let verdicts = &bundle.verdicts;
+    let verdicts = bundle.reports.verdicts();
     // The notes of a cluster that is still to be updated are about an earlier release.
     let is_current = |cluster: &u32| {
         bundle.has_goal(*cluster) || !bundle.is_soaking() || verdicts.with_kept_objects.contains(*cluster)
@@ -144,7 +144,7 @@ pub(super) fn notes(
 
 /// The notes of the clusters that the last rollback has reached.
 pub(super) fn rollback_notes(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle) -> Vec<String> {
-    let noted = rolled_back_clusters(bundle) & &bundle.verdicts.with_notes.0;
+    let noted = rolled_back_clusters(bundle) & &bundle.reports.verdicts().with_notes.0;
     reported_notes(fleet, replica, name, noted.iter())
 }
 
@@ -153,13 +153,13 @@ fn rolled_back_clusters(bundle: &Bundle) -> RoaringBitmap {
     if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback) {
         return rollback.moved.0.clone();
     }
-    let mut earlier = bundle.history.iter().rev().filter(|record| !record.state.is_refused());
+    let mut earlier = bundle.past.rollouts().iter().rev().filter(|record| !record.state.is_refused());
     if earlier.next().is_none_or(|last| !last.is_rollback) {
         return RoaringBitmap::new();
     }
     match earlier.find(|record| !record.is_rollback) {
         Some(undone) if !undone.reached.is_empty() => undone.reached.0.clone(),
-        _ => bundle.assigned.key_set(),
+        _ => bundle.assigned().key_set(),
     }
 }
 

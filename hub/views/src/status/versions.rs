@@ -195,7 +195,7 @@ impl Matrix<'_> {
                 .map(|bundle| {
                     // A report is about the assignment, which is the partial version until it is applied.
                     let applied = self.axes.fleet.applied_clusters(bundle);
-                    let idle = &same & &bundle.verdicts.with_idle_images.0;
+                    let idle = &same & &bundle.reports.verdicts().with_idle_images.0;
                     if is_partial { idle - &*applied } else { idle & &*applied }
                 })
                 .unwrap_or_default();

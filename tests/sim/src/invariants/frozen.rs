@@ -66,7 +66,7 @@ impl Model {
             let deployment = (cluster.number, name.clone());
             self.ordered.remove(&deployment);
             let generation =
-                bundle.unconfirmed.get(&cluster.number).filter(|_| !self.rolled_back.contains(&deployment));
+                bundle.reports.unconfirmed().get(&cluster.number).filter(|_| !self.rolled_back.contains(&deployment));
             self.unreported.extend(generation.map(|generation| (deployment, *generation)));
         }
     }
@@ -111,7 +111,7 @@ impl Model {
         let mut unreported = std::mem::take(&mut self.unreported);
         unreported.retain(|deployment, generation| {
             let Some(bundle) = fleet.bundles().get(&deployment.1) else { return false };
-            bundle.unconfirmed.get(&deployment.0) == Some(&*generation)
+            bundle.reports.unconfirmed().get(&deployment.0) == Some(&*generation)
                 && self.is_frozen(fleet, deployment)
                 && self.ordered.get(deployment) != Some(&fleet.assigned(bundle, deployment.0))
         });

@@ -90,10 +90,13 @@ impl GuardState {
             .retain(|(name, cluster), _| after.bundles().contains_key(name) && after.by_number(*cluster).is_some());
         for (name, bundle) in after.bundles() {
             let Some(written) = self.published_guards.get(name).filter(|_| bundle.is_at_goal()) else { continue };
-            if !written.contains(&bundle.goal_guard) {
-                return Err(format!("{name} reached a goal whose guard was never published: {:?}", bundle.goal_guard));
+            if !written.contains(bundle.goals.guard()) {
+                return Err(format!(
+                    "{name} reached a goal whose guard was never published: {:?}",
+                    bundle.goals.guard()
+                ));
             }
-            self.in_force.insert(name.clone(), bundle.goal_guard.clone());
+            self.in_force.insert(name.clone(), bundle.goals.guard().clone());
         }
         Ok(())
     }
@@ -108,7 +111,7 @@ impl GuardState {
         let known = fleet
             .bundles()
             .iter()
-            .map(|(owner, bundle)| (owner, fleet.pair_of(bundle.wanted().0.get(&cluster).copied())));
+            .map(|(owner, bundle)| (owner, fleet.pair_of(bundle.goals.wanted().0.get(&cluster).copied())));
         let heads = fleet.sources().values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
         let there =
             |intended: &publish::DesiredBundle| Some(intended.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
@@ -182,7 +185,7 @@ impl GuardState {
         let mut total = 0;
         let mut clusters = BTreeSet::new();
         for bundle in before.bundles().values() {
-            for number in bundle.assigned.keys() {
+            for number in bundle.assigned().keys() {
                 clusters.insert(*number);
                 let pair = before.assigned(bundle, *number);
                 let objects = pair.and_then(|pair| bodies.of_pair(&pair));
@@ -206,7 +209,7 @@ fn check_not_transferable(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -
     let Change { bundle: name, cluster, .. } = *change;
     let is_rollback = is_rolling_back(fleet, name);
     for (other, bundle) in fleet.bundles().iter().filter(|(other, _)| *other != name) {
-        let goal = if is_rollback { &bundle.goal } else { bundle.wanted().0 };
+        let goal = if is_rollback { bundle.goal() } else { bundle.goals.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
         let mut lost = change.before.difference(&change.after);
         if let Some(identity) = wanted.and_then(|wanted| lost.find(|identity| wanted.contains_key(*identity))) {
@@ -253,14 +256,14 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
     };
     let mut out = Vec::new();
     for (name, bundle) in before.bundles() {
-        for cluster in bundle.assigned.keys() {
+        for cluster in bundle.assigned().keys() {
             // A cluster that leaves the fleet keeps its objects, unless the operator asked to delete them.
             let leaves = |known: &Cluster| known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
             if after.by_number(*cluster).is_none_or(|(name, known)| leaves(known) || recounted.contains(name)) {
                 continue;
             }
             // The hub takes a withdrawn release away from an observer, which has no objects of it.
-            if super::pacing::observers(after).contains(*cluster) && !bundle.installed.contains(*cluster) {
+            if super::pacing::observers(after).contains(*cluster) && !bundle.reports.installed().contains(*cluster) {
                 continue;
             }
             let was = before.assigned(bundle, *cluster);
@@ -281,7 +284,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                         .bundles()
                         .get(name)
                         .into_iter()
-                        .flat_map(|bundle| bundle.permit(*cluster).keep)
+                        .flat_map(|bundle| bundle.assignments.permit(*cluster).keep)
                         .filter(|kept| before.contains(kept)),
                 );
                 out.push(Change {
@@ -342,8 +345,11 @@ impl Invariant for GuardHolds {
             }
             Occurrence::Applied { entry, before, after } => {
                 for (name, bundle) in approved(entry).filter_map(|name| Some((name, before.bundles().get(name)?))) {
-                    let held =
-                        bundle.held.keys().map(|cluster| (name.to_owned(), *cluster, before.goal(bundle, *cluster)));
+                    let held = bundle
+                        .deletions
+                        .held()
+                        .keys()
+                        .map(|cluster| (name.to_owned(), *cluster, before.goal(bundle, *cluster)));
                     self.now.approved.extend(held.filter(|approval| self.given.contains(approval)));
                 }
                 self.now.applied(entry, before, after, context.bodies)

@@ -68,29 +68,32 @@ fn unsettled_hub(world: &World) -> Vec<String> {
     }
     for (name, bundle) in fleet.bundles() {
         if !bundle.is_at_goal() {
-            let off: Vec<u32> = bundle.goal.keys().copied().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+            let off: Vec<u32> = bundle.goal().keys().copied().filter(|cluster| !bundle.has_goal(*cluster)).collect();
             let (holds, rollout) = (world.holds(name), bundle.rollout.as_deref());
             out.push(format!("{name} is not at its goal in {off:?}; holds: {holds:?}; rollout: {rollout:?}"));
         }
         if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress()) {
             out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.current));
         }
-        if bundle.queued.is_some() || bundle.pinned.is_some() || bundle.latest_goal() != bundle.wanted().0 {
-            out.push(format!("{name} does not follow Git: pinned {:?}", bundle.pinned));
+        if bundle.goals.queued().is_some()
+            || bundle.goals.pinned().is_some()
+            || bundle.goals.latest_goal() != bundle.goals.wanted().0
+        {
+            out.push(format!("{name} does not follow Git: pinned {:?}", bundle.goals.pinned()));
         }
-        if !bundle.removing.0.is_empty() {
-            out.push(format!("{name} is still being removed from {:?}", bundle.removing.0));
+        if !bundle.assignments.removing().0.is_empty() {
+            out.push(format!("{name} is still being removed from {:?}", bundle.assignments.removing().0));
         }
-        for number in bundle.assigned.keys() {
-            let (sync, health) = (bundle.sync(*number), bundle.health(*number));
-            if !bundle.is_settled(*number) || (sync, health) != (Sync::Applied, Health::Healthy) {
-                let unseen = bundle.unconfirmed.get(number);
+        for number in bundle.assigned().keys() {
+            let (sync, health) = (bundle.reports.sync(*number), bundle.reports.health(*number));
+            if !bundle.reports.is_settled(*number) || (sync, health) != (Sync::Applied, Health::Healthy) {
+                let unseen = bundle.reports.unconfirmed().get(number);
                 out.push(format!(
                     "{name} in cluster {number} is {sync} and {health}, unseen {unseen:?}: {:?}",
                     world.problems(*number, name)
                 ));
             }
-            if bundle.drifted.contains(*number) {
+            if bundle.reports.drifted().contains(*number) {
                 out.push(format!("{name} in cluster {number} is drifted"));
             }
         }

@@ -38,10 +38,11 @@ struct Parked {
 impl Parked {
     fn of(fleet: &Fleet, cluster: u32) -> Option<Self> {
         let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
-            let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
-            is_giving || bundle.frozen.parked.contains(cluster)
+            let is_giving = bundle.assignments.transferring().contains(cluster)
+                && bundle.reports.unconfirmed().contains_key(&cluster);
+            is_giving || bundle.assignments.frozen().parked.contains(cluster)
         });
-        let has_parked = fleet.bundles().values().any(|bundle| bundle.frozen.parked.contains(cluster));
+        let has_parked = fleet.bundles().values().any(|bundle| bundle.assignments.frozen().parked.contains(cluster));
         has_parked
             .then(|| Self { bundles: waiting.map(|(name, _)| name.clone()).collect(), sent_roots: BTreeSet::new() })
     }
@@ -54,9 +55,9 @@ impl OneContent {
             let mut content = Content::new();
             for (bundle, known) in fleet.bundles() {
                 let pair = fleet.assigned(known, cluster.number);
-                let is_removed = known.removing.contains(cluster.number);
+                let is_removed = known.assignments.removing().contains(cluster.number);
                 if pair.is_some() || is_removed {
-                    let permit = known.permit(cluster.number);
+                    let permit = known.assignments.permit(cluster.number);
                     content.insert(bundle.clone(), (pair, permit, is_removed));
                 }
             }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use hub_core::state::PairId;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
@@ -23,7 +24,7 @@ pub struct Pacing {
 /// How long a cluster has been passing with one assignment, in simulated time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Soak {
-    pair: Option<u32>,
+    pair: Option<PairId>,
     /// Before the last interruption.
     earlier_millis: u64,
     since: Option<u64>,
@@ -37,7 +38,7 @@ pub(super) fn skips_gates(rollout: &Rollout) -> bool {
 /// Whether a cluster started to leave, rejoined and is now suspended. It has lost its assignment, and the rollout does
 /// not wait for it.
 fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
-    let has_nothing = fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.assigned.contains_key(&cluster));
+    let has_nothing = fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.assigned().contains_key(&cluster));
     has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions().contains_key(name))
 }
 
@@ -46,7 +47,10 @@ pub(super) fn standing_still(fleet: &Fleet, name: &str) -> RoaringBitmap {
     fleet
         .bundles()
         .get(name)
-        .map(|bundle| bundle.applied.not_started(&bundle.suspended.0) | &bundle.verdicts.no_evidence.0)
+        .map(|bundle| {
+            bundle.assignments.applied().not_started(&bundle.reports.suspended().0)
+                | &bundle.reports.verdicts().no_evidence.0
+        })
         .unwrap_or_default()
 }
 
@@ -71,7 +75,7 @@ impl Pacing {
         let mut soaks = BTreeMap::new();
         for (name, bundle) in fleet.bundles() {
             for cluster in bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0) {
-                let (key, pair) = ((name.clone(), cluster), bundle.assigned.get(&cluster).copied());
+                let (key, pair) = ((name.clone(), cluster), bundle.assigned().get(&cluster).copied());
                 let mut soak = self
                     .soaks
                     .get(&key)
@@ -79,7 +83,8 @@ impl Pacing {
                     .filter(|soak| soak.pair == pair)
                     .unwrap_or(Soak { pair, ..Soak::default() });
                 // A verdict of the hub about another bundle can end in the entry that ends the wave.
-                if bundle.is_passing(cluster) || bundle.finding(cluster).is_some() && bundle.is_settled(cluster) {
+                if bundle.is_passing(cluster) || bundle.finding(cluster).is_some() && bundle.reports.is_settled(cluster)
+                {
                     soak.since.get_or_insert(now_millis);
                 } else if bundle.failing().contains(cluster) {
                     continue;
@@ -139,7 +144,7 @@ impl Pacing {
             rollout.apply_step(step, after.clock_millis());
         }
         // A relabelled cluster leaves its former stage in any state.
-        let given = assigned_clusters(moves, before) - &previous.other_stages.0;
+        let given = assigned_clusters(moves, before) - &previous.goals.other_stages().0;
         if given.is_empty() {
             return Ok(());
         }
@@ -168,16 +173,18 @@ pub(super) fn moved_jointly(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap
 
 /// The jointly moved clusters from which this bundle is removed entirely. The removal follows the new owner's rollout.
 pub(super) fn removed_by_transfer(entry: &Entry, moves: &BundleMoves, bundle: &Bundle) -> RoaringBitmap {
-    moved_jointly(entry, moves).into_iter().filter(|cluster| !bundle.goal.contains_key(cluster)).collect()
+    moved_jointly(entry, moves).into_iter().filter(|cluster| !bundle.goal().contains_key(cluster)).collect()
 }
 
 /// Checks that a pinned bundle keeps its goal until an operator unpins it.
 fn check_pinned(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), String> {
-    if previous.pinned.is_none() || current.pinned.is_none() {
+    if previous.goals.pinned().is_none() || current.goals.pinned().is_none() {
         return Ok(());
     }
-    let changed =
-        current.goal.iter().find(|(cluster, pair)| previous.goal.get(cluster).is_some_and(|before| before != *pair));
+    let changed = current
+        .goal()
+        .iter()
+        .find(|(cluster, pair)| previous.goal().get(cluster).is_some_and(|before| before != *pair));
     changed.map_or(Ok(()), |(cluster, _)| Err(format!("{name} is pinned, but the goal of cluster {cluster} changed")))
 }
 

@@ -28,7 +28,7 @@ impl Invariant for Planner {
 
 fn check_goal_clusters_exist(fleet: &Fleet) -> Result<(), String> {
     for (name, bundle) in fleet.bundles() {
-        let wanted = bundle.goal.keys().chain(bundle.queued.iter().flat_map(|next| next.goal.keys()));
+        let wanted = bundle.goal().keys().chain(bundle.goals.queued().iter().flat_map(|next| next.goal.keys()));
         if let Some(gone) = wanted.into_iter().find(|cluster| fleet.by_number(**cluster).is_none()) {
             return Err(format!("{name} has a goal for cluster {gone}, which has left the fleet"));
         }

@@ -106,7 +106,7 @@ impl Slots {
         });
         let Some(connectivity) = context.connectivity else { return RoaringBitmap::new() };
         let all: RoaringBitmap = own.map(|((_, cluster), _)| *cluster).collect();
-        all - bundle.apply_failed() - &connectivity.disconnected - &rollout.failed.0 - &rollout.skipped.0
+        all - bundle.reports.apply_failed() - &connectivity.disconnected - &rollout.failed.0 - &rollout.skipped.0
     }
 
     fn check_entry(

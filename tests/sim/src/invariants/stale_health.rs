@@ -30,7 +30,7 @@ impl StaleHealth {
         let is_restored = std::mem::take(&mut self.is_restored);
         let mut settled = BTreeSet::new();
         for (bundle, known) in fleet.bundles() {
-            for number in known.assigned.keys() {
+            for number in known.assigned().keys() {
                 let Some((cluster, state)) = fleet.by_number(*number) else { continue };
                 let Some(pair) = fleet.assigned(known, *number) else { continue };
                 let pairing = (cluster.to_owned(), bundle.clone());
@@ -41,7 +41,7 @@ impl StaleHealth {
                 if is_recounted || (held.0, held.1) != (pair, state.incarnation) {
                     *held = fresh;
                 }
-                if !known.is_settled(*number) {
+                if !known.reports.is_settled(*number) {
                     continue;
                 }
                 let since = held.2;
@@ -61,7 +61,7 @@ impl StaleHealth {
         let gone = |pairing: &ClusterBundle| {
             let number = fleet.clusters().get(&pairing.0).map(|cluster| cluster.number);
             let bundle = fleet.bundles().get(&pairing.1);
-            !number.is_some_and(|n| bundle.is_some_and(|b| b.assigned.contains_key(&n)))
+            !number.is_some_and(|n| bundle.is_some_and(|b| b.assigned().contains_key(&n)))
         };
         self.assigned.retain(|pairing, _| !gone(pairing));
         self.settled = settled;

@@ -36,7 +36,7 @@ pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
         let Some(bundle) = fleet.bundles().get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else {
             continue;
         };
-        moves.clusters.0.extend(bundle.goal.keys().filter(|cluster| !bundle.has_goal(**cluster)));
+        moves.clusters.0.extend(bundle.goal().keys().filter(|cluster| !bundle.has_goal(**cluster)));
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
         moves
             .clusters
             .0
-            .extend(numbers.filter(|cluster| bundle.goal.contains_key(cluster) && !bundle.has_goal(*cluster)));
+            .extend(numbers.filter(|cluster| bundle.goal().contains_key(cluster) && !bundle.has_goal(*cluster)));
     }
 }
 
@@ -61,7 +61,7 @@ pub(super) fn ignore_budget(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
         let Some(bundle) = fleet.bundles().get(&moves.bundle) else { continue };
-        let next = bundle.goal.keys().copied().find(|cluster| !bundle.has_goal(*cluster));
+        let next = bundle.goal().keys().copied().find(|cluster| !bundle.has_goal(*cluster));
         let is_stop = |step: &Step| matches!(step, Step::Stop(_));
         if let Some(next) = next.filter(|_| moves.steps.iter().any(is_stop)) {
             moves.steps.retain(|step| !is_stop(step));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hub_core::state::StoredBundle;
 use hub_core::state::command::{FreezeAction, OperatorAction};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::source::catalog::spec::FreezeSpec;
@@ -40,7 +41,7 @@ impl World {
 
 /// For planted bugs: the fleet without the effect of its freezes.
 pub(super) fn thawed(fleet: &Fleet) -> Fleet {
-    let thaw = |bundle: &Bundle| Arc::new(Bundle { frozen: Arc::default(), ..bundle.clone() });
+    let thaw = |bundle: &Bundle| Arc::new(StoredBundle { frozen: Arc::default(), ..bundle.clone().into() }.into());
     let mut thawed = fleet.clone();
     thawed.edit_for_test().bundles =
         fleet.bundles().iter().map(|(name, bundle)| (name.clone(), thaw(bundle))).collect();

@@ -368,7 +368,7 @@ impl World {
             if self.script.is_active {
                 self.note_assignments(&before, &after);
             }
-            if after.bundles().values().any(|bundle| !bundle.held.is_empty()) {
+            if after.bundles().values().any(|bundle| !bundle.deletions.held().is_empty()) {
                 self.counts.event(Event::Held);
             }
             for command in &entry.commands {

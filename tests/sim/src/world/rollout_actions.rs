@@ -28,7 +28,7 @@ impl World {
                 && rollout.in_flight() <= rollout.blocked.0.len();
             let early_approval = || self.suggested_approval(name).map(|wave| RolloutAction::Approve { wave });
             let is_overdue =
-                self.now > SUPERSEDE_AFTER_MILLIS && rollout.state == State::Running && bundle.queued.is_some();
+                self.now > SUPERSEDE_AFTER_MILLIS && rollout.state == State::Running && bundle.goals.queued().is_some();
             let supersede = || (is_overdue && self.blocks_other_bundle(name)).then_some(RolloutAction::Supersede);
             let Some(action) = action.or_else(|| is_stalled.then(early_approval).flatten()).or_else(supersede) else {
                 continue;
@@ -46,7 +46,7 @@ impl World {
     /// Deletes unowned objects that would block the bundle's goal, before a retry.
     fn remove_blocking_objects(&mut self, fleet: &Fleet, bundle: &Bundle) {
         let now = self.unix_millis();
-        for (cluster, pair) in bundle.wanted().0 {
+        for (cluster, pair) in bundle.goals.wanted().0 {
             let named = fleet.pair_of(Some(*pair)).and_then(|pair| self.bodies.of_pair(&pair));
             let (Some((name, _)), Some(named)) = (fleet.by_number(*cluster), named) else { continue };
             let Some(site) = self.sites.get_mut(name) else { continue };
@@ -74,7 +74,7 @@ impl World {
     }
 
     fn random_rollout_action(&mut self, fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<RolloutAction> {
-        if bundle.pinned.is_some() {
+        if bundle.goals.pinned().is_some() {
             return match self.rng.below(1_000) {
                 0..=199 => Some(RolloutAction::Unpin),
                 200..=219 => self.random_rollback(fleet, bundle),
@@ -90,7 +90,7 @@ impl World {
                 let names: Vec<String> = fleet.clusters().keys().cloned().collect();
                 self.rng.pick(&names).map(|cluster| RolloutAction::Skip { cluster: cluster.clone() })
             }
-            (State::Running, 49..=55) => bundle.queued.is_some().then_some(RolloutAction::Supersede),
+            (State::Running, 49..=55) => bundle.goals.queued().is_some().then_some(RolloutAction::Supersede),
             // Resuming a running rollout makes silent clusters count as offline.
             (State::Running, 56) => Some(RolloutAction::Resume),
             (State::Paused(_) | State::Failed(_), 0..=29) => Some(RolloutAction::Resume),
@@ -104,7 +104,7 @@ impl World {
 
     /// Names a commit as an operator would, or none.
     fn random_rollback(&mut self, fleet: &Fleet, bundle: &Bundle) -> Option<RolloutAction> {
-        let commits: Vec<&str> = bundle.history.iter().map(|record| &*record.commit).chain([""; 2]).collect();
+        let commits: Vec<&str> = bundle.past.rollouts().iter().map(|record| &*record.commit).chain([""; 2]).collect();
         let to = fleet.find_rollback_target(bundle, self.rng.pick(&commits)?).ok()?;
         planner::check_rollback(fleet, &self.bodies.facts, bundle, &to)
             .is_ok()
@@ -119,11 +119,11 @@ fn wave_awaiting_approval(rollout: &Rollout) -> Option<u32> {
 
 /// The action that lets a rollout complete.
 fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<RolloutAction> {
-    if bundle.pinned.is_some() {
+    if bundle.goals.pinned().is_some() {
         return Some(RolloutAction::Unpin);
     }
     // A skipped cluster with neither an assignment nor a goal needs no retry.
-    let needs = |number: &u32| bundle.goal.contains_key(number) || bundle.assigned.contains_key(number);
+    let needs = |number: &u32| bundle.goal().contains_key(number) || bundle.assigned().contains_key(number);
     let mut skipped = rollout.skipped.0.iter().filter(needs);
     let skipped = skipped.find_map(|number| fleet.by_number(number));
     match &rollout.state {
@@ -131,7 +131,7 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
             Some(RolloutAction::Retry { cluster: Some(cluster.to_owned()) })
         }
         State::Running | State::Done
-            if !rollout.is_rollback && bundle.reverted.0.iter().any(|one| bundle.has_goal(one)) =>
+            if !rollout.is_rollback && bundle.reports.reverted().0.iter().any(|one| bundle.has_goal(one)) =>
         {
             Some(RolloutAction::Retry { cluster: None })
         }
@@ -140,14 +140,16 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
         State::Running => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
         State::Paused(_) | State::Failed(_) => Some(RolloutAction::Resume),
         State::Aborted(_) => Some(RolloutAction::Retry { cluster: None }),
-        State::Done if rollout.is_rollback && bundle.queued.is_some() => Some(RolloutAction::Retry { cluster: None }),
+        State::Done if rollout.is_rollback && bundle.goals.queued().is_some() => {
+            Some(RolloutAction::Retry { cluster: None })
+        }
         State::Done => None,
     }
 }
 
 /// A cluster that the current wave waits for, although it has left.
 fn departed_cluster(fleet: &Fleet, rollout: &Rollout) -> Option<String> {
-    let turns = rollout.turns.as_ref()?;
+    let turns = &rollout.turns;
     let number = (&turns.awaited.0 & &turns.departed.0).min()?;
     Some(fleet.by_number(number).map_or(&*turns.removed_name, |(name, _)| name).to_owned())
 }

@@ -43,7 +43,7 @@ impl World {
             self.release();
         }
         for (name, bundle) in fleet.bundles() {
-            let Some(stage) = bundle.stage.as_ref().filter(|stage| stage.from.is_some()) else { continue };
+            let Some(stage) = bundle.goals.stage().as_ref().filter(|stage| stage.from.is_some()) else { continue };
             let action = if self.is_injecting_faults {
                 let commit = self.rng.pick(&stage.candidates).map(|one| one.commit().to_owned()).unwrap_or_default();
                 match self.rng.below(100) {

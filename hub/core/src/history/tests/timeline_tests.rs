@@ -125,7 +125,7 @@ fn a_rollback_names_its_commit_and_a_repetition_is_no_second_rollback() {
     log.policy = Some(POLICY);
     log.publish("c2", "two", "");
     log.advance(vec![Step::Enter(wave(0), bits(&[0]))], &[0]);
-    let to = log.fleet.bundles()[WEB].revisions.iter().find(|revision| revision.commit == "c1").unwrap().id;
+    let to = log.fleet.bundles()[WEB].past.revisions().iter().find(|revision| revision.commit == "c1").unwrap().id;
     for (expected, rollout_events) in [
         ("rolled main/web back to commit c1 (release ", 2),
         ("changed nothing: main/web was already pinned to commit c1 (release ", 0),

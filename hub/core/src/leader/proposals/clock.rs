@@ -66,14 +66,14 @@ impl ProposalQueue {
             let Some(rollout) = &bundle.rollout else { return false };
             calendar_changed && self.inputs.window_changed_since(&before, &rollout.policy)
                 || old.is_impaired != now.is_impaired
-                || !changed.is_empty() && !bundle.site_dependencies.is_empty()
+                || !changed.is_empty() && !bundle.declaration.site_dependencies().is_empty()
                 // A cluster without a goal still matters: it may be deferred, be in the middle of a removal, or go
                 // offline because of one.
                 || !changed.is_disjoint(&rollout.deferred.0)
                 || !changed.is_disjoint(&rollout.moved.0)
                 || changed.iter().any(|cluster| {
                     let is_unhealthy = rollout.unhealthy.contains_key(&cluster);
-                    is_unhealthy || bundle.goal.contains_key(&cluster) || bundle.assigned.contains_key(&cluster)
+                    is_unhealthy || bundle.goal().contains_key(&cluster) || bundle.assigned().contains_key(&cluster)
                 })
         };
         let affected = fleet.bundles().iter().filter(|(_, bundle)| is_affected(bundle));

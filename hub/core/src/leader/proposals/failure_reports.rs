@@ -39,7 +39,7 @@ impl FailureReports {
     ) -> Option<Arc<Report>> {
         let (known, state) = (fleet.clusters().get(cluster)?, fleet.bundles().get(bundle)?);
         let has_stored_status = |report: &&Arc<Report>| {
-            !state.is_stale_report(known.number, report.generation)
+            !state.reports.is_stale_report(known.number, report.generation)
                 && !changes_fleet(fleet, cluster, known.session_id(), report)
         };
         let shared = facts.last_report(cluster, bundle);

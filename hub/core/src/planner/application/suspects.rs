@@ -3,6 +3,7 @@
 //! The candidates are the bundle's own assignment and those of the bundles that watch it. The suspects are the oldest release
 //! whose wave has not ended there, and every change after it. If all those waves have ended, any unfinished rollout counts.
 
+use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use crate::state::rollout::Rollout;
@@ -43,7 +44,7 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    fn is_in_wave(&self, cluster: u32) -> bool {
+    fn is_in_wave(&self, cluster: ClusterId) -> bool {
         self.on_trial.contains(cluster) && self.bundle.rollout.as_ref().is_some_and(|own| !own.passed.contains(cluster))
     }
 
@@ -62,12 +63,12 @@ fn is_as_common_elsewhere(
 ) -> bool {
     let affected = affected - before;
     // An unfinished rollout before this one may have taken the same change to a cluster.
-    let is_untouched = |cluster: &u32| !rollout.previous_pairs.contains_key(cluster);
+    let is_untouched = |cluster: &ClusterId| !rollout.previous_pairs.contains_key(cluster);
     let affected_elsewhere = (&affected - &rollout.moved.0).into_iter().filter(is_untouched).count() as u64;
     if affected_elsewhere == 0 {
         return false;
     }
-    let compared = &victim.installed.0 - before;
+    let compared = &victim.reports.installed().0 - before;
     let updated = compared.intersection_len(&rollout.moved.0);
     2 * affected_elsewhere * updated >= affected.intersection_len(&rollout.moved.0) * (compared.len() - updated)
 }
@@ -75,7 +76,7 @@ fn is_as_common_elsewhere(
 impl<'a> Suspects<'a> {
     pub(super) fn of(fleet: &'a Fleet, mut all: Named<'a>, name: &'a str, victim: &'a Bundle) -> Self {
         let dependencies = fleet.delivery().dependencies(victim);
-        let failing = victim.failing_alone() & &victim.installed.0;
+        let failing = victim.reports.failing_alone() & &victim.reports.installed().0;
         all.insert(name, victim);
         let candidate = |(other, bundle): (&'a str, &'a Bundle)| {
             let down = if dependencies.contains_key(other) { bundle.unready() } else { RoaringBitmap::new() };
@@ -103,7 +104,7 @@ impl<'a> Suspects<'a> {
         })
     }
 
-    pub(super) fn blame(&self, release: &str, cluster: u32) -> Blame<'a> {
+    pub(super) fn blame(&self, release: &str, cluster: ClusterId) -> Blame<'a> {
         let open = || self.candidates.iter().filter(|candidate| !candidate.cleared.contains(cluster));
         let Some(own) = open().find(|own| own.name == release && own.on_trial.contains(cluster)) else {
             return Blame::Unexplained;
@@ -117,17 +118,17 @@ impl<'a> Suspects<'a> {
             return Blame::Other(cause.name);
         }
         let is_restoring = |other: &&Candidate<'a>| {
-            other.bundle.unrestored.contains_key(&cluster) && other.bundle.can_restore(cluster)
+            other.bundle.assignments.unrestored().contains_key(&cluster) && other.bundle.can_restore(cluster)
         };
         if let Some(other) = open().find(is_restoring) {
             return Blame::Rollback(other.name);
         }
         let first_of = |is_selected: &dyn Fn(&Candidate<'a>) -> bool| {
-            open().filter(|other| is_selected(other)).filter_map(|other| other.bundle.generation(cluster)).min()
+            open().filter(|other| is_selected(other)).filter_map(|other| other.bundle.reports.generation(cluster)).min()
         };
         let in_wave = first_of(&|other| other.is_in_wave(cluster));
         let first = in_wave.or_else(|| first_of(&|other| other.on_trial.contains(cluster)));
-        let recent = || open().filter(|other| other.bundle.generation(cluster) >= first);
+        let recent = || open().filter(|other| other.bundle.reports.generation(cluster) >= first);
         let suspects = || recent().filter(|other| !other.is_rolled_back());
         match suspects().find(is_other_change) {
             Some(other) if suspects().all(|suspect| is_other_change(&suspect)) => Blame::Other(other.name),
@@ -144,9 +145,9 @@ impl<'a> Suspects<'a> {
     }
 
     /// For another bundle than the victim: the victim's own fault, or a dependency that has gone down since the release.
-    fn known_cause(&self, own: &Candidate<'a>, cluster: u32) -> Option<&Candidate<'a>> {
+    fn known_cause(&self, own: &Candidate<'a>, cluster: ClusterId) -> Option<&Candidate<'a>> {
         let rollout = own.bundle.rollout.as_ref().filter(|_| own.name != self.name)?;
-        if self.victim.verdicts.with_own_fault.contains(cluster) {
+        if self.victim.reports.verdicts().with_own_fault.contains(cluster) {
             return self.candidate(self.name);
         }
         self.candidates.iter().find(|other| {

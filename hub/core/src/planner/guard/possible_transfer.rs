@@ -6,6 +6,7 @@
 //! A defect in one bundle can therefore hold deletions in others of its source. Never deleting on partial input matters
 //! more than isolating defects.
 
+use crate::state::ClusterId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ pub fn awaited_rendering<'a>(
     fleet: &'a Fleet,
     facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
-    cluster: u32,
+    cluster: ClusterId,
     removals: &'a Removals,
 ) -> Option<&'a str> {
     match find_possible_transfer(fleet, facts, (name, bundle), cluster, removals)? {
@@ -68,7 +69,7 @@ pub fn find_possible_transfer<'a>(
     fleet: &'a Fleet,
     facts: &dyn Facts,
     (name, bundle): (&str, &Bundle),
-    cluster: u32,
+    cluster: ClusterId,
     removals: &'a Removals,
 ) -> Option<PossibleTransfer<'a>> {
     if removals.counted == 0 {
@@ -79,7 +80,7 @@ pub fn find_possible_transfer<'a>(
         let all = pair.map_or_else(|| Some(Arc::default()), |pair| identities(fleet, facts, &pair));
         move |one: &&Identity| all.as_ref().is_none_or(|all| all.objects.contains_key(one))
     };
-    let queued_pair = |of: &Bundle| fleet.pair_of(of.queued.as_ref()?.goal.get(&cluster).copied());
+    let queued_pair = |of: &Bundle| fleet.pair_of(of.goals.queued().as_ref()?.goal.get(&cluster).copied());
     let (wanted, dropped): (Vec<&Identity>, Vec<_>) = removals.objects.iter().partition(named_by(queued_pair(bundle)));
     if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.clusters.contains(cluster) && !dropped.is_empty()) {
         return Some(PossibleTransfer::Unrendered(gap));
@@ -89,9 +90,9 @@ pub fn find_possible_transfer<'a>(
     {
         return Some(transfer);
     }
-    for (other, stage) in fleet.bundles().iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
-        let latest = stage.latest_goal().get(&cluster);
-        if latest != stage.wanted().0.get(&cluster)
+    for (other, stage) in fleet.bundles().iter().filter(|(other, one)| one.goals.stage().is_some() && *other != name) {
+        let latest = stage.goals.latest_goal().get(&cluster);
+        if latest != stage.goals.wanted().0.get(&cluster)
             && let Some(object) = removals.objects.iter().find(named_by(fleet.pair_of(latest.copied())))
         {
             return Some(PossibleTransfer::Unpromoted(object, other));
@@ -102,8 +103,8 @@ pub fn find_possible_transfer<'a>(
     }
     let variables = fleet.assigned(bundle, cluster)?.variables;
     let taken = |variant| wanted.iter().copied().find(named_by(Some(Pair { variant, variables })));
-    bundle.took_over_with(cluster).find_map(taken).map(PossibleTransfer::TakenOver).or_else(|| {
-        let mut others = fleet.bundles().iter().filter(|(other, one)| one.queued.is_some() && *other != name);
+    bundle.past.took_over_with(cluster).find_map(taken).map(PossibleTransfer::TakenOver).or_else(|| {
+        let mut others = fleet.bundles().iter().filter(|(other, one)| one.goals.queued().is_some() && *other != name);
         others.find_map(|(other, one)| {
             Some(PossibleTransfer::WantedBy(removals.objects.iter().find(named_by(queued_pair(one)))?, other))
         })
@@ -121,13 +122,13 @@ fn withheld_sibling<'a>(
     fleet: &'a Fleet,
     facts: &dyn Facts,
     name: &str,
-    cluster: u32,
+    cluster: ClusterId,
     dropped: &[&Identity],
 ) -> Option<PossibleTransfer<'a>> {
     fleet.by_number(cluster)?.1.key.as_ref()?;
     let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
     fleet.bundles().iter().filter(|(other, _)| is_sibling(other)).find_map(|(other, bundle)| {
-        let goal = fleet.pair_of(bundle.latest_goal().get(&cluster).copied()).filter(Pair::is_withheld)?;
+        let goal = fleet.pair_of(bundle.goals.latest_goal().get(&cluster).copied()).filter(Pair::is_withheld)?;
         if !goal.is_pending() {
             return Some(PossibleTransfer::Withheld(other.as_str()));
         }

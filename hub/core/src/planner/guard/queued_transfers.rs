@@ -5,6 +5,8 @@
 //! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
 //! active waits until the other's is too. So it does while the previous owner's goal is not rendered or checked yet.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ use super::{Facts, identities};
 use crate::state::{Bundle, Column, Fleet};
 
 /// Interned pairs, by cluster number.
-type Pairs = Column<u32>;
+type Pairs = Column<PairId>;
 
 /// An object that a bundle's outdated goal would add, although another bundle keeps it.
 #[derive(Debug)]
@@ -41,7 +43,8 @@ pub struct QueuedTransfers {
 impl QueuedTransfers {
     pub(crate) fn update(&mut self, fleet: &Fleet, facts: &dyn Facts) {
         let is_behind = |bundle: &Arc<Bundle>| {
-            bundle.queued.is_some() || bundle.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some())
+            bundle.goals.queued().is_some()
+                || bundle.goals.stage().as_ref().is_some_and(|stage| stage.waiting().next().is_some())
         };
         self.queued.retain(|name, _| fleet.bundles().get(name).is_some_and(is_behind));
         self.pending.clear();
@@ -52,7 +55,7 @@ impl QueuedTransfers {
             }
             if is_behind(bundle) {
                 let next = self.queued.entry(name.clone()).or_default();
-                next.update(fleet, facts, &bundle.goal, bundle.latest_goal());
+                next.update(fleet, facts, bundle.goal(), bundle.goals.latest_goal());
                 pending |= &next.pending;
             }
             self.pending.extend((!pending.is_empty()).then(|| (name.clone(), pending)));
@@ -78,7 +81,7 @@ impl QueuedTransfers {
             return Vec::new();
         }
         let own = self.active.entry(name.to_owned()).or_default();
-        own.update(fleet, facts, &bundle.assigned, &bundle.goal);
+        own.update(fleet, facts, bundle.assigned(), bundle.goal());
         let mut found: BTreeMap<&String, RoaringBitmap> =
             others.map(|(other, next)| (other, own.transfers_with(next))).collect();
         for (other, clusters) in pending {
@@ -106,25 +109,25 @@ impl QueuedTransfers {
             return Vec::new();
         }
         let own = self.active.entry(name.to_owned()).or_default();
-        own.update(fleet, facts, &bundle.assigned, &bundle.goal);
+        own.update(fleet, facts, bundle.assigned(), bundle.goal());
         let mut claims = Vec::new();
         for (next, (object, dropped_in)) in dropped.filter(|(_, (object, _))| !object.kind.is_shared()) {
             let Some(added_in) = own.added.get(object) else { continue };
             let outdated = ((added_in & dropped_in) - &next.arrived) & clusters;
             for (owner, other) in fleet.bundles().iter().filter(|(other, _)| *other != name) {
                 let mut by_pair = BTreeMap::new();
-                let mut declares = |pair: u32| {
+                let mut declares = |pair: PairId| {
                     *by_pair.entry(pair).or_insert_with(|| {
                         let named = fleet.pair_of(Some(pair)).and_then(|pair| identities(fleet, facts, &pair));
                         named.is_some_and(|named| named.objects.contains_key(object))
                     })
                 };
-                let keeps = |cluster: &u32| {
-                    other.goal.get(cluster).is_some_and(|pair| declares(*pair))
-                        && match other.assigned.get(cluster) {
+                let keeps = |cluster: &ClusterId| {
+                    other.goal().get(cluster).is_some_and(|pair| declares(*pair))
+                        && match other.assigned().get(cluster) {
                             Some(pair) => declares(*pair),
                             // A new bundle waits for the end of a pin, there as in the other clusters.
-                            None if bundle.pinned.is_some() && other.assigned.is_empty() => false,
+                            None if bundle.goals.pinned().is_some() && other.assigned().is_empty() => false,
                             None => !other.starts_with_proven(*cluster),
                         }
                 };
@@ -146,7 +149,7 @@ impl QueuedTransfers {
         (name, bundle): (&'a str, &'a Bundle),
         clusters: &'a RoaringBitmap,
     ) -> impl Iterator<Item = &'a str> {
-        let is_assigned = move |identity: &Identity, cluster: u32| {
+        let is_assigned = move |identity: &Identity, cluster: ClusterId| {
             let named = fleet.assigned(bundle, cluster).and_then(|pair| identities(fleet, facts, &pair));
             named.is_some_and(|named| named.objects.contains_key(identity))
         };
@@ -182,7 +185,7 @@ impl ObjectChanges {
     fn new(fleet: &Fleet, facts: &dyn Facts, from: &Pairs, to: &Pairs) -> Self {
         let mut new = Self { from: from.clone(), to: to.clone(), ..Self::default() };
         let nothing = Arc::<Identities>::default();
-        let named = |pair: Option<&u32>| match pair {
+        let named = |pair: Option<&PairId>| match pair {
             Some(pair) => identities(fleet, facts, &fleet.pair_of(Some(*pair))?),
             None => Some(Arc::clone(&nothing)),
         };
@@ -238,7 +241,7 @@ impl ObjectChanges {
         let mut is_complete = true;
         // The map keeps the lists alive, so that their addresses remain unique.
         let mut by_list = BTreeMap::new();
-        for cluster in compared.changed_keys(&bundle.assigned) {
+        for cluster in compared.changed_keys(bundle.assigned()) {
             taken.remove(cluster);
             let Some(pair) = fleet.assigned(bundle, cluster) else { continue };
             let Some(owned) = identities(fleet, facts, &pair) else {
@@ -250,7 +253,7 @@ impl ObjectChanges {
         }
         let found = &taken - &self.arrived;
         if is_complete {
-            self.taken.insert(owner.to_owned(), (bundle.assigned.clone(), taken));
+            self.taken.insert(owner.to_owned(), (bundle.assigned().clone(), taken));
         }
         found
     }

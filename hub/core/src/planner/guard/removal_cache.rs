@@ -3,6 +3,8 @@
 //! An object that another bundle's goal declares in the same cluster is transferred, not deleted. For each cluster,
 //! only bundles whose goals declare a removed object are examined.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,11 +29,11 @@ pub struct RemovalCache<'a> {
     /// The last two variants that were compared, with the empty removals if they have the same objects.
     last_variants: Option<([Digest; 2], Option<Arc<Removals>>)>,
     /// The distinct goal pairs of each bundle, computed when the first removal is found.
-    goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
+    goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<PairId>)>>,
 }
 
 /// (assigned pair, goal pair).
-type Transition = (Option<u32>, Option<u32>);
+type Transition = (Option<PairId>, Option<PairId>);
 /// `None` while a body is missing.
 type MaybeRemovals = Option<Arc<Removals>>;
 /// Two object lists and the removals between them.
@@ -40,10 +42,10 @@ type CachedDiff = (Arc<Identities>, Arc<Identities>, Arc<Removals>);
 type TakenObjects = Option<BTreeSet<Identity>>;
 
 /// A new owner's index in [`NewOwners`], with its goal and its assignment in one cluster.
-type Takeover = (usize, u32, Option<u32>);
+type Takeover = (usize, PairId, Option<PairId>);
 
 /// Bundles whose goals declare some of the removed objects.
-struct NewOwners<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, TakenObjects>)>);
+struct NewOwners<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<PairId, TakenObjects>)>);
 
 impl<'a> RemovalCache<'a> {
     pub fn fleet(&self) -> &'a Fleet {
@@ -56,8 +58,8 @@ impl<'a> RemovalCache<'a> {
 
     /// Whether moving to the goal removes any object from the bundle, transfers included; `None` while a body is
     /// missing.
-    pub(crate) fn removes_objects(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
-        let transition = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
+    pub(crate) fn removes_objects(&mut self, bundle: &Bundle, cluster: ClusterId) -> Option<bool> {
+        let transition = (bundle.assigned().get(&cluster).copied(), bundle.goal().get(&cluster).copied());
         self.without_transfers(transition).map(|removals| !removals.is_empty())
     }
 
@@ -80,7 +82,8 @@ impl<'a> RemovalCache<'a> {
         bundle: &Bundle,
         clusters: impl IntoIterator<Item = u32>,
     ) -> BTreeMap<u32, Arc<Removals>> {
-        let transition = |cluster: &u32| (bundle.assigned.get(cluster).copied(), bundle.goal.get(cluster).copied());
+        let transition =
+            |cluster: &ClusterId| (bundle.assigned().get(cluster).copied(), bundle.goal().get(cluster).copied());
         let clusters = clusters.into_iter();
         let unadjusted: BTreeMap<u32, Arc<Removals>> =
             clusters.filter_map(|cluster| Some((cluster, self.without_transfers(transition(&cluster))?))).collect();
@@ -110,7 +113,7 @@ impl<'a> RemovalCache<'a> {
             });
             let mut removals = known.clone()?;
             let assigned = |other: &Bundle| self.fleet.assigned(other, *cluster);
-            if bundle.is_in_other_stage(*cluster)
+            if bundle.goals.is_in_other_stage(*cluster)
                 && have_new_owners(self.fleet, self.facts, *cluster, &removals, assigned)
             {
                 Arc::make_mut(&mut removals).pending_owners.clear();
@@ -164,7 +167,7 @@ impl<'a> RemovalCache<'a> {
         Some(Arc::clone(&self.by_sets.entry(key).or_insert_with(made).2))
     }
 
-    fn identities(&self, number: Option<u32>) -> Option<Arc<Identities>> {
+    fn identities(&self, number: Option<PairId>) -> Option<Arc<Identities>> {
         match number {
             Some(_) => identities(self.fleet, self.facts, &self.fleet.pair_of(number)?),
             None => Some(Arc::clone(&self.nothing)),
@@ -177,12 +180,12 @@ impl<'a> RemovalCache<'a> {
         let in_one: Vec<_>;
         let goals = match only {
             Some(cluster) => {
-                let goal = |one: &Bundle| one.goal.get(&cluster).copied().into_iter().collect();
+                let goal = |one: &Bundle| one.goal().get(&cluster).copied().into_iter().collect();
                 in_one = bundles.map(|(name, one)| (name, one, goal(one))).collect();
                 &in_one
             }
             None => &*self.goals.get_or_insert_with(|| {
-                bundles.map(|(name, one)| (name, one, one.goal.values().copied().collect())).collect()
+                bundles.map(|(name, one)| (name, one, one.goal().values().copied().collect())).collect()
             }),
         };
         let fleet = self.fleet;
@@ -193,7 +196,7 @@ impl<'a> RemovalCache<'a> {
                 let taken = named.map(|named| common(&named, removed));
                 taken.as_ref().is_none_or(|taken| !taken.is_empty()).then_some((*pair, taken))
             });
-            let taken: BTreeMap<u32, TakenObjects> = taken.collect();
+            let taken: BTreeMap<PairId, TakenObjects> = taken.collect();
             (!taken.is_empty()).then_some((*other, *bundle, taken))
         });
         NewOwners(owners.collect())
@@ -236,11 +239,11 @@ impl<'a> RemovalCache<'a> {
 
 impl NewOwners<'_> {
     /// The candidates whose goal in this cluster declares a removed object.
-    fn of(&self, cluster: u32) -> Vec<Takeover> {
+    fn of(&self, cluster: ClusterId) -> Vec<Takeover> {
         let all = self.0.iter().enumerate();
         let takeovers = all.filter_map(|(at, (_, bundle, taken))| {
-            let goal = bundle.goal.get(&cluster).filter(|goal| taken.contains_key(goal))?;
-            Some((at, *goal, bundle.assigned.get(&cluster).copied()))
+            let goal = bundle.goal().get(&cluster).filter(|goal| taken.contains_key(goal))?;
+            Some((at, *goal, bundle.assigned().get(&cluster).copied()))
         });
         takeovers.collect()
     }
@@ -251,11 +254,11 @@ impl NewOwners<'_> {
 pub(crate) fn have_new_owners(
     fleet: &Fleet,
     facts: &dyn Facts,
-    cluster: u32,
+    cluster: ClusterId,
     removals: &Removals,
     content: impl Fn(&Bundle) -> Option<Pair>,
 ) -> bool {
-    let targeting = fleet.bundles().values().filter(|bundle| bundle.goal.contains_key(&cluster));
+    let targeting = fleet.bundles().values().filter(|bundle| bundle.goal().contains_key(&cluster));
     let lists: Vec<_> = targeting.filter_map(|bundle| facts.identities(&content(bundle)?)).collect();
     !removals.transferred.is_empty()
         && removals
@@ -311,16 +314,13 @@ mod tests {
     #[test]
     fn comparing_object_sets_equals_comparing_objects() {
         let (mut fleet, variant) = (Fleet::new("hub"), |seed: u32| Digest::of(&seed.to_be_bytes()));
-        for seed in 0..200 {
-            assert_eq!(
-                fleet.edit_for_test().pairs.intern(Pair { variant: variant(seed), variables: Digest::default() }),
-                seed
-            );
-        }
+        let pair = |seed| Pair { variant: variant(seed), variables: Digest::default() };
+        let ids = Vec::from_iter((0..200).map(|seed| fleet.edit_for_test().pairs.intern(pair(seed))));
         let mut cache = RemovalCache::new(&fleet, &Subsets);
         for seed in 1..200 {
             let (before, after) = (objects(&variant(seed - 1)), objects(&variant(seed)));
-            let (transition, expected) = ((Some(seed - 1), Some(seed)), Removals::between(&before, Some(&after)));
+            let transition = (ids.get(seed as usize - 1).copied(), ids.get(seed as usize).copied());
+            let expected = Removals::between(&before, Some(&after));
             assert!(before.objects.keys().filter(|id| !after.objects.contains_key(id)).eq(&expected.objects));
             assert!(before.objects.keys().is_sorted_by_key(|id| (&id.kind.group, &id.kind.kind, &id.name)));
             assert_eq!(cache.without_transfers(transition).as_deref(), Some(&expected));

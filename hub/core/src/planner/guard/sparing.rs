@@ -3,6 +3,7 @@
 //! Release 2 adds a claim and crashes. The rollback restores the Deployment at once, and its permit keeps the claim. Each
 //! later permit keeps it too, until a release declares it again or an operator approves its deletion.
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -37,14 +38,15 @@ pub(crate) fn spare_in_rollback(
             held.extend(otherwise_held(fleet, facts, (name, bundle), hub, all));
         }
         for cluster in held {
-            let can_keep = bundle.goal.contains_key(&cluster)
+            let can_keep = bundle.goal().contains_key(&cluster)
                 && fleet.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= APPLY_RULES);
             let Some(removals) = original.get(&cluster).filter(|removals| can_keep && !removals.empties) else {
                 continue;
             };
-            let sparing =
-                removals.sparing(|id| spares_all || removals.protects(id, hub) || removals.protects(id, &bundle.guard));
-            let fits = sparing.spared.len() + bundle.permit(cluster).keep.len() <= KEPT_OBJECTS_MAX;
+            let sparing = removals.sparing(|id| {
+                spares_all || removals.protects(id, hub) || removals.protects(id, bundle.deletions.guard())
+            });
+            let fits = sparing.spared.len() + bundle.assignments.permit(cluster).keep.len() <= KEPT_OBJECTS_MAX;
             all.insert(cluster, if fits { Arc::new(sparing) } else { Arc::clone(removals) });
         }
     }
@@ -66,7 +68,7 @@ fn otherwise_held(
         match find_possible_transfer(fleet, facts, (name, bundle), **cluster, removals) {
             // Until a transfer is complete, its objects are not this bundle's to keep.
             Some(PossibleTransfer::TakenOver(_)) => {
-                fleet.bundles().values().all(|other| !other.transferring.contains(**cluster))
+                fleet.bundles().values().all(|other| !other.assignments.transferring().contains(**cluster))
             }
             Some(_) => false,
             None => is_over_limit,
@@ -82,15 +84,15 @@ pub(crate) fn still_kept(
     bundle: &Bundle,
     clusters: &RoaringBitmap,
 ) -> BTreeMap<u32, BTreeSet<Identity>> {
-    let are_gone = |cluster: u32| {
+    let are_gone = |cluster: ClusterId| {
         bundle.is_passing(cluster)
-            && bundle.verdicts.of(cluster).is_some()
-            && !bundle.verdicts.with_kept_objects.contains(cluster)
+            && bundle.reports.verdicts().of(cluster).is_some()
+            && !bundle.reports.verdicts().with_kept_objects.contains(cluster)
     };
-    let permits = bundle
-        .permits
-        .iter()
-        .filter(|(cluster, permit)| !permit.keep.is_empty() && clusters.contains(**cluster) && !are_gone(**cluster));
+    let permits =
+        bundle.assignments.permits().iter().filter(|(cluster, permit)| {
+            !permit.keep.is_empty() && clusters.contains(**cluster) && !are_gone(**cluster)
+        });
     permits
         .map(|(cluster, permit)| {
             let mut kept = permit.keep.clone();

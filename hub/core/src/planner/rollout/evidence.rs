@@ -59,7 +59,7 @@ impl Evaluator<'_> {
     /// The clusters that a group waits for because all that could try the release, or be measured, have left or are offline.
     pub(super) fn absent_witnesses(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
         let (rollout, inputs) = (self.rollout, self.inputs);
-        let Some(turns) = rollout.turns.as_ref().filter(|_| !rollout.skips_gates()) else {
+        let Some(turns) = rollout.turns.stored().filter(|_| !rollout.skips_gates()) else {
             return RoaringBitmap::new();
         };
         let mut updated =

@@ -29,10 +29,7 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
         selected.fold(RoaringBitmap::new(), |all, (_, members)| all | (members & off_goal))
     };
     let has_begun = |group: &WaveGroup| rollout.has_passed(group) || rollout.current.as_ref() == Some(group);
-    let lacks_approval = |group: &WaveGroup| match rollout.approval_scope {
-        Some(_) => rollout.missing_approval(group).is_some(),
-        None => !rollout.has_passed(group) && (rollout.is_awaiting_approval() || rollout.needs_approval(group)),
-    };
+    let lacks_approval = |group: &WaveGroup| rollout.missing_approval(group).is_some();
     holds.set(
         Reason::Stopped,
         all_if(

@@ -22,7 +22,42 @@ use super::column::{Column, collect_map};
 /// The first change to a shared column copies its list of blocks, which takes milliseconds for a million pairs.
 const PAGE_NUMBERS: u32 = 4_096;
 
-/// A number refers to one pair until it is swept, and is never reused.
+/// The number of a pair. It refers to that pair until it is swept, and is never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PairId(u32);
+
+impl PairId {
+    /// The bounds of a range of all ids.
+    pub(in crate::state) const MIN: Self = Self(0);
+    pub(in crate::state) const MAX: Self = Self(u32::MAX);
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PairIds(RoaringBitmap);
+
+impl PairIds {
+    pub fn contains(&self, id: PairId) -> bool {
+        self.0.contains(id.0)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = PairId> {
+        self.0.iter().map(PairId)
+    }
+}
+
+impl Extend<PairId> for PairIds {
+    fn extend<I: IntoIterator<Item = PairId>>(&mut self, ids: I) {
+        self.0.extend(ids.into_iter().map(|id| id.0));
+    }
+}
+
+impl FromIterator<PairId> for PairIds {
+    fn from_iter<I: IntoIterator<Item = PairId>>(ids: I) -> Self {
+        Self(ids.into_iter().map(|id| id.0).collect())
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Interner {
@@ -88,27 +123,27 @@ impl Pairs {
 }
 
 impl Interner {
-    pub fn intern(&mut self, pair: Pair) -> u32 {
+    pub fn intern(&mut self, pair: Pair) -> PairId {
         let (variant, table) = self.pairs.indices(pair);
         if let Some(number) = self.pairs.by_indices.get(&variant).and_then(|numbers| numbers.get(&table)) {
-            return *number;
+            return PairId(*number);
         }
         let number = self.next;
         self.next += 1;
         self.pairs.insert(number, (variant, table));
-        number
+        PairId(number)
     }
 
     #[must_use]
-    pub fn pair(&self, number: u32) -> Option<Pair> {
+    pub fn pair(&self, PairId(number): PairId) -> Option<Pair> {
         self.pairs.pair(self.pairs.by_number.get(&(number / PAGE_NUMBERS))?.get(&number)?)
     }
 
     /// The variants of these pairs. It is much quicker than looking up each pair.
-    pub fn variants(&self, numbers: impl Iterator<Item = u32>) -> BTreeSet<Digest> {
+    pub fn variants(&self, ids: impl Iterator<Item = PairId>) -> BTreeSet<Digest> {
         let (mut indices, mut last) = (BTreeSet::new(), None);
         for (variant, _) in
-            numbers.filter_map(|number| self.pairs.by_number.get(&(number / PAGE_NUMBERS))?.get(&number))
+            ids.filter_map(|PairId(number)| self.pairs.by_number.get(&(number / PAGE_NUMBERS))?.get(&number))
         {
             if last.replace(variant) != Some(variant) {
                 indices.insert(variant);
@@ -118,9 +153,13 @@ impl Interner {
     }
 
     #[must_use]
-    pub fn number(&self, pair: &Pair) -> Option<u32> {
+    pub fn number(&self, pair: &Pair) -> Option<PairId> {
         let Pairs { variants, tables, by_indices, .. } = &self.pairs;
-        by_indices.get(variants.indices.get(&pair.variant)?)?.get(tables.indices.get(&pair.variables)?).copied()
+        by_indices
+            .get(variants.indices.get(&pair.variant)?)?
+            .get(tables.indices.get(&pair.variables)?)
+            .copied()
+            .map(PairId)
     }
 
     pub(in crate::state) fn remove(&mut self, unused: &BTreeSet<Pair>) {
@@ -140,7 +179,7 @@ impl Interner {
         self.next.saturating_sub(self.swept_at) > 1_000 + live / 2
     }
 
-    pub fn sweep(&mut self, used: &RoaringBitmap) {
+    pub fn sweep(&mut self, PairIds(used): &PairIds) {
         if !self.pairs.by_number.values().flat_map(Column::keys).all(|number| used.contains(*number)) {
             self.pairs = self.pairs.iter().filter(|(number, _)| used.contains(*number)).collect();
         }
@@ -249,7 +288,7 @@ mod tests {
     fn filled() -> Interner {
         let mut interner = Interner::default();
         for number in (0..600).chain(0..600) {
-            assert_eq!(interner.intern(pair(number)), number);
+            assert_eq!(interner.intern(pair(number)), PairId(number));
         }
         interner
     }
@@ -257,7 +296,7 @@ mod tests {
     #[test]
     fn is_stored_as_two_ordered_maps_whatever_its_history() {
         let (mut interner, kept) = (filled(), || (0..600).filter(|number| number % 3 == 2 && number % 7 != 0));
-        interner.sweep(&kept().collect());
+        interner.sweep(&kept().map(PairId).collect());
         let stored = encoded(&Stored {
             by_number: kept().map(|number| (number, pair(number))).collect(),
             by_pair: kept().map(|number| (pair(number), number)).collect(),
@@ -268,8 +307,12 @@ mod tests {
 
         let mut read: Interner = ciborium::from_reader(&*stored).unwrap();
         for one in [&mut interner, &mut read] {
-            assert_eq!((one.pair(2), one.pair(3)), (Some(pair(2)), None));
-            assert_eq!((one.intern(pair(2)), one.intern(pair(3))), (2, 600), "a swept number is not reused");
+            assert_eq!((one.pair(PairId(2)), one.pair(PairId(3))), (Some(pair(2)), None));
+            assert_eq!(
+                (one.intern(pair(2)), one.intern(pair(3))),
+                (PairId(2), PairId(600)),
+                "a swept number is not reused"
+            );
         }
         assert_eq!(encoded(&read), encoded(&interner));
         assert_eq!(read, interner);
@@ -279,10 +322,10 @@ mod tests {
     fn numbers_continue_across_pages() {
         let first = PAGE_NUMBERS - 300;
         let mut interner = Interner { next: first, ..Interner::default() };
-        (0..600).for_each(|offset| assert_eq!(interner.intern(pair(offset)), first + offset));
+        (0..600).for_each(|offset| assert_eq!(interner.intern(pair(offset)), PairId(first + offset)));
         let read: Interner = ciborium::from_reader(&*encoded(&interner)).unwrap();
         assert!(read.iter().eq((0..600).map(pair)));
-        assert!((0..600).all(|offset| read.pair(first + offset) == Some(pair(offset))));
+        assert!((0..600).all(|offset| read.pair(PairId(first + offset)) == Some(pair(offset))));
     }
 
     #[test]
@@ -290,7 +333,7 @@ mod tests {
         let mut interner = filled();
         let digests = |one: &Interner| (one.pairs.variants.indices.len(), one.pairs.tables.indices.len());
         assert_eq!(digests(&interner), (7, 90));
-        interner.sweep(&[0, 7].into());
+        interner.sweep(&PairIds([0, 7].into()));
         assert_eq!(digests(&interner), (1, 2));
     }
 }

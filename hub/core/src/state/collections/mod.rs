@@ -6,4 +6,4 @@ mod intern;
 
 pub use column::Column;
 pub use grouped::Grouped;
-pub use intern::Interner;
+pub use intern::{Interner, PairId, PairIds};

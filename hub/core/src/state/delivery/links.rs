@@ -24,10 +24,8 @@ pub fn is_same_source(name: &str, other: &str) -> bool {
     name.split('/').next() == other.split('/').next()
 }
 
-impl Bundle {
-    fn watches_all(&self) -> bool {
-        self.is_soaking() && self.rollout.as_ref().is_some_and(|rollout| rollout.policy.watch == Some(Watch::All))
-    }
+fn watches_all(bundle: &Bundle) -> bool {
+    bundle.is_soaking() && bundle.rollout.as_ref().is_some_and(|rollout| rollout.policy.watch == Some(Watch::All))
 }
 
 impl Delivery {
@@ -35,10 +33,10 @@ impl Delivery {
     pub fn links(&self) -> Links<'_> {
         let mut links = Links { delivery: self, dependents: BTreeMap::new(), watching_all: Named::new() };
         for (name, bundle) in &self.bundles {
-            for dependency in &bundle.depends_on {
+            for dependency in &bundle.declaration.depends_on {
                 links.dependents.entry(dependency).or_default().push(name);
             }
-            if bundle.watches_all() {
+            if watches_all(bundle) {
                 links.watching_all.insert(name, bundle);
             }
         }
@@ -48,7 +46,7 @@ impl Delivery {
     /// Direct and indirect ones.
     #[must_use]
     pub fn dependencies<'a>(&'a self, bundle: &'a Bundle) -> Named<'a> {
-        let direct = |bundle: &'a Bundle| bundle.depends_on.iter().map(String::as_str).collect();
+        let direct = |bundle: &'a Bundle| bundle.declaration.depends_on.iter().map(String::as_str).collect();
         self.reachable(direct(bundle), |_, bundle| direct(bundle))
     }
 
@@ -77,7 +75,7 @@ impl<'a> Links<'a> {
     fn siblings(&self, name: &str) -> Named<'a> {
         let own = self.delivery.bundles.get(name).map(|bundle| self.delivery.dependencies(bundle)).unwrap_or_default();
         let dependents = self.dependents(name).into_iter().filter(|(other, _)| is_same_source(name, other));
-        let needed = dependents.flat_map(|(_, dependent)| &dependent.depends_on);
+        let needed = dependents.flat_map(|(_, dependent)| &dependent.declaration.depends_on);
         let needed = needed.filter(|other| is_same_source(name, other) && !own.contains_key(other.as_str()));
         needed.filter_map(|other| Some((other.as_str(), &**self.delivery.bundles.get(other)?))).collect()
     }
@@ -102,6 +100,6 @@ impl<'a> Links<'a> {
 
     /// Whether another bundle's status can matter to this one's rollout.
     pub(crate) fn is_linked(&self, name: &str, bundle: &Bundle) -> bool {
-        !bundle.depends_on.is_empty() || self.dependents.contains_key(name) || !self.watching_all.is_empty()
+        !bundle.declaration.depends_on.is_empty() || self.dependents.contains_key(name) || !self.watching_all.is_empty()
     }
 }

@@ -30,15 +30,24 @@ pub(super) mod decisions;
 mod garbage;
 mod legacy;
 pub(super) mod links;
+mod operations;
 pub(super) mod releases;
 mod restores;
 pub(super) mod rollouts;
 
+use crate::state::Deletions;
+use crate::state::delivery::bundle::adopt_guard;
+use crate::state::delivery::bundle::drop_stale_approvals;
+use crate::state::delivery::releases::relabels::tidy_relabels;
+use crate::state::delivery::rollouts::policies::replace_outdated_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use imbl::OrdMap;
 use proto_model::Digest;
+
+pub(crate) use legacy::records::verdict_flags;
+pub use legacy::since::Since;
 
 use crate::state::header::Header;
 use crate::state::recovery::RecoveryState;
@@ -104,6 +113,12 @@ impl Delivery {
         &self.lost
     }
 
+    fn edit(&mut self, name: &str, edit: impl FnOnce(&mut Bundle)) {
+        if let Some(bundle) = self.bundles.get_mut(name) {
+            edit(Arc::make_mut(bundle));
+        }
+    }
+
     fn bundle_or_new(&self, name: &str) -> Bundle {
         self.bundles.get(name).map_or_else(Bundle::new, |bundle| (**bundle).clone())
     }
@@ -116,7 +131,7 @@ impl DeliveryHandler<'_> {
         let redated =
             |counts: &[(u64, u64)]| Vec::from_iter(counts.iter().map(|(hour, count)| (now.min(*hour), *count)));
         for (name, mut bundle) in self.delivery.bundles.clone() {
-            let Bundle { deleted, emptied, .. } = Arc::make_mut(&mut bundle);
+            let Deletions { deleted, emptied, .. } = &mut Arc::make_mut(&mut bundle).deletions;
             *deleted = deleted.iter().map(|(cluster, counts)| (*cluster, redated(counts))).collect();
             *emptied = emptied.iter().map(|(cluster, hour)| (*cluster, now.min(*hour))).collect();
             self.delivery.bundles.insert(name, bundle);
@@ -133,23 +148,26 @@ impl DeliveryHandler<'_> {
             self.delivery.pairs.intern(pair);
         }
     }
+}
 
-    /// Once a bundle is at its goal, activates the goal's guard and clears approvals and holds. A bundle that is
-    /// neither declared nor deployed anywhere is dropped.
-    fn tidy_bundle(&mut self, name: &str) {
-        let mut bundle = self.delivery.bundle_or_new(name);
-        self.replace_outdated_rollout(name, &mut bundle);
-        bundle.drop_stale_approvals();
-        bundle.tidy_relabels();
-        bundle.expire_deletion_counts(self.header.at_unix_millis());
-        if bundle.adopt_guard() {
-            bundle.held.clear();
-            bundle.approved.clear();
-            if !bundle.declared && bundle.assigned.is_empty() && bundle.removing.0.is_empty() {
-                self.delivery.bundles.remove(name);
-                return;
-            }
+/// Once a bundle is at its goal, activates the goal's guard and clears approvals and holds. A bundle that is
+/// neither declared nor deployed anywhere is dropped.
+fn tidy_bundle(handler: &mut DeliveryHandler<'_>, name: &str) {
+    let mut bundle = handler.delivery.bundle_or_new(name);
+    replace_outdated_rollout(handler, name, &mut bundle);
+    drop_stale_approvals(&mut bundle);
+    tidy_relabels(&mut bundle);
+    bundle.deletions.expire_deletion_counts(handler.header.at_unix_millis());
+    if adopt_guard(&mut bundle) {
+        bundle.deletions.held.clear();
+        bundle.deletions.approved.clear();
+        if !bundle.declaration.declared
+            && bundle.assignments.pairs.is_empty()
+            && bundle.assignments.removing.0.is_empty()
+        {
+            handler.delivery.bundles.remove(name);
+            return;
         }
-        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
     }
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
 }

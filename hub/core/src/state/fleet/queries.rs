@@ -2,6 +2,7 @@
 //!
 //! Ask the others of their part, as in `fleet.delivery().is_rejected(bundle, goal)`.
 
+use crate::state::PairId;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -83,7 +84,7 @@ impl Fleet {
     }
 
     #[must_use]
-    pub fn pair_of(&self, number: Option<u32>) -> Option<Pair> {
+    pub fn pair_of(&self, number: Option<PairId>) -> Option<Pair> {
         self.delivery.pair_of(number)
     }
 
@@ -141,7 +142,7 @@ impl Fleet {
     /// A request stays as long as a commit has no content for one of its newcomers.
     #[must_use]
     pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
-        self.delivery_view().backfill_requests(source)
+        if self.supports(Feature::Guarantees) { self.delivery_view().backfill_requests(source) } else { Vec::new() }
     }
 
     /// Builds the history record of a rollout. Pass 0 as the end time if it is still in progress.
@@ -175,13 +176,17 @@ impl Fleet {
 
     /// The clusters that have applied their current assignment.
     pub fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
-        self.delivery_view().applied_clusters(bundle)
+        if self.supports(Feature::AppliedVersions) {
+            Cow::Borrowed(bundle.assignments.applied().current())
+        } else {
+            bundle.reports.with_sync(proto_model::Sync::Applied)
+        }
     }
 
     /// The last content that a cluster reported as Applied.
     #[must_use]
     pub fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
-        self.delivery_view().applied_content(bundle, cluster)
+        self.delivery.applied_content(bundle, &self.applied_clusters(bundle), cluster)
     }
 
     /// Those of `missing` that the hub can do without. A cluster's assignment is not among them, because only a resync says
@@ -200,6 +205,7 @@ impl Fleet {
     /// Converts a spoke's message for the log. Returns `None` if it is outdated, already recorded, or has to wait.
     #[must_use]
     pub fn finding_of(&self, cluster: &str, strays: &Strays) -> Option<RestoreFinding> {
+        self.require(Feature::Restores).ok()?;
         self.delivery_view().finding_of(cluster, strays)
     }
 

@@ -31,9 +31,9 @@ impl HubHolds {
         let policy = match &bundle.rollout {
             Some(rollout) if rollout.is_rollback || !rollout.is_in_progress() => return false,
             Some(rollout) => Some(&rollout.policy),
-            None => bundle.policy.as_deref(),
+            None => bundle.goals.policy().as_deref(),
         };
-        bundle.declared && !self.permits_policy(name, policy)
+        bundle.declaration.declared() && !self.permits_policy(name, policy)
     }
 }
 

@@ -15,11 +15,14 @@ use serde::{Deserialize, Serialize};
 use crate::state::command::{LastSeen, Quarantine};
 use crate::state::{Leaving, StoredProfile};
 
+/// A cluster's number. It is a plain integer, because sets of clusters are bitmaps of these.
+pub type ClusterId = u32;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
     /// Identifies the cluster in bitmaps.
-    pub number: u32,
+    pub number: ClusterId,
     /// Increases when the cluster behind the name is replaced.
     pub incarnation: u64,
     /// Increases with each change of the cluster's assignments.

@@ -36,7 +36,7 @@ fn large_fleet_stays_within_entry_limits() {
         hub.queue.push(command);
     }
     assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
-    assert!(hub.fleet.bundles().values().all(|bundle| bundle.is_at_goal() && bundle.assigned.len() == 1_000));
+    assert!(hub.fleet.bundles().values().all(|bundle| bundle.is_at_goal() && bundle.assigned().len() == 1_000));
     // Report every bundle in a few clusters, then remove everything from Git.
     let report = hub.healthy_report(&pair);
     for bundle in &bundles {
@@ -57,7 +57,7 @@ fn large_fleet_stays_within_entry_limits() {
         });
         assert!(moves.sum::<u64>() <= limits::MOVES_PER_ENTRY_MAX as u64);
     }
-    assert!(hub.fleet.bundles().values().all(|bundle| bundle.held.len() == 1_000));
+    assert!(hub.fleet.bundles().values().all(|bundle| bundle.deletions.held().len() == 1_000));
     assert_eq!(Fleet::decode(&hub.fleet.encode()).unwrap(), hub.fleet);
 }
 
@@ -95,7 +95,7 @@ fn many_fallbacks_stay_within_entry_limits() {
     publish::publish(&hub.fleet, &head).into_iter().for_each(|command| hub.queue.push(command));
     assert!(entries(hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     let bundle = hub.bundle("web");
-    let have = bundle.assigned.keys().filter_map(|cluster| hub.fleet.assigned(&bundle, *cluster));
+    let have = bundle.assigned().keys().filter_map(|cluster| hub.fleet.assigned(&bundle, *cluster));
     assert_eq!(have.filter(|pair| pair.variant == first.variant).count(), 1_002);
 }
 
@@ -129,7 +129,7 @@ fn readded_bundle_survives_a_late_removal_report() {
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     hub.approve("web", "r1");
-    assert!(hub.bundle("web").removing.contains(0));
+    assert!(hub.bundle("web").assignments.removing().contains(0));
     // The report and the publish share one entry.
     let gone = Report { variant: None, objects: 0, generation: hub.generation("a"), ..hub.healthy_report(&pair) };
     for command in hub.commands("c3", &[("web", pair)], &["a"]) {
@@ -157,13 +157,13 @@ fn approval_covers_only_the_reviewed_moves() {
     let shown = held_digest(&held(&hub.fleet, &known));
     apply(&mut hub.fleet, operator("r2", OperatorAction::ApproveDeletions { bundle: "main/web".into(), shown }))
         .unwrap();
-    assert_eq!(hub.bundle("web").approved.len(), 1);
+    assert_eq!(hub.bundle("web").deletions.approved().len(), 1);
     for command in hub.commands("c4", &[("web", pair)], &["a", "b"]) {
         apply(&mut hub.fleet, command).unwrap();
     }
-    assert!(hub.bundle("web").approved.is_empty());
+    assert!(hub.bundle("web").deletions.approved().is_empty());
     hub.publish_to("c5", &[("web", pair)], &["a"]);
-    assert!(hub.bundle("web").held.contains_key(&1), "held again for a new review");
+    assert!(hub.bundle("web").deletions.held().contains_key(&1), "held again for a new review");
 }
 
 #[test]
@@ -217,5 +217,5 @@ fn changed_source_url_discards_the_head_and_is_audited() {
     apply(&mut hub.fleet, from("/elsewhere")).unwrap();
     assert_eq!(hub.fleet.sources()["main"].head, None);
     assert!(hub.fleet.audit().back().unwrap().action.contains("c1"), "{:?}", hub.fleet.audit());
-    assert_eq!(hub.bundle("web").goal.len(), 1, "goals stay until a new head is published");
+    assert_eq!(hub.bundle("web").goal().len(), 1, "goals stay until a new head is published");
 }

@@ -14,7 +14,7 @@ fn deletions_are_summed_over_the_fleet_and_a_day() {
     hub.publish("c2", &[("x", six[0]), ("y", ten[1])]);
     assert!(hub.bundle("x").is_at_goal(), "four deletions are allowed");
     hub.publish("c3", &[("x", six[0]), ("y", six[1])]);
-    assert_eq!(hub.bundle("y").held[&0].objects, 4, "four more are too many for one day");
+    assert_eq!(hub.bundle("y").deletions.held()[&0].objects, 4, "four more are too many for one day");
     for (hours, is_allowed) in [(22, false), (3, true)] {
         hub.now += hours * HOUR;
         hub.queue.plan_all();
@@ -26,7 +26,7 @@ fn deletions_are_summed_over_the_fleet_and_a_day() {
 #[test]
 fn rollback_respects_max_concurrent() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    let release = fixture.hub.bundle("web").releases[0].release;
+    let release = fixture.hub.bundle("web").past.releases()[0].release;
     let two = fixture.publish("c2", 3);
     for count in 1..=3 {
         let have: Vec<String> = fixture.clusters_with(two).into_iter().map(str::to_owned).collect();
@@ -53,7 +53,7 @@ fn previously_unhealthy_cluster_takes_no_slot() {
     fixture.hub.queue.report("b".into(), fixture.hub.session("b"), degraded);
     fixture.hub.run();
     let two = fixture.publish("c2", 3);
-    assert_eq!(fixture.hub.bundle("web").health(1), Health::Degraded, "b");
+    assert_eq!(fixture.hub.bundle("web").reports.health(1), Health::Degraded, "b");
     assert_eq!(fixture.clusters_with(two), ["a"], "there is one slot, and a has it");
 }
 
@@ -71,7 +71,7 @@ fn stateful_set_and_last_workload_need_approval() {
             let pair = hub.facts.of(workloads.chain([identity("v1", "Service", "web")]).collect());
             hub.publish(commit, &[("web", pair)]);
         }
-        !hub.fleet.bundles()["main/web"].held.is_empty()
+        !hub.fleet.bundles()["main/web"].deletions.held().is_empty()
     };
     let (web, api, db) = (("Deployment", "web"), ("Deployment", "api"), ("StatefulSet", "db"));
     assert!(is_held(&[web], &[]) && is_held(&[web, db], &[web]));

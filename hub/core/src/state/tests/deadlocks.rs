@@ -41,7 +41,7 @@ fn blocked_by_dependency(queued: &[&str], is_rollback: bool) -> (RolloutFixture,
     let mut fixture = RolloutFixture::over(hub);
     fixture.advance(0);
     fixture.hub.publish("c1", &[("web", web), ("db", db)]);
-    let to = fixture.hub.bundle("web").release;
+    let to = fixture.hub.bundle("web").past.release();
     let first = fixture.clusters_with(web)[0].to_owned();
     report(&mut fixture.hub, &first, "db", Sync::Applied);
     if is_rollback {
@@ -51,7 +51,7 @@ fn blocked_by_dependency(queued: &[&str], is_rollback: bool) -> (RolloutFixture,
     }
     report(&mut fixture.hub, if first == "a" { "b" } else { "a" }, "db", Sync::Failed);
     fixture.hub.publish("c2", &[("web", next), ("db", db)]);
-    assert!(fixture.hub.bundle("web").queued.is_some() && fixture.rollout().blocked.0.len() == 1);
+    assert!(fixture.hub.bundle("web").goals.queued().is_some() && fixture.rollout().blocked.0.len() == 1);
     (fixture, next)
 }
 
@@ -64,7 +64,7 @@ fn fix_supersedes_a_rollout_whose_dependency_needs_it() {
     assert_eq!(fixture.clusters_with(fix).len(), 1, "the fix starts at the first wave");
     let reason = "the rollout waits for main/db, which needs the release that is queued behind it";
     assert_eq!(interventions(&fixture.hub), [reason]);
-    assert!(fixture.hub.bundle("web").rejected_in.is_empty(), "nothing failed");
+    assert!(fixture.hub.bundle("web").proofs.rejected_in().is_empty(), "nothing failed");
 }
 
 #[test]

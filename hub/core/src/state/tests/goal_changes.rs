@@ -76,12 +76,12 @@ fn new_content_does_not_skip_a_wave_that_had_no_changes() {
 fn default_rollback_target_is_the_previous_release() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
     let name = |fixture: &RolloutFixture| fixture.hub.bundle("web").find_release("");
-    let before = fixture.hub.bundle("web").releases[0].release;
+    let before = fixture.hub.bundle("web").past.releases()[0].release;
     let two = fixture.publish("c2", 3);
     let canary = fixture.clusters_with(two)[0].to_owned();
     fixture.report_healthy(&canary, two);
     fixture.publish("c3", 4);
-    assert!(fixture.hub.bundle("web").queued.is_some(), "a newer goal is queued");
+    assert!(fixture.hub.bundle("web").goals.queued().is_some(), "a newer goal is queued");
     assert_eq!(name(&fixture), Ok(before));
     fixture.act(RolloutAction::RollBack { to: before }).unwrap();
     assert_eq!(name(&fixture), Ok(before), "the target is the same during the rollback");
@@ -92,7 +92,7 @@ fn default_rollback_target_is_the_previous_release() {
 #[test]
 fn default_rollback_target_skips_releases_that_were_only_queued() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
-    let before = fixture.hub.bundle("web").releases[0].release;
+    let before = fixture.hub.bundle("web").past.releases()[0].release;
     let two = fixture.publish("c2", 3);
     let canary = fixture.clusters_with(two)[0].to_owned();
     fixture.report_healthy(&canary, two);
@@ -106,7 +106,7 @@ fn default_rollback_target_skips_releases_that_were_only_queued() {
 #[test]
 fn variables_rollout_names_the_commit_that_changed_them() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
-    let release = fixture.hub.bundle("web").release;
+    let release = fixture.hub.bundle("web").past.release();
     let two = with(first, b"two");
     fixture.hub.publish("c2", &[("web", two)]);
     assert_eq!((fixture.rollout().commit.as_str(), fixture.rollout().release), ("c2", release));
@@ -180,7 +180,7 @@ fn content_aborted_before_deployment_stays_blocked() {
 fn rolled_back_content_needs_a_retry_after_unpin() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let to = fixture.hub.bundle("web").releases[0].release;
+    let to = fixture.hub.bundle("web").past.releases()[0].release;
     fixture.act(RolloutAction::RollBack { to }).unwrap();
     fixture.report_all_healthy(first);
     fixture.act(RolloutAction::Unpin).unwrap();
@@ -194,15 +194,15 @@ fn completed_removal_frees_its_slot() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
     fixture.hub.publish_to("c2", &[("web", first)], &["a"]);
     fixture.hub.approve("web", "r1");
-    let removing = |fixture: &RolloutFixture| fixture.hub.bundle("web").removing.0.len();
+    let removing = |fixture: &RolloutFixture| fixture.hub.bundle("web").assignments.removing().0.len();
     assert_eq!(removing(&fixture), 1, "one at a time");
     for _ in 0..2 {
-        let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+        let cluster = fixture.hub.bundle("web").assignments.removing().0.min().unwrap();
         let (name, _) = fixture.hub.fleet.by_number(cluster).map(|(name, one)| (name.to_owned(), one.clone())).unwrap();
         let generation = fixture.hub.generation(&name);
         fixture.hub.report(&name, "web", generation, None);
     }
-    assert_eq!((removing(&fixture), fixture.hub.bundle("web").assigned.len()), (0, 1));
+    assert_eq!((removing(&fixture), fixture.hub.bundle("web").assigned().len()), (0, 1));
     assert_eq!((fixture.state(), fixture.rollout().failed.0.len()), (State::Done, 0));
     assert!(!fixture.rollout().needs_clock(), "{:?}", fixture.rollout());
 }
@@ -212,14 +212,14 @@ fn removal_completes_after_its_cluster_reconnects() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
     fixture.hub.publish_to("c2", &[("web", first)], &["a"]);
     fixture.hub.approve("web", "r1");
-    let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+    let cluster = fixture.hub.bundle("web").assignments.removing().0.min().unwrap();
     let name = fixture.hub.fleet.by_number(cluster).unwrap().0.to_owned();
     fixture.set_offline(&[&name]);
     let generation = fixture.hub.generation(&name);
     fixture.hub.report(&name, "web", generation, None);
-    assert_eq!(fixture.hub.bundle("web").removing.0.len(), 0, "an offline cluster keeps its slot");
+    assert_eq!(fixture.hub.bundle("web").assignments.removing().0.len(), 0, "an offline cluster keeps its slot");
     fixture.set_offline(&[]);
-    assert_eq!(fixture.hub.bundle("web").removing.0.len(), 1);
+    assert_eq!(fixture.hub.bundle("web").assignments.removing().0.len(), 1);
 }
 
 #[test]
@@ -228,11 +228,11 @@ fn rollback_keeps_the_assignment_of_a_newer_cluster() {
     let of = |fixture: &mut RolloutFixture, count| fixture.hub.facts.variant("ConfigMap", &names(count));
     let (eu, us, newer) = (of(&mut fixture, 3), of(&mut fixture, 4), of(&mut fixture, 5));
     fixture.publish_each("c2", &[(eu, &["a"]), (us, &["b"])]);
-    let to = fixture.hub.bundle("web").releases.back().unwrap().release;
+    let to = fixture.hub.bundle("web").past.releases().back().unwrap().release;
     fixture.publish_each("c3", &[(newer, &ALL)]);
     fixture.report_all_healthy(newer);
     let bundle = fixture.hub.bundle("web");
-    let back = fixture.hub.fleet.delivery().rollback_pairs(&bundle, bundle.retained_release(&to).unwrap());
+    let back = fixture.hub.fleet.delivery().rollback_pairs(&bundle, bundle.past.retained_release(&to).unwrap());
     assert_eq!(back.iter().map(|(_, pair)| *pair).collect::<Vec<_>>(), [eu, us, newer]);
 }
 
@@ -261,7 +261,11 @@ fn failed_first_release_stays_until_fixed() {
     fixture.advance(0);
     fixture.advance(15);
     assert!(matches!(fixture.state(), State::Aborted(_)), "it is not tried again");
-    assert_eq!((fixture.clusters_with(bad).len(), fixture.hub.bundle("web").held.len()), (1, 0), "nothing is emptied");
+    assert_eq!(
+        (fixture.clusters_with(bad).len(), fixture.hub.bundle("web").deletions.held().len()),
+        (1, 0),
+        "nothing is emptied"
+    );
     let fix = fixture.publish("c2", 3);
     assert_eq!(fixture.clusters_with(fix).len(), 1);
 }
@@ -270,7 +274,7 @@ fn failed_first_release_stays_until_fixed() {
 fn new_cluster_gets_the_pinned_release() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     fixture.publish("c2", 3);
-    let to = fixture.hub.bundle("web").releases[0].release;
+    let to = fixture.hub.bundle("web").past.releases()[0].release;
     fixture.act(RolloutAction::RollBack { to }).unwrap();
     fixture.report_all_healthy(first);
     fixture.hub.declare(&["a", "b", "c", "d"]);
@@ -318,7 +322,7 @@ fn pause_abort_retry_and_skip_after_a_failure() {
 #[test]
 fn default_rollback_target_is_not_the_republished_release() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"approval": "required"}]}"#);
-    let before = fixture.hub.bundle("web").releases[0].release;
+    let before = fixture.hub.bundle("web").past.releases()[0].release;
     let two = fixture.publish("c2", 3);
     assert_eq!(fixture.clusters_with(two).len(), 1);
     fixture.act(RolloutAction::Abort).unwrap();
@@ -443,7 +447,7 @@ fn replacement_cluster_does_not_get_the_failed_content() {
     fixture.hub.queue.push(Command::Recount(same));
     fixture.hub.run();
     assert_eq!(fixture.clusters_with(bad), ["d"], "it is the same cluster, and keeps it");
-    assert!(fixture.hub.bundle("web").removing.is_empty());
+    assert!(fixture.hub.bundle("web").assignments.removing().is_empty());
     fixture.hub.request(OperatorAction::ReplaceCluster("d".into())).unwrap();
     fixture.hub.queue.push(Command::Recount(emptied("d")));
     fixture.hub.run();
@@ -453,7 +457,7 @@ fn replacement_cluster_does_not_get_the_failed_content() {
 #[test]
 fn rollback_does_not_wait_for_a_replaced_cluster() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let release = fixture.hub.bundle("web").releases[0].release;
+    let release = fixture.hub.bundle("web").past.releases()[0].release;
     let bad = fixture.publish("c2", 3);
     fixture.act(RolloutAction::Abort).unwrap();
     fixture.set_offline(&["a"]);
@@ -461,14 +465,14 @@ fn rollback_does_not_wait_for_a_replaced_cluster() {
     fixture.act(RolloutAction::Unpin).unwrap();
     ["b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, first));
     assert!(
-        fixture.clusters_with(bad) == ["a"] && fixture.hub.bundle("web").queued.is_some(),
+        fixture.clusters_with(bad) == ["a"] && fixture.hub.bundle("web").goals.queued().is_some(),
         "{:?}",
         fixture.rollout()
     );
     fixture.hub.request(OperatorAction::ReplaceCluster("a".into())).unwrap();
     fixture.hub.queue.push(Command::Recount(emptied("a")));
     fixture.hub.run();
-    assert!(fixture.hub.bundle("web").queued.is_none(), "{:?}", fixture.rollout());
+    assert!(fixture.hub.bundle("web").goals.queued().is_none(), "{:?}", fixture.rollout());
 }
 
 #[test]
@@ -477,7 +481,7 @@ fn going_offline_after_a_removal_is_detected_immediately() {
     let two = fixture.hub.facts.variant("ConfigMap", &names(3));
     fixture.hub.publish_to("c2", &[("web", two)], &["a"]);
     fixture.hub.approve("web", "r1");
-    let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+    let cluster = fixture.hub.bundle("web").assignments.removing().0.min().unwrap();
     let name = fixture.hub.fleet.by_number(cluster).unwrap().0.to_owned();
     let generation = fixture.hub.generation(&name);
     fixture.hub.report(&name, "web", generation, None);

@@ -47,8 +47,11 @@ fn renamed_bundle_transfers_everything_in_one_entry() {
     hub.publish("c1", &[("old", many)]);
     assert_eq!(hub.entries("c2", &[("new", many)]), [["main/new", "main/old"]]);
     let old = hub.bundle("old");
-    assert!(old.held.is_empty() && old.removing.contains(0) && old.emptied.is_empty(), "{old:?}");
-    assert_eq!(old.permit(0), Permit::default(), "nothing is deleted");
+    assert!(
+        old.deletions.held().is_empty() && old.assignments.removing().contains(0) && old.deletions.emptied().is_empty(),
+        "{old:?}"
+    );
+    assert_eq!(old.assignments.permit(0), Permit::default(), "nothing is deleted");
     assert_eq!(hub.generation("a"), 2, "the spoke sees both at once");
 }
 
@@ -60,17 +63,17 @@ fn objects_the_new_owner_omits_count_as_deletions() {
     let few = hub.facts.variant("ConfigMap", &object_names(0..10));
     hub.publish("c1", &[("old", all)]);
     hub.publish("c2", &[("new", most)]);
-    assert_eq!(hub.bundle("old").permit(0).deletions, 1, "one is deleted, the others are transferred");
+    assert_eq!(hub.bundle("old").assignments.permit(0).deletions, 1, "one is deleted, the others are transferred");
     let mut hub = Hub { facts: hub.facts, ..Hub::new(&["a"]) };
     hub.publish("c1", &[("old", all)]);
     hub.publish("c2", &[("new", few)]);
     let old = hub.bundle("old");
-    assert_eq!(old.held.get(&0).map(|hold| hold.objects), Some(20), "too many deletions");
-    assert!(hub.bundle("new").assigned.is_empty(), "the old bundle still owns the objects");
+    assert_eq!(old.deletions.held().get(&0).map(|hold| hold.objects), Some(20), "too many deletions");
+    assert!(hub.bundle("new").assigned().is_empty(), "the old bundle still owns the objects");
     hub.approve("old", "r1");
     let old = hub.bundle("old");
-    assert!(old.removing.contains(0) && hub.bundle("new").is_at_goal());
-    assert_eq!(old.permit(0).deletions, 20);
+    assert!(old.assignments.removing().contains(0) && hub.bundle("new").is_at_goal());
+    assert_eq!(old.assignments.permit(0).deletions, 20);
 }
 
 #[test]
@@ -81,7 +84,7 @@ fn two_bundles_swap_objects_in_one_entry() {
     hub.publish("c1", &[("x", one), ("y", two)]);
     assert_eq!(hub.entries("c2", &[("x", two), ("y", one)]), [["main/x", "main/y"]]);
     assert!(hub.bundle("x").is_at_goal() && hub.bundle("y").is_at_goal());
-    assert!(hub.bundle("x").permits.is_empty() && hub.bundle("y").permits.is_empty());
+    assert!(hub.bundle("x").assignments.permits().is_empty() && hub.bundle("y").assignments.permits().is_empty());
 }
 
 #[test]
@@ -95,11 +98,11 @@ fn transfer_waits_for_a_held_new_owner() {
     // The new owner would delete thirty objects, which the guard holds.
     assert_eq!(hub.entries("c2", &[("giver", less), ("taker", taken)]), [[""; 0]; 0]);
     let giver = hub.bundle("giver");
-    assert!(!giver.is_at_goal() && giver.held.is_empty(), "it waits for the new owner, not for the guard");
+    assert!(!giver.is_at_goal() && giver.deletions.held().is_empty(), "it waits for the new owner, not for the guard");
     hub.approve("taker", "r1");
     assert!(hub.bundle("taker").is_at_goal() && hub.bundle("giver").is_at_goal());
-    assert_eq!(hub.bundle("giver").permit(0), Permit::default());
-    assert_eq!(hub.bundle("taker").permit(0).deletions, 30);
+    assert_eq!(hub.bundle("giver").assignments.permit(0), Permit::default());
+    assert_eq!(hub.bundle("taker").assignments.permit(0).deletions, 30);
 }
 
 /// A spoke that was offline for both commits never saw the transfer.
@@ -114,7 +117,7 @@ fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
     );
     hub.publish("c1", &[("giver", both), ("taker", theirs)]);
     hub.publish("c2", &[("giver", one), ("taker", more)]);
-    assert_eq!(hub.bundle("giver").permit(0), Permit::default());
+    assert_eq!(hub.bundle("giver").assignments.permit(0), Permit::default());
     let mut settled = Hub {
         fleet: hub.fleet.clone(),
         queue: ProposalQueue::new(),
@@ -129,12 +132,15 @@ fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
         policy: None,
     };
     hub.publish("c3", &[("giver", one), ("taker", theirs)]);
-    assert_eq!((hub.bundle("giver").permit(0).deletions, hub.bundle("taker").permit(0).deletions), (1, 1));
+    assert_eq!(
+        (hub.bundle("giver").assignments.permit(0).deletions, hub.bundle("taker").assignments.permit(0).deletions),
+        (1, 1)
+    );
     // A spoke that has seen the transfer has nothing left to delete in the old bundle.
     let generation = settled.generation("a");
     settled.report("a", "giver", generation, Some(one));
     settled.publish("c3", &[("giver", one), ("taker", theirs)]);
-    assert_eq!(settled.bundle("giver").permit(0).deletions, 0);
+    assert_eq!(settled.bundle("giver").assignments.permit(0).deletions, 0);
 }
 
 #[test]
@@ -149,7 +155,7 @@ fn previous_owner_inherits_the_orphan_permit() {
     hub.publish("c2", &[("giver", one), ("taker", more)]);
     // The cluster missed both commits, so objects are orphaned under either owner.
     hub.publish("c3", &[("giver", one)]);
-    assert!(hub.bundle("taker").permit(0).orphan && hub.bundle("giver").permit(0).orphan);
+    assert!(hub.bundle("taker").assignments.permit(0).orphan && hub.bundle("giver").assignments.permit(0).orphan);
 }
 
 #[test]
@@ -163,7 +169,10 @@ fn previous_owner_does_not_delete_an_object_the_new_owner_keeps() {
     hub.publish("c2", &[("giver", one), ("taker", kept)]);
     // The cluster missed both commits: it still has the object, and no bundle declares it.
     hub.publish("c3", &[("giver", one), ("taker", less)]);
-    assert_eq!((hub.bundle("taker").permit(0), hub.bundle("giver").permit(0).orphan), (Permit::default(), true));
+    assert_eq!(
+        (hub.bundle("taker").assignments.permit(0), hub.bundle("giver").assignments.permit(0).orphan),
+        (Permit::default(), true)
+    );
 }
 
 #[test]
@@ -193,11 +202,19 @@ fn prune_confirm_waits_for_approval() {
     let less = hub.facts.of(with_policies(&[("b", Prune::Delete)], false));
     hub.publish("c1", &[("web", both)]);
     hub.publish("c2", &[("web", less)]);
-    assert_eq!(hub.bundle("web").held.get(&0).map(|hold| hold.objects), Some(1), "held although it is only one object");
+    assert_eq!(
+        hub.bundle("web").deletions.held().get(&0).map(|hold| hold.objects),
+        Some(1),
+        "held although it is only one object"
+    );
     hub.approve("web", "r1");
     let web = hub.bundle("web");
     assert!(web.is_at_goal());
-    assert!(web.permit(0).confirmed && web.permit(0).deletions == 1, "{:?}", web.permit(0));
+    assert!(
+        web.assignments.permit(0).confirmed && web.assignments.permit(0).deletions == 1,
+        "{:?}",
+        web.assignments.permit(0)
+    );
 }
 
 #[test]
@@ -209,24 +226,27 @@ fn removing_an_orphaning_bundle_keeps_its_objects() {
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");
-    assert!(web.held.is_empty() && web.removing.contains(0) && web.emptied.is_empty(), "{web:?}");
-    assert_eq!(web.permit(0), Permit { orphan: true, ..Permit::default() });
+    assert!(
+        web.deletions.held().is_empty() && web.assignments.removing().contains(0) && web.deletions.emptied().is_empty(),
+        "{web:?}"
+    );
+    assert_eq!(web.assignments.permit(0), Permit { orphan: true, ..Permit::default() });
     // The bundle is added again before the cluster sees the removal. Objects that it no longer declares are still
     // orphaned.
     let plain = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c3", &[("web", plain)]);
-    assert_eq!(hub.bundle("web").permit(0), Permit { orphan: true, ..Permit::default() });
+    assert_eq!(hub.bundle("web").assignments.permit(0), Permit { orphan: true, ..Permit::default() });
     // They are not deleted either if the bundle is removed again in the meantime.
     let before = hub.fleet.clone();
     hub.publish("c4", &[]);
-    assert!(hub.bundle("web").permit(0).orphan, "{:?}", hub.bundle("web").permit(0));
+    assert!(hub.bundle("web").assignments.permit(0).orphan, "{:?}", hub.bundle("web").assignments.permit(0));
     hub.fleet = before;
     let generation = hub.generation("a");
     hub.report("a", "web", generation, Some(plain));
     let less = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c4", &[("web", less)]);
     assert_eq!(
-        hub.bundle("web").permit(0),
+        hub.bundle("web").assignments.permit(0),
         Permit { deletions: 1, ..Permit::default() },
         "later deletions are permitted as usual"
     );
@@ -241,8 +261,11 @@ fn prune_keep_objects_do_not_trigger_the_guard() {
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");
-    assert!(web.held.is_empty() && web.removing.contains(0) && web.emptied.is_empty(), "{web:?}");
-    assert_eq!(web.permit(0), Permit::default());
+    assert!(
+        web.deletions.held().is_empty() && web.assignments.removing().contains(0) && web.deletions.emptied().is_empty(),
+        "{web:?}"
+    );
+    assert_eq!(web.assignments.permit(0), Permit::default());
 }
 
 /// The spoke gets both changes at once, so it transfers the object instead of deleting it.
@@ -264,7 +287,7 @@ fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved(
         hub.publish("c3", &[("giver", few), ("taker", more)]);
         let taker = hub.bundle("taker");
         let action = command::RolloutAction::RollBack {
-            to: hub.fleet.find_rollback_target(&taker, "c1").unwrap_or(taker.releases[0].release),
+            to: hub.fleet.find_rollback_target(&taker, "c1").unwrap_or(taker.past.releases()[0].release),
         };
         let goal = hub.fleet.action_digest(&taker, &action);
         let action = OperatorAction::Rollout { bundle: "main/taker".into(), goal, action };
@@ -277,8 +300,8 @@ fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved(
         }));
         hub.run();
         let taker = hub.bundle("taker");
-        assert_eq!(taker.held.is_empty(), taker.permit(0).deletions == 1);
-        !taker.held.is_empty()
+        assert_eq!(taker.deletions.held().is_empty(), taker.assignments.permit(0).deletions == 1);
+        !taker.deletions.held().is_empty()
     };
     let level = Feature::ApprovedTransfers.level();
     assert!(holds_rollback(level, false));

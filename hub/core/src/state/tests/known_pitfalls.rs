@@ -104,7 +104,7 @@ fn next_commit_does_not_undo_a_rollback() {
     for cluster in ["a", "b", "c"] {
         fixture.report_healthy(cluster, two);
     }
-    let before = fixture.hub.bundle("web").releases.iter().find(|one| one.commit == "c1").map(|one| one.release);
+    let before = fixture.hub.bundle("web").past.releases().iter().find(|one| one.commit == "c1").map(|one| one.release);
     let result = fixture.act(RolloutAction::RollBack { to: before.unwrap() });
     assert!(result.is_ok(), "{result:?}");
     assert_eq!(fixture.clusters_with(first).len(), 3);

@@ -77,7 +77,7 @@ fn backlog_of_commands_starves_neither_reports_nor_moves() {
         let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         drop(hub.fleet.apply(&next.entry));
     }
-    assert_eq!(hub.bundle("db").health(0), Health::Healthy);
+    assert_eq!(hub.bundle("db").reports.health(0), Health::Healthy);
     assert!(hub.bundle("web").is_at_goal() && !hub.queue.is_empty());
 }
 
@@ -100,7 +100,7 @@ fn reports_of_the_first_clusters_do_not_starve_the_last() {
         let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
-    assert_eq!(hub.bundle("web").health(hub.fleet.clusters()["c1499"].number), Health::Degraded);
+    assert_eq!(hub.bundle("web").reports.health(hub.fleet.clusters()["c1499"].number), Health::Degraded);
 }
 
 #[test]
@@ -116,11 +116,11 @@ fn queued_moves_are_replanned_when_their_bundle_changes() {
     for command in hub.commands("c1", &[("x", pair), ("y", pair)], &all) {
         hub.queue.push(command);
     }
-    while hub.fleet.bundles().get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
+    while hub.fleet.bundles().get("main/x").is_none_or(|bundle| bundle.assigned().is_empty()) {
         let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
-    assert!(hub.bundle("y").assigned.is_empty(), "no room for both in one entry");
+    assert!(hub.bundle("y").assigned().is_empty(), "no room for both in one entry");
     let other = hub.facts.variant("ConfigMap", &names(3));
     for command in hub.commands("c2", &[("x", pair), ("y", other)], &all) {
         hub.queue.push(command);
@@ -180,11 +180,11 @@ fn ignores_report_from_an_earlier_session() {
     hub.queue.report("a".into(), now, degraded.clone());
     hub.queue.report("a".into(), before, healthy.clone());
     hub.run();
-    assert_eq!(hub.bundle("web").health(0), Health::Degraded);
+    assert_eq!(hub.bundle("web").reports.health(0), Health::Degraded);
     assert!(!crate::leader::proposals::changes_fleet(&hub.fleet, "a", before, &healthy));
     hub.queue.report("a".into(), before, healthy);
     hub.run();
-    assert_eq!(hub.bundle("web").health(0), Health::Degraded);
+    assert_eq!(hub.bundle("web").reports.health(0), Health::Degraded);
 }
 
 #[test]
@@ -253,18 +253,18 @@ fn ignores_stale_report_before_and_after_a_newer_one() {
     }
     assert_eq!(hub.generation("a"), 3);
     hub.report("a", "web", 1, Some(one));
-    assert_eq!(hub.bundle("web").health(0), Health::Unknown);
+    assert_eq!(hub.bundle("web").reports.health(0), Health::Unknown);
     let session = hub.session("a");
     let newer =
         Report { bundle: "main/web".into(), generation: 3, health: Health::Progressing, ..hub.healthy_report(&one) };
     hub.queue.report("a".into(), session, newer.clone());
     hub.run();
     hub.report("a", "web", 1, Some(one));
-    assert_eq!(hub.bundle("web").health(0), Health::Progressing);
+    assert_eq!(hub.bundle("web").reports.health(0), Health::Progressing);
     // Reports on the current assignment still count.
     hub.queue.report("a".into(), session, Report { health: Health::Healthy, ..newer });
     hub.run();
-    assert!(hub.bundle("web").is_settled(0));
+    assert!(hub.bundle("web").reports.is_settled(0));
 }
 
 #[test]

@@ -77,11 +77,11 @@ fn new_guard_activates_once_all_clusters_resync_at_the_goal() {
     let [first, second] = [["w1"], ["w2"]].map(|one| hub.facts.variant("Service", &one.map(str::to_owned)));
     recovered(&mut hub, first, first);
     let strict = hub.publish_strictly("c2", second, &["a"]);
-    assert_eq!(hub.bundle("web").guard, Guard::default(), "no cluster is known to be at the goal");
+    assert_eq!(*hub.bundle("web").deletions.guard(), Guard::default(), "no cluster is known to be at the goal");
     let reported = resync(&hub, "a", vec![resynced_bundle("web", second)], &[]);
     hub.queue.push(Command::Recount(reported));
     hub.run();
-    assert_eq!(hub.bundle("web").guard, strict);
+    assert_eq!(*hub.bundle("web").deletions.guard(), strict);
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn stale_goal_is_not_deployed() {
         "Git was not read since: {:?}",
         hub.fleet.bundles()["main/web"]
     );
-    assert_eq!(hub.fleet.bundles().values().filter(|bundle| bundle.stale).count(), 2);
+    assert_eq!(hub.fleet.bundles().values().filter(|bundle| bundle.goals.stale()).count(), 2);
     hub.publish("c1", &[("web", first), ("old", old)]);
     assert_eq!(assigned(&hub, "web", "a"), Some(first), "the source was published again");
-    assert!(!hub.fleet.bundles().values().any(|bundle| bundle.stale));
+    assert!(!hub.fleet.bundles().values().any(|bundle| bundle.goals.stale()));
 }
 
 #[test]
@@ -117,14 +117,14 @@ fn unclaimed_bundle_is_removed_after_approval() {
     let reported = resync(&hub, "a", vec![reported], &[]);
     hub.queue.push(Command::Recount(reported));
     hub.run();
-    assert!(hub.bundle("found").stale, "Git may declare it");
+    assert!(hub.bundle("found").goals.stale(), "Git may declare it");
     hub.publish("c1", &[("web", web), ("old", old)]);
     assert_eq!(hub.fleet.lost().get(&lost), Some(&Some(objects)));
     assert!(!hub.fleet.variants().contains(&lost.variant) && hub.fleet.referenced().contains(&objects));
     hub.facts.0.insert(lost.variant, hub.facts.0[&found.variant].clone());
     resume(&mut hub);
     let bundle = &hub.fleet.bundles()["main/found"];
-    assert_eq!((assigned(&hub, "found", "a"), bundle.held.len()), (Some(lost), 1), "held, and shown");
+    assert_eq!((assigned(&hub, "found", "a"), bundle.deletions.held().len()), (Some(lost), 1), "held, and shown");
     let shown = held_digest(&held(&hub.fleet, bundle));
     let action = OperatorAction::ApproveDeletions { bundle: "main/found".into(), shown };
     assert!(hub.queue.push_request(OperatorRequest {
@@ -172,7 +172,7 @@ fn refuses_resync_from_an_old_session_and_a_second_resume() {
 #[test]
 fn rollback_of_resynced_content_stays_held_across_many_commits() {
     let (mut fixture, _) = rollout::RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    let to = fixture.hub.bundle("web").release;
+    let to = fixture.hub.bundle("web").past.release();
     fixture.hub.fleet = fixture.hub.fleet.clone().recovered(fixture.hub.now + 5_000);
     let more = fixture.publish("c2", 3);
     for cluster in ["a", "b", "c"] {
@@ -182,7 +182,11 @@ fn rollback_of_resynced_content_stays_held_across_many_commits() {
     resume(&mut fixture.hub);
     fixture.act(command::RolloutAction::RollBack { to }).unwrap();
     for objects in (4..).take(limits::RELEASES_KEPT + 2) {
-        assert_eq!((fixture.clusters_with(more).len(), fixture.hub.bundle("web").held.len()), (3, 3), "{objects}");
+        assert_eq!(
+            (fixture.clusters_with(more).len(), fixture.hub.bundle("web").deletions.held().len()),
+            (3, 3),
+            "{objects}"
+        );
         fixture.publish(&format!("c{objects}"), objects);
     }
 }
@@ -204,8 +208,8 @@ fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
         hub.report("a", "old", 41, Some(old));
     }
     hub.publish("c2", &[("web", one), ("old", old)]);
-    assert_eq!(hub.bundle("web").permit(0).deletions, 1);
-    hub.bundle("old").permit(0).deletions
+    assert_eq!(hub.bundle("web").assignments.permit(0).deletions, 1);
+    hub.bundle("old").assignments.permit(0).deletions
 }
 
 #[test]
@@ -226,12 +230,12 @@ fn reinstalled_cluster_gets_no_fallback_that_only_ever_failed() {
         let (mut fixture, _) = rollout::RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 3}]}"#);
         fixture.set_offline(&["b", "c"]);
         let bad = fixture.publish("c2", 3);
-        let to = fixture.hub.bundle("web").release;
+        let to = fixture.hub.bundle("web").past.release();
         fixture.advance(15);
         fixture.act(command::RolloutAction::RollBack { to }).unwrap();
         fixture.set_offline(&[]);
         fixture.act(command::RolloutAction::Unpin).unwrap();
-        assert_eq!((fixture.clusters_with(bad).len(), fixture.hub.bundle("web").proven.len()), (3, 2));
+        assert_eq!((fixture.clusters_with(bad).len(), fixture.hub.bundle("web").proofs.proven().len()), (3, 2));
         if is_healthy_elsewhere {
             fixture.report_healthy("b", bad);
         }

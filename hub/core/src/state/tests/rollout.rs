@@ -274,7 +274,8 @@ fn rollback_stays_pinned_until_unpinned() {
     for cluster in ["a", "b", "c"] {
         fixture.report_healthy(cluster, three);
     }
-    let kept = |hub: &Hub| hub.bundle("web").releases.iter().find(|one| one.commit == "c2").map(|one| one.release);
+    let kept =
+        |hub: &Hub| hub.bundle("web").past.releases().iter().find(|one| one.commit == "c2").map(|one| one.release);
     let release = kept(&fixture.hub).unwrap();
     let result = fixture.act(RolloutAction::RollBack { to: release }).unwrap();
     assert!(result.contains("of commit c2"), "{result}");
@@ -293,7 +294,7 @@ fn rollback_stays_pinned_until_unpinned() {
 #[test]
 fn rollback_digest_covers_the_reviewed_variables() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let release = fixture.hub.bundle("web").releases[0].release;
+    let release = fixture.hub.bundle("web").past.releases()[0].release;
     // The third commit supersedes the second before it is proven.
     fixture.publish("c2", 3);
     let three = Pair { variables: Digest::of(b"none"), ..fixture.hub.facts.variant("ConfigMap", &names(4)) };
@@ -301,7 +302,7 @@ fn rollback_digest_covers_the_reviewed_variables() {
     let action = RolloutAction::RollBack { to: release };
     let seen = |hub: &Hub| {
         let bundle = hub.bundle("web");
-        let pairs = hub.fleet.delivery().rollback_pairs(&bundle, bundle.retained_release(&release).unwrap());
+        let pairs = hub.fleet.delivery().rollback_pairs(&bundle, bundle.past.retained_release(&release).unwrap());
         (pairs[0].1, hub.fleet.action_digest(&bundle, &action))
     };
     let (had, shown) = seen(&fixture.hub);
@@ -390,7 +391,7 @@ fn reconnected_cluster_gets_the_proven_release() {
         (0, 2, 1)
     );
     // The cluster has caught up on the proven release.
-    assert!(fixture.hub.bundle("web").missed.is_empty());
+    assert!(fixture.hub.bundle("web").proofs.missed().is_empty());
 }
 
 #[test]

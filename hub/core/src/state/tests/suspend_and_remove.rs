@@ -70,9 +70,9 @@ fn suspended_bundle_does_not_move_until_expiry() {
     assert!(result.starts_with("suspended main/web in a until 2023-11-14T23:13:20Z"), "{result}");
     hub.publish("c2", &[("web", two), ("db", two)]);
     assert_eq!(hub.assigned("web"), Some(one));
-    assert!(!hub.bundle("web").held.contains_key(&0), "a suspension is not a guard hold");
+    assert!(!hub.bundle("web").deletions.held().contains_key(&0), "a suspension is not a guard hold");
     // The guard still decides for the other cluster and the other bundle.
-    assert!(hub.bundle("db").held.contains_key(&0));
+    assert!(hub.bundle("db").deletions.held().contains_key(&0));
     hub.approve("web", "r1");
     hub.approve("db", "r2");
     assert_eq!((hub.assigned("web"), hub.assigned("db")), (Some(one), Some(two)));
@@ -90,7 +90,7 @@ fn suspended_bundle_does_not_move_until_expiry() {
     assert!(!hub.queue.is_empty());
     hub.run();
     assert!(hub.fleet.suspensions().is_empty());
-    assert!(hub.bundle("web").held.contains_key(&0), "the guard applies again");
+    assert!(hub.bundle("web").deletions.held().contains_key(&0), "the guard applies again");
     assert!(hub.fleet.audit().iter().any(|line| line.action == "the suspension of main/web in a is over"));
     assert!(hub.queue.is_empty());
 }
@@ -127,13 +127,13 @@ fn removal_orphans_objects_and_completes_after_the_spoke_confirms() {
     let result = hub.leave(false).unwrap();
     assert!(result.contains("the marks are taken off the objects of its 2 bundles, which stay"), "{result}");
     assert_eq!(hub.generation("a"), generation + 1);
-    let orphan = hub.bundle("web").permit(0);
-    assert!(orphan.orphan && orphan.deletions == 0 && hub.bundle("web").removing.contains(0));
+    let orphan = hub.bundle("web").assignments.permit(0);
+    assert!(orphan.orphan && orphan.deletions == 0 && hub.bundle("web").assignments.removing().contains(0));
     assert!(hub.leave(false).unwrap().contains("leaves the fleet since"), "repeated request");
     assert!(hub.leave(true).is_err(), "orphaning cannot be changed to deletion");
     // A goal that still includes the cluster does not bring it back.
     hub.publish_to("c2", &[("web", one), ("db", one)], &["a", "b"]);
-    assert!(hub.assigned("web").is_none() && !hub.bundle("web").goal.contains_key(&0));
+    assert!(hub.assigned("web").is_none() && !hub.bundle("web").goal().contains_key(&0));
     let left = Command::Left { cluster: "a".into() };
     assert!(apply(&mut hub.fleet, left.clone()).is_err(), "the cluster still has bundles");
     hub.report("a", "web", generation + 1, None);
@@ -148,10 +148,10 @@ fn removal_orphans_objects_and_completes_after_the_spoke_confirms() {
 fn new_guard_activates_when_the_last_off_goal_cluster_is_removed() {
     let (mut hub, one, _) = hub();
     let strict = hub.publish_strictly("c2", one, &["a"]);
-    assert_eq!(hub.bundle("web").guard, Guard::default(), "`b` would be emptied, which needs approval");
+    assert_eq!(*hub.bundle("web").deletions.guard(), Guard::default(), "`b` would be emptied, which needs approval");
     hub.declare(&["a"]);
     hub.request(OperatorAction::RemoveCluster("b".into())).unwrap();
-    assert_eq!(hub.bundle("web").guard, strict);
+    assert_eq!(*hub.bundle("web").deletions.guard(), strict);
 }
 
 #[test]
@@ -161,15 +161,15 @@ fn removal_with_deletion_is_guarded() {
     let result = hub.leave(true).unwrap();
     assert!(result.contains("`drover rollout approve BUNDLE --deletions` lets it go"), "{result}");
     assert_eq!(hub.assigned("web"), Some(one), "the guard holds it");
-    assert_eq!(hub.bundle("web").held[&0].objects, 2);
+    assert_eq!(hub.bundle("web").deletions.held()[&0].objects, 2);
     hub.approve("web", "r1");
     assert_eq!(hub.assigned("web"), None);
-    let permit = hub.bundle("web").permit(0);
+    let permit = hub.bundle("web").assignments.permit(0);
     assert_eq!((permit.deletions, permit.orphan), (2, false));
     assert_eq!(hub.assigned("db"), Some(one));
     // The operator can still switch to orphaning the rest.
     hub.leave(false).unwrap();
-    assert!(hub.bundle("db").permit(0).orphan && hub.bundle("db").held.is_empty());
+    assert!(hub.bundle("db").assignments.permit(0).orphan && hub.bundle("db").deletions.held().is_empty());
 }
 
 #[test]
@@ -183,12 +183,12 @@ fn restored_declaration_cancels_the_removal() {
     assert_eq!(hub.fleet.clusters()["a"].leaving, None);
     hub.publish("c2", &[("web", one), ("db", one)]);
     assert_eq!(hub.assigned("web"), Some(one));
-    assert!(hub.bundle("web").permit(0).orphan, "the earlier orphan permit still applies");
+    assert!(hub.bundle("web").assignments.permit(0).orphan, "the earlier orphan permit still applies");
     let generation = hub.generation("a");
     hub.report("a", "web", generation, Some(one));
     let two = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c3", &[("web", two), ("db", one)]);
-    assert!(!hub.bundle("web").permit(0).orphan, "the orphan permit has ended");
+    assert!(!hub.bundle("web").assignments.permit(0).orphan, "the orphan permit has ended");
 }
 
 #[test]
@@ -222,9 +222,9 @@ fn repeated_orphaning_keeps_the_generation() {
     let (hub, ..) = hub();
     let mut web = (*hub.bundle("web")).clone();
     web.release(0, 5);
-    assert_eq!(web.unconfirmed.get(&0), Some(&5));
+    assert_eq!(web.reports.unconfirmed().get(&0), Some(&5));
     web.release(0, 7);
-    assert_eq!(web.unconfirmed.get(&0), Some(&5), "the assignment is unchanged, so the spoke gets no update");
+    assert_eq!(web.reports.unconfirmed().get(&0), Some(&5), "the assignment is unchanged, so the spoke gets no update");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn removed_cluster_is_dropped_from_the_queued_goal() {
         fixture.act(RolloutAction::Supersede).unwrap();
         fixture.report_healthy(&first, three);
         assert_eq!(fixture.clusters_with(three).len(), 2, "the other clusters continue");
-        assert_eq!(fixture.hub.bundle("web").goal.len(), 2);
+        assert_eq!(fixture.hub.bundle("web").goal().len(), 2);
     }
 }
 

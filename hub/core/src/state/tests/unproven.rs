@@ -33,7 +33,7 @@ fn content_that_fails_during_a_rollback_is_not_proven() {
     fixture.advance(15);
     assert!(!fixture.rollout().is_in_progress(), "{:?}", fixture.rollout());
     let canary = fixture.hub.fleet.clusters()[&canary].number;
-    let proven = fixture.hub.bundle("web").proven.clone();
+    let proven = fixture.hub.bundle("web").proofs.proven().clone();
     assert_eq!((proven.len(), proven.contains_key(&canary)), (2, false), "the canary was healthy on neither release");
 }
 
@@ -45,11 +45,11 @@ fn failure_after_the_last_wave_is_not_proven() {
     ["a", "b"].iter().for_each(|cluster| fixture.report_healthy(cluster, two));
     fixture.advance(1);
     fixture.set_offline(&[]);
-    assert_eq!((fixture.clusters_with(two).len(), fixture.hub.bundle("web").proven.len()), (3, 3));
+    assert_eq!((fixture.clusters_with(two).len(), fixture.hub.bundle("web").proofs.proven().len()), (3, 3));
     fixture.advance(15);
     assert_eq!(fixture.rollout().state, State::Done);
     let late = fixture.hub.fleet.clusters()["c"].number;
-    assert!(!fixture.hub.bundle("web").proven.contains_key(&late), "{:?}", fixture.rollout());
+    assert!(!fixture.hub.bundle("web").proofs.proven().contains_key(&late), "{:?}", fixture.rollout());
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn content_that_was_never_healthy_is_no_fallback() {
     assert_eq!(fixture.rollout().state, State::Done, "no cluster was online");
     fixture.set_offline(&["b", "c"]);
     fixture.advance(15);
-    assert_eq!(fixture.hub.bundle("web").proven.len(), 2, "the first cluster to try it failed");
+    assert_eq!(fixture.hub.bundle("web").proofs.proven().len(), 2, "the first cluster to try it failed");
     fixture.publish("c3", 4);
-    assert_eq!((fixture.rollout().state, fixture.hub.bundle("web").proven.len()), (State::Running, 0));
+    assert_eq!((fixture.rollout().state, fixture.hub.bundle("web").proofs.proven().len()), (State::Running, 0));
 }
 
 #[test]
@@ -89,18 +89,18 @@ fn rollback_does_not_wait_for_a_removed_cluster() {
     fixture.set_offline(&[&canary]);
     fixture.advance(15);
     assert!(fixture.rollout().is_rollback && !fixture.rollout().is_in_progress(), "{:?}", fixture.rollout());
-    assert!(fixture.hub.bundle("web").queued.is_some(), "the canary still runs the failed release");
+    assert!(fixture.hub.bundle("web").goals.queued().is_some(), "the canary still runs the failed release");
     let others: Vec<&str> = ["a", "b", "c"].into_iter().filter(|name| *name != canary).collect();
     fixture.hub.declare(&others);
     fixture.hub.request(OperatorAction::RemoveCluster(canary)).unwrap();
-    assert!(fixture.hub.bundle("web").queued.is_none());
+    assert!(fixture.hub.bundle("web").goals.queued().is_none());
     assert!(matches!(fixture.rollout().state, State::Aborted(_)), "the release needs a retry");
 }
 
 #[test]
 fn default_rollback_target_skips_unfinished_rollouts() {
     let (mut fixture, _) = RolloutFixture::new(ROLLBACK);
-    let good = fixture.hub.bundle("web").releases[0].release;
+    let good = fixture.hub.bundle("web").past.releases()[0].release;
     fixture.publish("c2", 3);
     fixture.publish("c3", 4);
     assert_eq!(fixture.hub.bundle("web").find_release(""), Ok(good));
@@ -126,7 +126,7 @@ fn rejected_pairs_are_bounded() {
         ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, first));
         assert_eq!(fixture.clusters_with(first).len(), 3);
     }
-    assert_eq!(fixture.hub.bundle("web").rejected_in.len(), limits::RELEASES_KEPT);
+    assert_eq!(fixture.hub.bundle("web").proofs.rejected_in().len(), limits::RELEASES_KEPT);
     fixture.hub.publish("again", &[("web", bad(most - 2))]);
     assert_eq!(fixture.clusters_with(first).len(), 3, "recent failures are remembered");
 }
@@ -156,7 +156,7 @@ fn expedite_continues_after_a_failure() {
 fn pinned_bundle_cannot_be_superseded() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1, "soak": "10m"}, {}]}"#);
     fixture.publish("c2", 3);
-    let to = fixture.hub.bundle("web").releases[0].release;
+    let to = fixture.hub.bundle("web").past.releases()[0].release;
     fixture.act(RolloutAction::RollBack { to }).unwrap();
     let refused = fixture.act(RolloutAction::Supersede).unwrap_err().to_string();
     assert!(refused.contains("--unpin"), "{refused}");

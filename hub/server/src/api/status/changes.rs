@@ -1,5 +1,6 @@
 //! Serves queries about what a rollout changes, and about the commits behind it.
 
+use hub_core::state::PairId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -213,7 +214,7 @@ fn subject<'a>(
     name: &str,
     bundle: &Bundle,
     target: Option<&'a RollbackTarget>,
-    candidate: Option<&'a (String, Column<u32>)>,
+    candidate: Option<&'a (String, Column<PairId>)>,
 ) -> Result<Subject<'a>, Status> {
     match (target, request.queued, candidate) {
         (None, false, None) => Ok(Subject::CurrentRollout),
@@ -271,7 +272,7 @@ fn candidate(
     fleet: &Fleet,
     (name, bundle): (&str, &Bundle),
     text: &str,
-) -> Result<Option<(String, Column<u32>)>, String> {
+) -> Result<Option<(String, Column<PairId>)>, String> {
     if text.is_empty() {
         return Ok(None);
     }

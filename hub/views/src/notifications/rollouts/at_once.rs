@@ -12,8 +12,8 @@ use crate::status::rollout_cause::{Outcome, current_outcome, wait_cause};
 
 /// The digest of the distinct content for the clusters with a number below `end`.
 fn content(fleet: &Fleet, bundle: &Bundle, end: u32) -> Digest {
-    let mut numbers: Vec<u32> =
-        bundle.goal.iter().take_while(|(cluster, _)| **cluster < end).map(|(_, pair)| *pair).collect();
+    let mut numbers: Vec<_> =
+        bundle.goal().iter().take_while(|(cluster, _)| **cluster < end).map(|(_, pair)| *pair).collect();
     numbers.dedup();
     let pairs: BTreeSet<_> = numbers.into_iter().filter_map(|number| fleet.pairs().pair(number)).collect();
     Digest::of_parts(pairs.iter().flat_map(|pair| [&pair.variant.0[..], &pair.variables.0[..]]))
@@ -28,8 +28,8 @@ impl BundleEvents<'_> {
     ) -> Option<ReportedRollout> {
         let fleet = self.scan.fleet;
         let head = fleet.sources().get(self.source)?.head.as_ref()?;
-        let end = bundle.goal.last_key().map_or(0, |cluster| cluster + 1);
-        let (source, clusters) = (fleet.notifications().sources.get(self.source), bundle.goal.len() as u64);
+        let end = bundle.goal().last_key().map_or(0, |cluster| cluster + 1);
+        let (source, clusters) = (fleet.notifications().sources.get(self.source), bundle.goal().len() as u64);
         // The digest takes a pass over the clusters, and only a publish or a cluster's removal changes it.
         let is_seen = source.is_some_and(|one| one.commit == head.commit && one.at_unix_millis == head.at_unix_millis);
         let known = last.and_then(|last| last.goal.clone()).filter(|goal| is_seen && goal.clusters == clusters);
@@ -42,13 +42,17 @@ impl BundleEvents<'_> {
                     || (goal.clusters >= before.clusters && before.content != content(fleet, bundle, before.end))
             }
             Some(_) => true,
-            None if bundle.goal.is_empty() => false,
-            None => source.is_some() || bundle.releases.back().is_some_and(|one| self.is_recent(one.at_unix_millis)),
+            None if bundle.goal().is_empty() => false,
+            None => {
+                source.is_some() || bundle.past.releases().back().is_some_and(|one| self.is_recent(one.at_unix_millis))
+            }
         };
         let fresh = ReportedRollout { commit: head.commit.clone(), ..ReportedRollout::default() };
         let mut next = match last {
             Some(last) if !starts => last.clone(),
-            None if !starts && !bundle.held.is_empty() => ReportedRollout { phase: Phase::DeletionsBlocked, ..fresh },
+            None if !starts && !bundle.deletions.held().is_empty() => {
+                ReportedRollout { phase: Phase::DeletionsBlocked, ..fresh }
+            }
             _ => ReportedRollout { is_open: starts, ..fresh },
         };
         next.goal = Some(goal);

@@ -401,9 +401,9 @@ fn upgrade_records_dependencies_without_a_rollout() {
     let mut hub = Hub::at_level(10);
     hub.with_db(Some([WEB, DB])).waves("", "", "").commit(3, "two").settle();
     let before = hub.apply(Command::Level(hub_desired::feature::LEVEL)).fleet.bundles()[WEB].clone();
-    assert!(before.depends_on.is_empty());
+    assert!(before.declaration.depends_on().is_empty());
     hub.publish(3);
     let after = &hub.fleet.bundles()[WEB];
-    assert_eq!(after.depends_on, [DB]);
-    assert_eq!((&after.rollout, &after.history), (&before.rollout, &before.history));
+    assert_eq!(after.declaration.depends_on(), [DB]);
+    assert_eq!((&after.rollout, after.past.rollouts()), (&before.rollout, before.past.rollouts()));
 }

@@ -30,7 +30,8 @@ fn assigned(hub: &Hub) -> Option<Pair> {
 fn revisions(hub: &Hub) -> Vec<BTreeMap<u32, Pair>> {
     let bundle = &hub.fleet.bundles()[WEB];
     bundle
-        .revisions
+        .past
+        .revisions()
         .iter()
         .map(|revision| hub.fleet.delivery().retained_pairs(bundle, GoalId::Revision(revision.id)))
         .collect()

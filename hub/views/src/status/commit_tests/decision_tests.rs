@@ -279,7 +279,7 @@ fn roll_back_a_hand_over(hub: &mut Hub) -> &mut Hub {
     hub.content("db2", &["db", "shared", "moved"]);
     release(add_db(hub)).settle();
     // As after a transfer below level 11, which `db` cannot follow back.
-    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).past_transfers.clear();
+    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).edit_for_test().past_transfers.clear();
     hub.roll_back()
 }
 
@@ -290,7 +290,10 @@ fn approve_only_web(hub: &mut Hub) -> &mut Hub {
 fn depend_at_site(hub: &mut Hub) -> &mut Hub {
     release(add_db(hub).waves(APPROVAL, "", ""));
     let dependency = SiteDependency { bundle: DB.into(), label: "name".into(), backend: Backend::Kubernetes };
-    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).site_dependencies.push(dependency);
+    Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap())
+        .edit_for_test()
+        .site_dependencies
+        .push(dependency);
     hub.act(RolloutAction::Approve { wave: 0 })
 }
 

@@ -49,7 +49,7 @@ fn updates_variables_and_removals_wait_until_the_end() {
         let mut hub = Hub::new();
         hub.overrides.insert("c", content);
         assert_assigned(freeze(&mut hub, "name=c").commit(2, "two").settle(), ["two", "two", "one"]);
-        if content.is_empty() && !hub.fleet.bundles()[WEB].held.is_empty() {
+        if content.is_empty() && !hub.fleet.bundles()[WEB].deletions.held().is_empty() {
             let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
             hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown });
         }
@@ -70,7 +70,7 @@ fn move_to_an_excepted_bundle_waits_for_the_frozen_one() {
     declare(&mut hub, &SALE.replace("reason", "exceptBundles: [new], reason"));
     hub.bundles = [("main/new", "two")].into();
     assert_assigned(hub.publish(2).settle(), ["", "", "one"]);
-    assert_eq!(hub.fleet.bundles()["main/new"].assigned.len(), 2);
+    assert_eq!(hub.fleet.bundles()["main/new"].assigned().len(), 2);
     assert_eq!(declare(&mut hub, "").settle().status(2).state, Succeeded);
 }
 
@@ -133,11 +133,11 @@ fn outdated_assignment_is_released_only_if_the_planner_cannot_replace_it() {
         hub.commit(3, "three");
         let commands = freezes::removals(&hub.fleet, &catalog::Catalog::default());
         hub.fleet.apply(&Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands }).unwrap();
-        assert!(hub.fleet.bundles()[WEB].frozen.parked.contains(2));
+        assert!(hub.fleet.bundles()[WEB].assignments.frozen().parked.contains(2));
         let generation = hub.fleet.clusters()["c"].generation;
         hub.queue.plan_all();
         assert_assigned(hub.advance(0), [expected; 3]);
-        assert!(hub.fleet.bundles()[WEB].frozen.parked.is_empty());
+        assert!(hub.fleet.bundles()[WEB].assignments.frozen().parked.is_empty());
         assert_eq!(hub.fleet.clusters()["c"].generation, generation + step, "a replacement skips a generation");
     }
 }

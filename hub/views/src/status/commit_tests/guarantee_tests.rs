@@ -239,7 +239,7 @@ fn restored_hub_continues_a_removal_only_after_it_is_resumed() {
         }
         hub.publish(2).operate(OperatorAction::ResumeHub);
         assert!(hub.assigns(["one", "one", if is_declared_again { "one" } else { "" }]));
-        assert_eq!(hub.fleet.bundles()[WEB].permit(2).orphan, !is_declared_again);
+        assert_eq!(hub.fleet.bundles()[WEB].assignments.permit(2).orphan, !is_declared_again);
     }
 }
 

@@ -282,7 +282,7 @@ fn content_of_a_change_is_dropped_once_revisions_have_it() {
     let mut hub = Hub::new();
     hub.on_failure("pause").commit(2, "two").settle().commit(3, "three").settle().commit(4, "four").settle();
     assert_eq!(
-        [2, 3, 4].map(|commit| hub.fleet.bundles()[WEB].changes.content(&id(commit)).is_some()),
+        [2, 3, 4].map(|commit| hub.fleet.bundles()[WEB].past.changes().content(&id(commit)).is_some()),
         [false, false, true]
     );
 }

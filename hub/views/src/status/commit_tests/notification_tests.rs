@@ -193,7 +193,7 @@ fn a_joining_cluster_is_no_event() {
         let pair = hub.fleet.goal(&hub.fleet.bundles()[WEB], 0).unwrap();
         let own = Pair { variables: Digest::of(b"d"), ..pair };
         let (policy, goal) =
-            (hub.fleet.bundles()[WEB].policy.clone(), vec![(pair, (0..3).collect()), (own, [3].into())]);
+            (hub.fleet.bundles()[WEB].goals.policy().clone(), vec![(pair, (0..3).collect()), (own, [3].into())]);
         let bundles = [(WEB.to_owned(), DesiredBundle { policy, goal, ..Default::default() })].into();
         let head = publish::Head { source: "main".into(), commit: id(3), bundles, ..Default::default() };
         for command in publish::publish(&hub.fleet, &head) {
@@ -271,7 +271,7 @@ fn queues_and_entries_are_bounded() {
     hub.commit(2, "two");
     let bundle = Arc::clone(&hub.fleet.bundles()[WEB]);
     let mut fresh = (*bundle).clone();
-    fresh.history.clear();
+    fresh.edit_for_test().history.clear();
     let copies =
         (0..limits::NOTIFICATIONS_QUEUED_MAX + 9).map(|at| (format!("main/copy-{at}"), Arc::new(fresh.clone())));
     hub.fleet.edit_for_test().bundles.extend(copies);

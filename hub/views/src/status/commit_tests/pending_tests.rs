@@ -43,7 +43,7 @@ fn pending_clusters_keep_their_release_and_their_wave_waits() {
     assert_runs(fill(&mut hub, 2, "c2"), ["a2", "b2", "c2"]);
     assert_eq!((hub.status(2).state, rollout(&hub).number), (Succeeded, first.number));
     let (bundle, revision) = (&hub.fleet.bundles()[WEB], hub.fleet.revision());
-    assert_eq!((bundle.releases.len(), bundle.revisions.iter().count()), (2, 2));
+    assert_eq!((bundle.past.releases().len(), bundle.past.revisions().iter().count()), (2, 2));
     hub.overrides.insert("b", "b2");
     assert_eq!(hub.commit(2, "c2").fleet.revision(), revision, "the filled goal equals the complete one");
     assert_runs(fill(&mut hub, 2, "late"), ["a2", "b2", "c2"]);
@@ -54,7 +54,7 @@ fn pending_clusters_keep_their_release_and_their_wave_waits() {
 fn newer_commit_replaces_a_rollout_that_cannot_finish() {
     let mut hub = Hub::new();
     start(hub.on_failure("pause"), 2, "a2", "pending/2").settle();
-    let second = hub.fleet.bundles()[WEB].revisions.newest().unwrap().id;
+    let second = hub.fleet.bundles()[WEB].past.revisions().newest().unwrap().id;
     assert_runs(start(&mut hub, 3, "a3", "pending/3").settle(), ["a3", "one", "one"]);
     assert_runs(fill(&mut hub, 1, "b3"), ["a3", "b3", "one"]);
     // Commit 2 never had content for `b`, which goes further back.
@@ -116,14 +116,14 @@ fn deletion_waits_without_the_guard_for_a_template_that_may_have_the_object() {
     for (promise, content, deletions) in cases {
         let mut hub = delete_beside(&[("main/x", "pending/template"), ("main/y", promise)]);
         assert_runs(hub.advance(60), ["extra"; 3]);
-        assert!(hub.fleet.bundles()[WEB].held.is_empty());
+        assert!(hub.fleet.bundles()[WEB].deletions.held().is_empty());
         assert_eq!(rollout(&hub).state, RolloutState::Running);
         let message = hub.status(3).message;
         assert!(message.contains("waiting for the generated values of bundle main/y"), "{message}");
 
         hub.apply(Command::Fill { bundle: "main/y".into(), pairs: vec![(0, pair(content))] });
         assert_runs(&hub, ["three", "extra", "extra"]);
-        assert_eq!(hub.fleet.bundles()[WEB].permit(0).deletions, deletions);
+        assert_eq!(hub.fleet.bundles()[WEB].assignments.permit(0).deletions, deletions);
     }
 }
 
@@ -131,5 +131,5 @@ fn deletion_waits_without_the_guard_for_a_template_that_may_have_the_object() {
 fn harmless_template_does_not_hide_a_withheld_goal() {
     let hub = delete_beside(&[("main/x", "pending/template"), ("main/y", "withheld")]);
     assert_runs(&hub, ["extra"; 3]);
-    assert_eq!(hub.fleet.bundles()[WEB].held.len(), 3);
+    assert_eq!(hub.fleet.bundles()[WEB].deletions.held().len(), 3);
 }

@@ -196,7 +196,7 @@ fn candidates_are_bounded_and_the_soaking_one_survives() {
     }
     let fleet = &pipeline.hub.fleet;
     for bundle in fleet.bundles().values() {
-        assert!(bundle.stage.as_ref().unwrap().candidates.len() <= limits::CANDIDATES_KEPT);
+        assert!(bundle.goals.stage().as_ref().unwrap().candidates.len() <= limits::CANDIDATES_KEPT);
     }
     assert!(fleet.referenced().contains(&content(PROD, 2).variant));
     pipeline.pass(60).runs([79, 2, 2]).pass(60).runs([79; 3]);
@@ -351,7 +351,9 @@ fn recovered_hub_promotes_only_commits_that_it_has_read_since() {
         hub.apply(Command::Recount(ResyncedCluster { cluster, session: 0, generation, held, gone, is_last: true }));
     }
     hub.operate(OperatorAction::ResumeHub);
-    assert!(pipeline.pass(60).runs([2, 1, 1]).release(3).pass(59).runs([3, 1, 1]).hub.fleet.bundles()[PROD].stale);
+    assert!(
+        pipeline.pass(60).runs([2, 1, 1]).release(3).pass(59).runs([3, 1, 1]).hub.fleet.bundles()[PROD].goals.stale()
+    );
     pipeline.pass(2).runs([3; 3]);
 }
 
@@ -374,9 +376,9 @@ fn withdrawn_commit_stays_failed_after_a_fix() {
 #[test]
 fn repeated_approval_leaves_the_next_commit_alone() {
     let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
-    let before = pipeline.release(2).release(3).act(PROD, approve(2)).hub.fleet.bundles()[PROD].history.len();
+    let before = pipeline.release(2).release(3).act(PROD, approve(2)).hub.fleet.bundles()[PROD].past.rollouts().len();
     pipeline.act(PROD, approve(2)).act(PROD, hotfix(2)).runs([3, 3, 2]).answers(3, InProgress, "approval");
-    assert_eq!(pipeline.hub.fleet.bundles()[PROD].history.len(), before);
+    assert_eq!(pipeline.hub.fleet.bundles()[PROD].past.rollouts().len(), before);
 }
 
 #[test]

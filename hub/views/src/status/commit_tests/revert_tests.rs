@@ -19,7 +19,7 @@ fn revert(hub: &mut Hub) -> &mut Hub {
 }
 
 fn attempt(hub: &Hub) -> Option<u64> {
-    hub.fleet.bundles()[WEB].permit(0).revert.map(|terms| terms.attempt)
+    hub.fleet.bundles()[WEB].assignments.permit(0).revert.map(|terms| terms.attempt)
 }
 
 #[track_caller]

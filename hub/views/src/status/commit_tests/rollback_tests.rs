@@ -70,7 +70,7 @@ fn rollback_to_a_commit_restores_its_variables_and_repeating_it_changes_nothing(
 fn retained_variables_are_not_collected_and_lost_ones_are_not_offered() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().commit(3, "two/1.2").settle();
-    let used = hub.fleet.bundles()[WEB].assigned.values().copied().collect();
+    let used = hub.fleet.bundles()[WEB].assigned().values().copied().collect();
     hub.fleet.edit_for_test().pairs.sweep(&used);
     let (old, bodies) = (pair("one/1.0"), hub.fleet.referenced());
     assert!(bodies.contains(&old.variant) && bodies.contains(&old.variables));
@@ -84,7 +84,7 @@ fn retained_variables_are_not_collected_and_lost_ones_are_not_offered() {
 fn ambiguous_and_untried_targets_are_refused() {
     let mut hub = Hub::with_tag();
     hub.commit(2, "one/1.1").settle().commit(3, "two/2.0").settle().commit(4, "three/3.0").settle();
-    let release = hub.fleet.bundles()[WEB].revisions.iter().next().unwrap().release.short();
+    let release = hub.fleet.bundles()[WEB].past.revisions().iter().next().unwrap().release.short();
     let refusal = hub.target(&release).unwrap_err();
     assert!(refusal.contains("different variables by the commits 22222222, 11111111"), "{refusal}");
     hub.roll_back().commit(5, "four/4.0").commit(6, "five/5.0");
@@ -113,7 +113,7 @@ fn each_cluster_has_the_commit_that_last_changed_it() {
         hub.commit(6 + u8::from(round % 2 == 1), "one/1.1").settle();
     }
     assert_eq!(hub.commits(), "744");
-    assert!(hub.fleet.bundles()[WEB].revisions.iter().count() <= crate::limits::RELEASES_KEPT + 1);
+    assert!(hub.fleet.bundles()[WEB].past.revisions().iter().count() <= crate::limits::RELEASES_KEPT + 1);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn failed_first_release_is_not_called_rolled_back() {
         RolloutState::Failed,
         "bad image (a); wave \"canary\" failed; not rolled back: no cluster has an earlier",
     );
-    assert!(hub.fleet.bundles()[WEB].history.is_empty() && hub.target("").is_err());
+    assert!(hub.fleet.bundles()[WEB].past.rollouts().is_empty() && hub.target("").is_err());
     hub.commit(2, "fix").settle().assert_state(RolloutState::Succeeded, "");
 }
 
@@ -208,9 +208,9 @@ fn older_release_is_restored_only_if_its_variables_are_known() {
     let mut hub = Hub::at_level(8);
     hub.on_failure("pause").commit(2, "one/1.1").settle().commit(3, "one/1.2").settle().commit(4, "one/1.3").settle();
     assert!(hub.target("").is_ok() && hub.target(&id(2)).unwrap_err().contains("without its variables"));
-    let assigned = hub.fleet.bundles()[WEB].assigned.clone();
+    let assigned = hub.fleet.bundles()[WEB].assigned().clone();
     hub.apply(Command::Level(LEVEL));
-    assert_eq!((&hub.fleet.bundles()[WEB].assigned, &*hub.commits()), (&assigned, "444"));
+    assert_eq!((hub.fleet.bundles()[WEB].assigned(), &*hub.commits()), (&assigned, "444"));
     assert!(hub.target(&id(2)).unwrap_err().contains("without its variables"));
     assert_eq!(hub.target(&id(3)), hub.target(""));
     hub.roll_back().settle().roll_back().settle().assert_runs(["one/1.2"; 3]);

@@ -12,7 +12,7 @@ impl Hub {
     fn find_target(&self, text: &str) -> Result<String, String> {
         let bundle = &self.fleet.bundles()[WEB];
         let to = self.fleet.find_rollback_target(bundle, text)?;
-        Ok(bundle.revisions.get(&to).unwrap().commit.clone())
+        Ok(bundle.past.revisions().get(&to).unwrap().commit.clone())
     }
 }
 
@@ -53,7 +53,7 @@ fn a_new_cluster_gets_no_commit_that_a_force_push_has_removed() {
         let Some(Command::Publish(publish)) = commands.last_mut() else { unreachable!() };
         publish::add_removed_commits(publish, &hub.fleet, &removed);
         let fleet = &hub.apply(commands.remove(0)).fleet;
-        assert_eq!(fleet.pair_of(fleet.bundles()[WEB].proven.get(&2).copied()), Some(pair(expected)));
+        assert_eq!(fleet.pair_of(fleet.bundles()[WEB].proofs.proven().get(&2).copied()), Some(pair(expected)));
     }
 }
 
@@ -140,9 +140,9 @@ fn another_rendering_lifts_no_withdrawal_and_no_pause() {
         for level in [11, hub_desired::feature::LEVEL] {
             let mut hub = Hub::at_level(level);
             let before =
-                stop(hub.waves(SOAK, "", "").commit(2, "two").healthy("a")).fleet.bundles()[WEB].assigned.clone();
+                stop(hub.waves(SOAK, "", "").commit(2, "two").healthy("a")).fleet.bundles()[WEB].assigned().clone();
             hub.render_again(2, "two-b").render_again(3, "two-c").advance(11);
-            assert_eq!(hub.fleet.bundles()[WEB].assigned, before, "case {index} at level {level}");
+            assert_eq!(hub.fleet.bundles()[WEB].assigned(), &before, "case {index} at level {level}");
             assert!(
                 hub.commit(4, "fix").settle().advance(11).settle().assigns(["fix"; 3]),
                 "case {index} at level {level}"

@@ -31,7 +31,7 @@ impl Hub {
 
     /// The deletions that the canary may make, and the names of the objects that it must keep.
     fn canary_permit(&self) -> (u64, Vec<String>) {
-        let permit = self.fleet.bundles()[WEB].permit(0);
+        let permit = self.fleet.bundles()[WEB].assignments.permit(0);
         (permit.deletions, permit.keep.into_iter().map(|object| object.name).collect())
     }
 }
@@ -110,9 +110,18 @@ fn rollback_keeps_what_may_be_another_bundles_or_exceeds_the_fleets_limit() {
         let mut edit = hub.fleet.edit_for_test();
         let bundle = Arc::make_mut(edit.bundles.get_mut(WEB).unwrap());
         if is_taken_over {
-            bundle.releases.back_mut().unwrap().took_over.entry(pair("extra").variant).or_default().0.insert(0);
+            bundle
+                .edit_for_test()
+                .releases
+                .back_mut()
+                .unwrap()
+                .took_over
+                .entry(pair("extra").variant)
+                .or_default()
+                .0
+                .insert(0);
         } else {
-            bundle.deleted.insert(1, vec![(hub.unix_millis / 3_600_000, 1_000)]);
+            bundle.edit_for_test().deleted.insert(1, vec![(hub.unix_millis / 3_600_000, 1_000)]);
         }
         drop(edit);
         assert!(hub.degrade("a").assigns(["one"; 3]));

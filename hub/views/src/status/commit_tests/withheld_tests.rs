@@ -25,7 +25,7 @@ fn withheld_cluster_keeps_its_release_and_catches_up() {
     let holds: Vec<_> = views.map(|view| view.hold.as_ref().map(|hold| hold.kind)).collect();
     assert_eq!(holds, [None, None, Some(HoldKind::ClusterValue)]);
     let bundle = &hub.fleet.bundles()[WEB];
-    assert_eq!(Vec::from_iter(bundle.proven.keys().copied()), [0, 1]);
+    assert_eq!(Vec::from_iter(bundle.proofs.proven().keys().copied()), [0, 1]);
     assert_eq!(changes::rollout_transitions(&hub.fleet, bundle).len(), 2);
     hub.overrides.clear();
     assert_eq!(runs(hub.publish(2).settle()), each(["two"; 3]));
@@ -48,7 +48,7 @@ fn first_values_add_no_revision_and_a_rollback_lends_none() {
     hub.on_failure("pause").commit(1, "one/a").settle();
     hub.overrides.insert("b", "one/b");
     hub.publish(1).settle();
-    assert_eq!(hub.fleet.bundles()[WEB].revisions.iter().count(), 1);
+    assert_eq!(hub.fleet.bundles()[WEB].past.revisions().iter().count(), 1);
     hub.overrides.insert("b", "withheld");
     hub.commit(2, "two/a").settle();
     roll_back(&mut hub);

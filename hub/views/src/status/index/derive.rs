@@ -150,7 +150,7 @@ impl<'a, 'f> Deriver<'a, 'f> {
         }
         let (assigned, goal) = (self.fleet.assigned(bundle, number), self.fleet.goal(bundle, number));
         let mut pairs = assigned.iter().chain(&goal);
-        let wanted = self.fleet.pair_of(bundle.latest_goal().get(&number).copied());
+        let wanted = self.fleet.pair_of(bundle.goals.latest_goal().get(&number).copied());
         if let Some(pair) = wanted.filter(|pair| pair.is_withheld()) {
             self.replica.variable_table(&pair.variables).is_none()
         } else if row.hold.as_ref().is_none_or(reads_objects) {

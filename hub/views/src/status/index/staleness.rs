@@ -175,6 +175,12 @@ impl BundleTracker {
         for finding in new.iter().flat_map(|new| new.findings()) {
             self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
         }
+        // Such a hold depends on the other clusters that have caught up.
+        for bundle in old.into_iter().chain(new) {
+            if bundle.rollout.as_ref().is_some_and(|rollout| !rollout.catch_ups.failed().is_empty()) {
+                self.stale |= &bundle.proofs.missed().0 & &table.all;
+            }
+        }
         // A soak ends with the mere passing of time, and the warnings of a rollback depend on other bundles.
         let is_open =
             |new: &Arc<Bundle>| new.has_stopped() || new.rollout.as_ref().is_some_and(|one| one.is_in_progress());
@@ -186,30 +192,32 @@ impl BundleTracker {
         let absent = Bundle::new();
         let (old, new) = (old.map_or(&absent, |old| &**old), new.map_or(&absent, |new| &**new));
         let mut moved: RoaringBitmap =
-            old.goal.changed_keys(&new.goal).chain(old.assigned.changed_keys(&new.assigned)).collect();
+            old.goal().changed_keys(new.goal()).chain(old.assigned().changed_keys(new.assigned())).collect();
         let mut has_new_members = false;
         for number in &moved {
-            let is_member = new.goal.contains_key(&number) || new.assigned.contains_key(&number);
+            let is_member = new.goal().contains_key(&number) || new.assigned().contains_key(&number);
             has_new_members |= set_membership(&mut self.members, number, is_member);
             set_membership(&mut self.off_goal, number, !new.has_goal(number));
-            set_membership(&mut self.targeted, number, new.goal.contains_key(&number));
+            set_membership(&mut self.targeted, number, new.goal().contains_key(&number));
         }
         self.compare_shared_commits(fleet, name);
-        moved.extend(old.wanted().0.changed_keys(new.wanted().0));
-        moved.extend(old.latest_goal().changed_keys(new.latest_goal()));
+        moved.extend(old.goals.wanted().0.changed_keys(new.goals.wanted().0));
+        moved.extend(old.goals.latest_goal().changed_keys(new.goals.latest_goal()));
         found.outdated_in |= &moved;
         self.stale |= moved | changed_status(old, new);
-        if old.stale != new.stale || !old.releases.iter().map(release_key).eq(new.releases.iter().map(release_key)) {
+        if old.goals.stale() != new.goals.stale()
+            || !old.past.releases().iter().map(release_key).eq(new.past.releases().iter().map(release_key))
+        {
             self.stale |= &table.all;
         }
         let mut waiting = self.compare_waves(waves, (old, new), inputs, has_new_members || found.has_new_labels, found);
         if !has_same_controls(old, new) {
             waiting |= &table.all;
-            self.stale |= &new.frozen.clusters.0 & &table.all;
+            self.stale |= &new.assignments.frozen().clusters.0 & &table.all;
             found.holds.extend([HoldKind::Owner, HoldKind::Dependency]);
         }
         // A dependent bundle's hold says whether a freeze holds this one.
-        if old.frozen != new.frozen {
+        if old.assignments.frozen() != new.assignments.frozen() {
             found.holds.insert(HoldKind::Dependency);
         }
         self.stale |= (&waiting & &self.off_goal) | (waiting & table.facets.get(&Facet::Outdated));
@@ -254,12 +262,9 @@ impl BundleTracker {
         }
         if let Some(previous) = previous {
             changed |= &previous.skipped.0 ^ &rollout.skipped.0;
-            if let Some((before, now)) = previous.turns.as_ref().zip(rollout.turns.as_ref()) {
-                changed |= (&before.reverted.0 ^ &now.reverted.0) | (&before.ahead.0 ^ &now.ahead.0);
-            }
-            if previous.catch_ups != rollout.catch_ups {
-                changed |= &new.missed.0;
-            }
+            let (before, now) = (&previous.turns, &rollout.turns);
+            changed |= (&before.reverted.0 ^ &now.reverted.0) | (&before.ahead.0 ^ &now.ahead.0);
+
             changed |= &previous.prepulls.ready.0 ^ &rollout.prepulls.ready.0;
             changed.extend(changed_keys(&previous.prepulls.progress, &rollout.prepulls.progress));
             if previous.current != rollout.current {
@@ -331,30 +336,26 @@ fn release_key(release: &Release) -> (&str, u64, usize) {
 
 /// Clusters whose reported status or guard hold changed.
 fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
-    let flags = [
-        (&old.verdicts.no_evidence, &new.verdicts.no_evidence),
-        (&old.removing, &new.removing),
-        (&old.drifted, &new.drifted),
-        (&old.suspended, &new.suspended),
-        (&old.reverted, &new.reverted),
-        (&old.gone_back, &new.gone_back),
+    let (before, now) = (old.assignments.frozen(), new.assignments.frozen());
+    let sets = [
+        (old.assignments.removing(), new.assignments.removing()),
+        (old.proofs.gone_back(), new.proofs.gone_back()),
+        (&before.parked, &now.parked),
+        (&before.expedited, &now.expedited),
     ];
-    let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
-    let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
-    changed |= (&old.frozen.parked.0 ^ &new.frozen.parked.0) | (&old.frozen.expedited.0 ^ &new.frozen.expedited.0);
+    let mut changed =
+        sets.into_iter().fold(new.reports.changed_since(&old.reports), |all, (old, new)| all | (&old.0 ^ &new.0));
     if old.findings() != new.findings() {
         changed |= old.with_effect(|_| true) | new.with_effect(|_| true);
     }
     if old.is_rolling_back() || new.is_rolling_back() {
-        changed |= old.track_record.failed_on(&old.goal) ^ new.track_record.failed_on(&new.goal);
+        changed |= old.proofs.track_record().failed_on(old.goal()) ^ new.proofs.track_record().failed_on(new.goal());
     }
-    if old.relabels != new.relabels {
-        changed |= old.relabels.outdated_in(&old.goal) | new.relabels.outdated_in(&new.goal);
+    if old.goals.relabels() != new.goals.relabels() {
+        changed |= old.goals.relabels().outdated_in(old.goal()) | new.goals.relabels().outdated_in(new.goal());
     }
-    changed.extend(old.unconfirmed.changed_keys(&new.unconfirmed));
-    changed.extend(old.confirmed.changed_keys(&new.confirmed));
-    changed.extend(changed_keys(&old.held, &new.held));
-    changed.extend(changed_keys(&old.approved, &new.approved));
+    changed.extend(changed_keys(old.deletions.held(), new.deletions.held()));
+    changed.extend(changed_keys(old.deletions.approved(), new.deletions.approved()));
     changed
 }
 
@@ -377,17 +378,21 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
                 (is_held_by_revert(rollout), rollout.lapsed_gate()),
                 matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failed_messages)),
                 // For `Reason::Unproven`.
-                bundle.proven.is_empty().then(|| bundle.installed.is_empty() && rollout.moved.is_empty()),
+                bundle
+                    .proofs
+                    .proven()
+                    .is_empty()
+                    .then(|| bundle.reports.installed().is_empty() && rollout.moved.is_empty()),
             )
         });
-        let history = (bundle.history.back().map(|one| one.number), Extent::of(bundle));
+        let history = (bundle.past.rollouts().back().map(|one| one.number), Extent::of(bundle));
         (
             rollout,
-            bundle.declared,
-            bundle.queued.is_some(),
-            &bundle.pinned,
+            bundle.declaration.declared(),
+            bundle.goals.queued().is_some(),
+            bundle.goals.pinned(),
             history,
-            bundle.promoted_from(),
+            bundle.goals.promoted_from(),
             bundle.may_be_rolled_back(),
             bundle.followed_rollback(),
             waits_for_fix(bundle),

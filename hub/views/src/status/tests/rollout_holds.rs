@@ -89,7 +89,8 @@ fn blocked_release_shows_a_readable_reason() {
 
     fixture.rollout_hold(|rollout| rollout.failed = Bits([0].into()));
     let mut bundle = (*fixture.fleet.bundles()["main/web"]).clone();
-    bundle.history.push_back(fixture.fleet.rollout_record(&bundle, bundle.rollout.as_ref().unwrap(), 1));
+    let record = fixture.fleet.rollout_record(&bundle, bundle.rollout.as_ref().unwrap(), 1);
+    bundle.edit_for_test().history.push_back(record);
     fixture.fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
     assert_eq!(fixture.rollout_hold(block), format!("{prefix} on a; {next}"));
     let shown = rollouts(&fixture.fleet, &fixture, &[]).remove(0).rollout;

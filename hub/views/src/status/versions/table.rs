@@ -46,19 +46,22 @@ struct Update<'a> {
 
 impl VersionTable {
     pub(super) fn update(&mut self, fleet: &Fleet, bundle: &Arc<Bundle>, bodies: &dyn Bodies) {
-        if (self.seen.1, self.seen.2) != (fleet.level(), fleet.epoch()) || self.seen.0.charts != bundle.charts {
+        if (self.seen.1, self.seen.2) != (fleet.level(), fleet.epoch())
+            || self.seen.0.past.charts() != bundle.past.charts()
+        {
             *self = Self::default();
         }
         let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.level(), fleet.epoch()));
         let mut stale = mem::take(&mut self.missing);
         if !Arc::ptr_eq(&old, bundle) {
             let applied = fleet.applied_clusters(bundle);
-            self.confirmed = &*applied - &bundle.drifted.0;
-            stale |= (&*fleet.applied_clusters(&old) ^ &*applied) | (&old.installed.0 ^ &bundle.installed.0);
-            stale |= old.applied.changed_clusters(&bundle.applied);
-            stale.extend(old.assigned.changed_keys(&bundle.assigned));
+            self.confirmed = &*applied - &bundle.reports.drifted().0;
+            stale |= (&*fleet.applied_clusters(&old) ^ &*applied)
+                | (&old.reports.installed().0 ^ &bundle.reports.installed().0);
+            stale |= old.assignments.applied().changed_clusters(bundle.assignments.applied());
+            stale.extend(old.assigned().changed_keys(bundle.assigned()));
             // The same pair may have returned with another commit.
-            stale.extend(old.confirmed.changed_keys(&bundle.confirmed));
+            stale.extend(old.reports.confirmed().changed_keys(bundle.reports.confirmed()));
         }
         if stale.is_empty() {
             return;
@@ -95,11 +98,11 @@ impl VersionTable {
         let applied = match fleet.applied_content(bundle, cluster) {
             Some(content) => Some(self.version(update, cluster, content)),
             // It was installed before an upgrade or a recovery of the hub.
-            None => bundle.installed.contains(cluster).then(|| self.unknown("")),
+            None => bundle.reports.installed().contains(cluster).then(|| self.unknown("")),
         };
         let partial = fleet.delivery().partial_content(bundle, cluster).into_iter();
         let mut partial: BTreeSet<_> = partial.map(|content| self.version(update, cluster, content)).collect();
-        partial.extend(bundle.applied.is_truncated(cluster).then(|| self.unknown("")));
+        partial.extend(bundle.assignments.applied().is_truncated(cluster).then(|| self.unknown("")));
         partial.retain(|version| Some(version) != applied.as_ref());
         if applied.iter().chain(&partial).any(|version| version.is_incomplete) {
             self.incomplete.insert(cluster);
@@ -134,7 +137,7 @@ impl VersionTable {
         }
         let variables = if needs_table { update.bodies.variable_table(&pair.variables)? } else { Arc::default() };
         let mut version = template.version(&variables, commit);
-        if let Some(chart) = update.bundle.charts.get(&pair.variant) {
+        if let Some(chart) = update.bundle.past.charts().get(&pair.variant) {
             version.charts = Box::new([chart.as_str().into()]);
         }
         let version = self.share(version);

@@ -199,7 +199,7 @@ fn applied_content_outlives_the_history_and_a_sweep() {
     };
     let kept = sweep(&mut world, 1_000);
     assert!(kept.contains(&first.variant) && !kept.contains(&unused.variant));
-    assert_eq!(world.fleet.bundles()[WEB].charts.values().collect::<Vec<_>>(), ["web-1.0.0"]);
+    assert_eq!(world.fleet.bundles()[WEB].past.charts().values().collect::<Vec<_>>(), ["web-1.0.0"]);
     world.report("b", Sync::Applied, false);
     assert_eq!(world.shown(), "web:1 c1 a, web:1000 last b");
     world.report("a", Sync::Applied, false);
@@ -215,7 +215,7 @@ fn unknown_content_is_marked_until_it_is_known() {
     assert_eq!(world.shown(), "?  a, ? c2 b");
     world.bodies.insert(second.variant, body);
     assert_eq!(world.shown(), "?  a, web:2 c2 b");
-    assert!(world.fleet.bundles()[WEB].applied.is_empty(), "older replicas cannot read it");
+    assert!(world.fleet.bundles()[WEB].assignments.applied().is_empty(), "older replicas cannot read it");
     world.apply(Command::Level(LEVEL));
     world.release(3, "c3");
     assert_eq!(world.shown(), "?  a, web:2 c2 b");

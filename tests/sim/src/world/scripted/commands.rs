@@ -137,7 +137,7 @@ impl World {
             }
             Verb::Unpin => RolloutAction::Unpin,
             Verb::Hotfix(commit) => RolloutAction::Hotfix { commit: commit_id(commit) },
-            Verb::Approve { commit: Some(commit), wave } if bundle.promoted_from().is_some() => {
+            Verb::Approve { commit: Some(commit), wave } if bundle.goals.promoted_from().is_some() => {
                 RolloutAction::Promote { commit: commit_id(commit), wave }
             }
             _ if bundle.rollout.is_none() => return Err("the bundle has no rollout".into()),

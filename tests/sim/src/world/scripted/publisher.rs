@@ -152,7 +152,7 @@ impl World {
         if let Some(Command::Publish(publish)) = commands.last_mut() {
             let head = &self.script.source.head;
             let removed = Vec::from_iter((0..head.number).filter(|number| !head.includes(*number)).map(commit_id));
-            hub_core::publish::add_removed_commits(publish, &self.hub.committed, &removed);
+            publish::add_removed_commits(publish, &self.hub.committed, &removed);
         }
         let policies = self.image_policies().unwrap_or_default();
         let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);

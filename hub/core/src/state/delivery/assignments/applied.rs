@@ -10,22 +10,23 @@
 //! | C is assigned | A | B |
 //! | C is reported as Applied | C | |
 
-use std::borrow::Cow;
+use crate::state::Assignments;
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair};
 use proto_model::Sync;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::BundleHead;
-use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::delivery::DeliveryHandler;
 use crate::state::{Bundle, Column, Delivery};
 
 /// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
-const ABANDONED_MAX: usize = 4;
+pub(in crate::state::delivery) const ABANDONED_MAX: usize = 4;
 
 /// In a settled fleet, this is one bitmap.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,10 +37,10 @@ pub struct AppliedContent {
     /// Other clusters that have reported working on their assignment.
     started: Bits,
     /// The last pair that the clusters outside `current` applied.
-    earlier: Column<u32>,
+    earlier: Column<PairId>,
     earlier_commits: BTreeMap<String, Bits>,
     /// The pairs and commits that they started since, and that were replaced before they were Applied. Oldest first.
-    abandoned: Column<Vec<(u32, String)>>,
+    abandoned: Column<Vec<(PairId, String)>>,
     /// Clusters with more of those than are kept.
     truncated: Bits,
 }
@@ -53,8 +54,12 @@ impl AppliedContent {
     }
 
     /// The pairs that must be kept although they may be assigned nowhere.
-    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
         self.earlier.values().chain(self.abandoned.values().flatten().map(|(pair, _)| pair))
+    }
+
+    pub(in crate::state) fn current(&self) -> &RoaringBitmap {
+        &self.current.0
     }
 
     /// Those of `clusters` that have not begun to apply their assignment.
@@ -63,7 +68,7 @@ impl AppliedContent {
         clusters - &self.current.0 - &self.started.0
     }
 
-    pub fn is_truncated(&self, cluster: u32) -> bool {
+    pub fn is_truncated(&self, cluster: ClusterId) -> bool {
         self.truncated.contains(cluster)
     }
 
@@ -74,28 +79,95 @@ impl AppliedContent {
     }
 }
 
-impl Bundle {
-    /// Call it after a report on the cluster's assignment was stored.
-    pub(in crate::state::delivery) fn record_applied(&mut self, cluster: u32) {
-        if self.applied.current.contains(cluster) {
-            return;
+/// Call it after a report on the cluster's assignment was stored.
+pub(in crate::state::delivery) fn record_applied(bundle: &mut Bundle, cluster: ClusterId) {
+    if bundle.assignments.applied.current.contains(cluster) {
+        return;
+    }
+    match bundle.reports.sync(cluster) {
+        Sync::Applied => {
+            bundle.assignments.forget_applied(cluster);
+            Arc::make_mut(&mut bundle.assignments.applied).current.0.insert(cluster);
         }
-        match self.sync(cluster) {
-            Sync::Applied => {
-                self.forget_applied(cluster);
-                Arc::make_mut(&mut self.applied).current.0.insert(cluster);
-            }
-            Sync::Applying | Sync::Waiting | Sync::Failed if !self.suspended.contains(cluster) => {
-                Arc::make_mut(&mut self.applied).started.0.insert(cluster);
-            }
-            _ => {}
+        Sync::Applying | Sync::Waiting | Sync::Failed if !bundle.reports.suspended().contains(cluster) => {
+            Arc::make_mut(&mut bundle.assignments.applied).started.0.insert(cluster);
         }
+        _ => {}
+    }
+}
+
+impl Delivery {
+    /// The pairs that a cluster may hold before it reports on its assignment.
+    pub(crate) fn received_pairs(&self, bundle: &Bundle, cluster: ClusterId) -> Vec<Pair> {
+        let abandoned = bundle.assignments.applied.abandoned.get(&cluster).into_iter().flatten().map(|(pair, _)| pair);
+        let all = abandoned
+            .chain(bundle.assignments.applied.earlier.get(&cluster))
+            .chain(bundle.assignments.pairs.get(&cluster));
+        all.filter_map(|pair| self.pairs.pair(*pair))
+            .filter(|_| !bundle.assignments.discovered.contains(cluster))
+            .collect()
     }
 
+    /// The content that a cluster has begun to apply since its last applied content, oldest first.
+    pub fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: ClusterId) -> Vec<Deployed<'a>> {
+        let abandoned = bundle.assignments.applied.abandoned.get(&cluster).into_iter().flatten();
+        let abandoned = abandoned.filter_map(|(pair, commit)| Some((self.pairs.pair(*pair)?, commit.as_str())));
+        let started =
+            bundle.assignments.applied.started.contains(cluster).then(|| assigned_content(self, bundle, cluster));
+        abandoned.chain(started.flatten()).collect()
+    }
+}
+
+/// A site that has undone its assignment runs what it had before, and nothing of the newer content.
+pub(in crate::state::delivery) fn record_site_revert(delivery: &Delivery, bundle: &mut Bundle, cluster: ClusterId) {
+    let earlier = bundle.assignments.applied.earlier.get(&cluster).copied().or_else(|| bundle.way_back(cluster));
+    let commit = delivery.pair_of(earlier).and_then(|pair| delivery.commit_with(bundle, None, cluster, pair));
+    let commit = commit.unwrap_or_default().to_owned();
+    bundle.assignments.forget_applied(cluster);
+    if let Some(pair) = earlier {
+        let applied = Arc::make_mut(&mut bundle.assignments.applied);
+        applied.earlier.insert(cluster, pair);
+        applied.earlier_commits.entry(commit).or_default().0.insert(cluster);
+    }
+}
+
+fn assigned_content<'a>(delivery: &Delivery, bundle: &'a Bundle, cluster: ClusterId) -> Option<Deployed<'a>> {
+    Some((delivery.assigned(bundle, cluster)?, delivery.assigned_commit(bundle, cluster).unwrap_or_default()))
+}
+
+impl Delivery {
+    /// `applied` are the clusters that have applied their assignment.
+    pub(in crate::state) fn applied_content<'a>(
+        &self,
+        bundle: &'a Bundle,
+        applied: &RoaringBitmap,
+        cluster: ClusterId,
+    ) -> Option<Deployed<'a>> {
+        if applied.contains(cluster) {
+            return assigned_content(self, bundle, cluster);
+        }
+        let pair = self.pairs.pair(*bundle.assignments.applied.earlier.get(&cluster)?)?;
+        let (commit, _) =
+            bundle.assignments.applied.earlier_commits.iter().find(|(_, clusters)| clusters.contains(cluster))?;
+        Some((pair, commit))
+    }
+}
+
+/// Records the chart of the variants in a bundle's new goal.
+pub(in crate::state::delivery) fn record_charts(handler: &mut DeliveryHandler<'_>, head: &BundleHead) {
+    let Some(bundle) = handler.delivery.bundles.get_mut(&head.bundle).map(Arc::make_mut) else { return };
+    for variant in handler.delivery.pairs.variants(bundle.goals.in_force.values().copied()) {
+        if let Some(chart) = head.chart_of(&variant).filter(|chart| bundle.past.charts.get(&variant) != Some(chart)) {
+            bundle.past.charts.insert(variant, chart.clone());
+        }
+    }
+}
+
+impl Assignments {
     /// Call it before a cluster's assignment and commit are replaced.
-    pub(in crate::state::delivery) fn retain_applied(&mut self, cluster: u32) {
+    pub(in crate::state::delivery) fn retain_applied(&mut self, cluster: ClusterId) {
         let is_reported = self.applied.current.contains(cluster) || self.applied.started.contains(cluster);
-        let Some(&pair) = self.assigned.get(&cluster).filter(|_| is_reported) else { return };
+        let Some(&pair) = self.pairs.get(&cluster).filter(|_| is_reported) else { return };
         let commit = self.commits.get(cluster).cloned().unwrap_or_default();
         let applied = Arc::make_mut(&mut self.applied);
         if applied.current.0.remove(cluster) {
@@ -113,7 +185,7 @@ impl Bundle {
         }
     }
 
-    pub(in crate::state::delivery) fn forget_applied(&mut self, cluster: u32) {
+    pub(in crate::state::delivery) fn forget_applied(&mut self, cluster: ClusterId) {
         let AppliedContent { current, started, earlier, earlier_commits, abandoned, truncated } =
             Arc::make_mut(&mut self.applied);
         for clusters in [current, started, truncated].into_iter().chain(earlier_commits.values_mut()) {
@@ -122,70 +194,5 @@ impl Bundle {
         earlier_commits.retain(|_, clusters| !clusters.is_empty());
         earlier.remove(&cluster);
         abandoned.remove(&cluster);
-    }
-}
-
-impl Delivery {
-    /// The pairs that a cluster may hold before it reports on its assignment.
-    pub(crate) fn received_pairs(&self, bundle: &Bundle, cluster: u32) -> Vec<Pair> {
-        let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten().map(|(pair, _)| pair);
-        let all = abandoned.chain(bundle.applied.earlier.get(&cluster)).chain(bundle.assigned.get(&cluster));
-        all.filter_map(|pair| self.pairs.pair(*pair)).filter(|_| !bundle.discovered.contains(cluster)).collect()
-    }
-
-    /// The content that a cluster has begun to apply since its last applied content, oldest first.
-    pub fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
-        let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten();
-        let abandoned = abandoned.filter_map(|(pair, commit)| Some((self.pairs.pair(*pair)?, commit.as_str())));
-        let started = bundle.applied.started.contains(cluster).then(|| self.assigned_content(bundle, cluster));
-        abandoned.chain(started.flatten()).collect()
-    }
-
-    /// A site that has undone its assignment runs what it had before, and nothing of the newer content.
-    pub(in crate::state::delivery) fn record_site_revert(&self, bundle: &mut Bundle, cluster: u32) {
-        let earlier = bundle.applied.earlier.get(&cluster).copied().or_else(|| bundle.way_back(cluster));
-        let commit = self.pair_of(earlier).and_then(|pair| self.commit_with(bundle, None, cluster, pair));
-        let commit = commit.unwrap_or_default().to_owned();
-        bundle.forget_applied(cluster);
-        if let Some(pair) = earlier {
-            let applied = Arc::make_mut(&mut bundle.applied);
-            applied.earlier.insert(cluster, pair);
-            applied.earlier_commits.entry(commit).or_default().0.insert(cluster);
-        }
-    }
-
-    fn assigned_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
-        Some((self.assigned(bundle, cluster)?, self.assigned_commit(bundle, cluster).unwrap_or_default()))
-    }
-}
-
-impl DeliveryView<'_> {
-    pub(in crate::state) fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
-        if self.header.supports(Feature::AppliedVersions) {
-            Cow::Borrowed(&bundle.applied.current.0)
-        } else {
-            bundle.with_sync(Sync::Applied)
-        }
-    }
-
-    pub(in crate::state) fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
-        if self.applied_clusters(bundle).contains(cluster) {
-            return self.delivery.assigned_content(bundle, cluster);
-        }
-        let pair = self.delivery.pairs.pair(*bundle.applied.earlier.get(&cluster)?)?;
-        let (commit, _) = bundle.applied.earlier_commits.iter().find(|(_, clusters)| clusters.contains(cluster))?;
-        Some((pair, commit))
-    }
-}
-
-impl DeliveryHandler<'_> {
-    /// Records the chart of the variants in a bundle's new goal.
-    pub(in crate::state::delivery) fn record_charts(&mut self, head: &BundleHead) {
-        let Some(bundle) = self.delivery.bundles.get_mut(&head.bundle).map(Arc::make_mut) else { return };
-        for variant in self.delivery.pairs.variants(bundle.goal.values().copied()) {
-            if let Some(chart) = head.chart_of(&variant).filter(|chart| bundle.charts.get(&variant) != Some(chart)) {
-                bundle.charts.insert(variant, chart.clone());
-            }
-        }
     }
 }

@@ -3,13 +3,16 @@
 //! **Invariant:** an assignment's attempt changes only when an operator retries it, so a site never applies reverted
 //! content again by itself.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::rollouts::actions::apply_rollout_action;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Guard;
+use proto_model::Digest;
 use proto_model::revert::RevertPermit;
-use proto_model::{Digest, Permit};
 
 use crate::state::command::RolloutAction;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -17,49 +20,36 @@ use crate::state::rollout::Attribution;
 use crate::state::{Bundle, Cluster, Refused, results};
 
 impl Bundle {
-    /// A rollback is exempt, because undoing it would bring the failed release back.
-    fn assigns_with_revert(&self) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.revert_if_cut_off.is_some()) && !self.is_rolling_back()
-    }
-
     /// The apply rules that a new assignment needs, whatever its variant.
     pub fn required_rules(&self) -> u32 {
         // An older spoke does not report its hooks, so its release would be rolled back in spite of them.
-        if !self.is_rolling_back() && self.policy.as_ref().is_some_and(|policy| policy.pause_after_hooks == Some(true))
+        if !self.is_rolling_back()
+            && self.goals.policy.as_ref().is_some_and(|policy| policy.pause_after_hooks == Some(true))
         {
             return Feature::Applications.apply_rules();
         }
-        if self.assigns_with_revert() { Feature::CutOffReverts.apply_rules() } else { 0 }
+        if assigns_with_revert(self) { Feature::CutOffReverts.apply_rules() } else { 0 }
     }
+}
 
-    fn revert_permit(&self, attempt: u64) -> Option<Box<RevertPermit>> {
-        let after_secs = self.policy.as_ref()?.revert_if_cut_off?.secs;
-        let kinds = &self.guard.protected_kinds | &self.goal_guard.protected_kinds;
-        let protected_kinds = &kinds - &Guard::default().protected_kinds;
-        Some(Box::new(RevertPermit { after_secs, attempt, protected_kinds }))
-    }
+/// A rollback is exempt, because undoing it would bring the failed release back.
+fn assigns_with_revert(bundle: &Bundle) -> bool {
+    bundle.goals.policy.as_ref().is_some_and(|policy| policy.revert_if_cut_off.is_some()) && !bundle.is_rolling_back()
+}
 
-    /// The target of a rollback is new to a cluster that had missed it, and may cut that cluster off.
-    pub(super) fn grant_revert_in_rollback(&mut self, cluster: &Cluster) {
-        if self.assigned.contains_key(&cluster.number)
-            && cluster.supported_rules() >= Feature::CutOffReverts.apply_rules()
-        {
-            self.set_revert_permit(cluster.number, self.revert_permit(cluster.generation + 1));
-        }
-    }
+fn revert_permit(bundle: &Bundle, attempt: u64) -> Option<Box<RevertPermit>> {
+    let after_secs = bundle.goals.policy.as_ref()?.revert_if_cut_off?.secs;
+    let kinds = &bundle.deletions.guard.protected_kinds | &bundle.goals.guard.protected_kinds;
+    let protected_kinds = &kinds - &Guard::default().protected_kinds;
+    Some(Box::new(RevertPermit { after_secs, attempt, protected_kinds }))
+}
 
-    /// Returns whether the cluster's permit changed.
-    fn set_revert_permit(&mut self, cluster: u32, revert: Option<Box<RevertPermit>>) -> bool {
-        if self.permits.get(&cluster).and_then(|permit| permit.revert.as_ref()) == revert.as_ref() {
-            return false;
-        }
-        let permit = Permit { revert, ..self.permit(cluster) };
-        if permit == Permit::default() {
-            self.permits.remove(&cluster);
-        } else {
-            self.permits.insert(cluster, permit);
-        }
-        true
+/// The target of a rollback is new to a cluster that had missed it, and may cut that cluster off.
+pub(in crate::state::delivery) fn grant_revert_in_rollback(bundle: &mut Bundle, cluster: &Cluster) {
+    if bundle.assignments.pairs.contains_key(&cluster.number)
+        && cluster.supported_rules() >= Feature::CutOffReverts.apply_rules()
+    {
+        bundle.assignments.set_revert_permit(cluster.number, revert_permit(bundle, cluster.generation + 1));
     }
 }
 
@@ -81,86 +71,96 @@ impl DeliveryView<'_> {
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Call it after a cluster was given a new assignment or removal.
-    pub(super) fn grant_revert(&self, bundle: &mut Bundle, cluster: u32, generation: u64) {
-        let applies = bundle.assigns_with_revert()
-            && bundle.assigned.contains_key(&cluster)
-            && self.header.supports(Feature::CutOffReverts)
-            && !self.membership.is_observing(cluster);
-        let revert = applies.then(|| bundle.revert_permit(generation)).flatten();
-        bundle.set_revert_permit(cluster, revert);
-    }
+/// Call it after a cluster was given a new assignment or removal.
+pub(in crate::state::delivery) fn grant_revert(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    cluster: ClusterId,
+    generation: u64,
+) {
+    let applies = assigns_with_revert(bundle)
+        && bundle.assignments.pairs.contains_key(&cluster)
+        && !handler.membership.is_observing(cluster);
+    let revert = applies.then(|| revert_permit(bundle, generation)).flatten();
+    bundle.assignments.set_revert_permit(cluster, revert);
+}
 
-    /// Retries a rollout or one of its clusters, and makes the sites that reverted its goal apply that again.
-    pub(in crate::state::delivery) fn retry_rollout(
-        &mut self,
-        name: &str,
-        goal: Digest,
-        only: Option<&String>,
-        by: Attribution,
-        moved: &mut BTreeSet<u32>,
-    ) -> Result<String, Refused> {
-        if let Some(cluster) = only
-            && let Some(number) = self.membership.clusters().get(cluster).map(|known| known.number)
-            && let Some(bundle) =
-                self.delivery.bundles.get_mut(name).filter(|bundle| bundle.is_spared_by_rollback(number))
-            && bundle.rollout.as_ref().is_some_and(|rollout| rollout.goal == goal)
-            && let Some(&pair) = bundle.goal.get(&number)
-        {
-            Arc::make_mut(bundle).track_record.clear_failure(number, pair);
-            return Ok(results::failed_release_allowed(name, cluster));
-        }
-        // A site that reverted an earlier rollout's content, or a fallback, has not failed in this rollout.
-        for cluster in self.reverted_goals(name, only) {
-            let rollout = self.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
-            if let Some(rollout) = rollout.map(Arc::make_mut) {
-                rollout.moved.0.insert(cluster);
-                rollout.failed.0.insert(cluster);
-            }
-        }
-        let result =
-            self.apply_rollout_action(name, goal, &RolloutAction::Retry { cluster: only.cloned() }, by, &[])?;
-        for cluster in self.reverted_goals(name, only) {
-            self.renew_attempt(name, cluster, moved)?;
-        }
-        Ok(result)
+/// Retries a rollout or one of its clusters, and makes the sites that reverted its goal apply that again.
+pub(in crate::state::delivery) fn retry_rollout(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    goal: Digest,
+    only: Option<&String>,
+    by: Attribution,
+    moved: &mut BTreeSet<u32>,
+) -> Result<String, Refused> {
+    if let Some(cluster) = only
+        && let Some(number) = handler.membership.clusters().get(cluster).map(|known| known.number)
+        && let Some(bundle) =
+            handler.delivery.bundles.get_mut(name).filter(|bundle| bundle.is_spared_by_rollback(number))
+        && bundle.rollout.as_ref().is_some_and(|rollout| rollout.goal == goal)
+        && let Some(&pair) = bundle.goals.in_force.get(&number)
+    {
+        Arc::make_mut(bundle).proofs.track_record.clear_failure(number, pair);
+        return Ok(results::failed_release_allowed(name, cluster));
     }
-
-    /// The clusters that have reverted their goal. A rollback leaves rejected content where it has nothing better.
-    fn reverted_goals(&self, name: &str, only: Option<&String>) -> Vec<u32> {
-        let Some(bundle) = self.delivery.bundles.get(name) else { return Vec::new() };
-        let is_selected = |cluster: &u32| match only {
-            Some(only) => self.membership.clusters().get(only).is_some_and(|known| known.number == *cluster),
-            None => bundle.rollout.as_ref().is_some_and(|rollout| !rollout.skipped.contains(*cluster)),
-        };
-        let is_wanted = |cluster: &u32| {
-            let is_rejected = |pair: &u32| bundle.is_rolling_back() && bundle.rejected_in.contains(&(*cluster, *pair));
-            bundle.has_goal(*cluster) && bundle.assigned.get(cluster).is_some_and(|pair| !is_rejected(pair))
-        };
-        bundle.reverted.0.iter().filter(is_selected).filter(is_wanted).collect()
+    // A site that reverted an earlier rollout's content, or a fallback, has not failed in this rollout.
+    for cluster in reverted_goals(handler, name, only) {
+        let rollout = handler.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
+        if let Some(rollout) = rollout.map(Arc::make_mut) {
+            rollout.moved.0.insert(cluster);
+            rollout.failed.0.insert(cluster);
+        }
     }
+    let result = apply_rollout_action(handler, name, goal, &RolloutAction::Retry { cluster: only.cloned() }, by, &[])?;
+    for cluster in reverted_goals(handler, name, only) {
+        renew_attempt(handler, name, cluster, moved)?;
+    }
+    Ok(result)
+}
 
-    fn renew_attempt(&mut self, name: &str, number: u32, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
-        let Some((cluster, known)) = self.membership.by_number(number) else { return Ok(()) };
-        let mut bundle = self.delivery.bundle_or_new(name);
-        let generation = known.generation + 1;
-        if let Some(obstacle) = self.view().obstacle_to_new_permit(name, &bundle, number) {
-            return Err(Refused::Invalid(format!(
-                "cluster {cluster} has reverted {name}, and cannot apply it again during {obstacle}; retry afterwards, or \
+/// The clusters that have reverted their goal. A rollback leaves rejected content where it has nothing better.
+pub(in crate::state::delivery) fn reverted_goals(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    only: Option<&String>,
+) -> Vec<u32> {
+    let Some(bundle) = handler.delivery.bundles.get(name) else { return Vec::new() };
+    let is_selected = |cluster: &ClusterId| match only {
+        Some(only) => handler.membership.clusters().get(only).is_some_and(|known| known.number == *cluster),
+        None => bundle.rollout.as_ref().is_some_and(|rollout| !rollout.skipped.contains(*cluster)),
+    };
+    let is_wanted = |cluster: &ClusterId| {
+        let is_rejected =
+            |pair: &PairId| bundle.is_rolling_back() && bundle.proofs.rejected_in.contains(&(*cluster, *pair));
+        bundle.has_goal(*cluster) && bundle.assignments.pairs.get(cluster).is_some_and(|pair| !is_rejected(pair))
+    };
+    bundle.reports.reverted().0.iter().filter(is_selected).filter(is_wanted).collect()
+}
+
+pub(in crate::state::delivery) fn renew_attempt(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    number: u32,
+    moved: &mut BTreeSet<u32>,
+) -> Result<(), Refused> {
+    let Some((cluster, known)) = handler.membership.by_number(number) else { return Ok(()) };
+    let mut bundle = handler.delivery.bundle_or_new(name);
+    let generation = known.generation + 1;
+    if let Some(obstacle) = handler.view().obstacle_to_new_permit(name, &bundle, number) {
+        return Err(Refused::Invalid(format!(
+            "cluster {cluster} has reverted {name}, and cannot apply it again during {obstacle}; retry afterwards, or \
                  name other clusters with --cluster"
-            )));
-        }
-        if bundle.set_revert_permit(number, bundle.revert_permit(generation)) {
-            bundle.unconfirmed.insert(number, generation);
-            bundle.clear_status(number);
-            // The old failure is cleared, so a new one counts at once.
-            if let Some(rollout) = &mut bundle.rollout {
-                Arc::make_mut(rollout).retried.0.remove(number);
-            }
-            self.delivery.bundles.insert(name.into(), Arc::new(bundle));
-            moved.insert(number);
-        }
-        Ok(())
+        )));
     }
+    if bundle.assignments.set_revert_permit(number, revert_permit(&bundle, generation)) {
+        bundle.reports.await_generation(number, generation);
+        // The old failure is cleared, so a new one counts at once.
+        if let Some(rollout) = &mut bundle.rollout {
+            Arc::make_mut(rollout).retried.0.remove(number);
+        }
+        handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+        moved.insert(number);
+    }
+    Ok(())
 }

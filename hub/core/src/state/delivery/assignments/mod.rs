@@ -5,10 +5,10 @@
 //! the status, and `applied` remembers the content.
 
 pub(in crate::state) mod applied;
-mod cluster_changes;
-mod cut_off_reverts;
-mod kept_objects;
+pub(in crate::state::delivery) mod cluster_changes;
+pub(in crate::state::delivery) mod cut_off_reverts;
+pub(in crate::state::delivery) mod kept_objects;
 pub(in crate::state) mod moves;
 pub(in crate::state) mod parking;
-mod reports;
+pub(in crate::state::delivery) mod reports;
 pub(in crate::state) mod track_record;

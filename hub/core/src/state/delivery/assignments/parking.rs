@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** parking and unparking raise the cluster's generation, so the spoke gets the entry under a new fence.
 
+use crate::state::ClusterId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,9 +52,9 @@ impl Bundle {
     /// The clusters that may not be assigned the goal.
     #[must_use]
     pub(crate) fn frozen_clusters(&self) -> RoaringBitmap {
-        let frozen = &self.frozen.clusters.0 - &self.frozen.expedited.0;
+        let frozen = &self.assignments.frozen.clusters.0 - &self.assignments.frozen.expedited.0;
         if self.is_rolling_back() {
-            frozen.iter().filter(|cluster| !self.goes_back(*cluster)).collect()
+            frozen.iter().filter(|cluster| !goes_back(self, *cluster)).collect()
         } else {
             frozen
         }
@@ -61,27 +62,16 @@ impl Bundle {
 
     /// Whether the cluster is one of [`Self::frozen_clusters`].
     #[must_use]
-    pub fn is_frozen(&self, cluster: u32) -> bool {
-        self.frozen.clusters.contains(cluster) && !self.frozen.expedited.contains(cluster) && !self.goes_back(cluster)
+    pub fn is_frozen(&self, cluster: ClusterId) -> bool {
+        self.assignments.frozen.clusters.contains(cluster)
+            && !self.assignments.frozen.expedited.contains(cluster)
+            && !goes_back(self, cluster)
     }
 
     /// Whether a freeze keeps the cluster from getting the goal.
     #[must_use]
-    pub fn awaits_thaw(&self, cluster: u32) -> bool {
-        if self.has_goal(cluster) { self.frozen.parked.contains(cluster) } else { self.is_frozen(cluster) }
-    }
-
-    /// Whether a rollback undoes something in the cluster. It can also be a first installation or an update there.
-    fn goes_back(&self, cluster: u32) -> bool {
-        let Some(rollback) = self.rollout.as_deref().filter(|rollout| rollout.is_rollback) else { return false };
-        let is_rejected = self.assigned.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair)));
-        self.unrestored.contains_key(&cluster) && (is_rejected || !self.is_older_than(cluster, &rollback.commit))
-    }
-
-    /// Whether a rollback updates a working cluster, because that had missed its target.
-    pub(in crate::state::delivery) fn catches_up_in_rollback(&self, cluster: u32) -> bool {
-        let is_working = self.rollout.as_ref().is_some_and(|rollout| !rollout.broken.contains(cluster));
-        is_working && self.is_rolling_back() && self.unrestored.contains_key(&cluster) && !self.goes_back(cluster)
+    pub fn awaits_thaw(&self, cluster: ClusterId) -> bool {
+        if self.has_goal(cluster) { self.assignments.frozen.parked.contains(cluster) } else { self.is_frozen(cluster) }
     }
 
     /// Those of the clusters with a `closed` maintenance window that wait for it. A step back does not.
@@ -90,23 +80,45 @@ impl Bundle {
         match self.rollout.as_deref() {
             Some(rollout) if rollout.expedited.is_some() => RoaringBitmap::new(),
             Some(rollout) if rollout.is_rollback => {
-                closed.iter().filter(|cluster| self.catches_up_in_rollback(*cluster)).collect()
+                closed.iter().filter(|cluster| catches_up_in_rollback(self, *cluster)).collect()
             }
             _ => closed.clone(),
         }
     }
 
     /// Whether the cluster's assignment is known to be from before a commit.
-    pub(in crate::state::delivery) fn is_older_than(&self, cluster: u32, commit: &str) -> bool {
-        let age = |commit: &str| self.revisions.iter().rev().position(|one| !commit.is_empty() && one.commit == commit);
-        let own = self.commits.get(cluster).and_then(|own| age(own));
+    pub(in crate::state::delivery) fn is_older_than(&self, cluster: ClusterId, commit: &str) -> bool {
+        let age =
+            |commit: &str| self.past.revisions.iter().rev().position(|one| !commit.is_empty() && one.commit == commit);
+        let own = self.assignments.commits.get(cluster).and_then(|own| age(own));
         own.zip(age(commit)).is_some_and(|(own, other)| own > other)
     }
 }
 
+/// Whether a rollback undoes something in the cluster. It can also be a first installation or an update there.
+fn goes_back(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let Some(rollback) = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback) else { return false };
+    let is_rejected = bundle
+        .assignments
+        .pairs
+        .get(&cluster)
+        .is_some_and(|pair| bundle.proofs.rejected_in.contains(&(cluster, *pair)));
+    bundle.assignments.unrestored.contains_key(&cluster)
+        && (is_rejected || !bundle.is_older_than(cluster, &rollback.commit))
+}
+
+/// Whether a rollback updates a working cluster, because that had missed its target.
+pub(in crate::state::delivery) fn catches_up_in_rollback(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let is_working = bundle.rollout.as_ref().is_some_and(|rollout| !rollout.broken.contains(cluster));
+    is_working
+        && bundle.is_rolling_back()
+        && bundle.assignments.unrestored.contains_key(&cluster)
+        && !goes_back(bundle, cluster)
+}
+
 impl Delivery {
     pub(in crate::state) fn has_frozen_clusters(&self) -> bool {
-        self.bundles.values().any(|bundle| !bundle.frozen.is_empty())
+        self.bundles.values().any(|bundle| !bundle.assignments.frozen.is_empty())
     }
 }
 
@@ -114,15 +126,16 @@ impl DeliveryView<'_> {
     /// The clusters that must skip a generation. After a revert, a new assignment can equal the entry that a spoke kept in
     /// place of a parked one. The spoke sees no change then, but it reports on every bundle after a gap in the generations.
     pub(in crate::state) fn reassigned_while_parked(&self, before: &Delivery) -> RoaringBitmap {
-        let parked = before.bundles.values().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.frozen.parked.0);
+        let parked =
+            before.bundles.values().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.assignments.frozen.parked.0);
         if parked.is_empty() {
             return parked;
         }
         let mut reassigned = RoaringBitmap::new();
         for (name, bundle) in &self.delivery.bundles {
             if let Some(old) = before.bundles.get(name).filter(|old| !Arc::ptr_eq(old, bundle)) {
-                let changed = old.unconfirmed.changed_keys(&bundle.unconfirmed);
-                reassigned.extend(changed.filter(|cluster| bundle.unconfirmed.contains_key(cluster)));
+                let changed = old.reports.unconfirmed().changed_keys(bundle.reports.unconfirmed());
+                reassigned.extend(changed.filter(|cluster| bundle.reports.unconfirmed().contains_key(cluster)));
             }
         }
         let is_synced =
@@ -146,55 +159,25 @@ impl DeliveryHandler<'_> {
                 continue;
             }
             let old = old.unwrap_or(bundle);
-            let frozen = self.frozen_since(holds_before, name, bundle, old);
+            let frozen = frozen_since(self, holds_before, name, bundle, old);
             // A resync compares the recovered generation with the spoke's, and then raises it anyway.
             let is_synced =
                 |number: &u32| self.membership.by_number(*number).is_some_and(|(_, one)| self.header.is_resynced(one));
-            moved.extend((&frozen.parked.0 ^ &old.frozen.parked.0).iter().filter(is_synced));
-            if frozen != *bundle.frozen {
-                self.delivery
-                    .bundles
-                    .insert(name.clone(), Arc::new(Bundle { frozen: Arc::new(frozen), ..(**bundle).clone() }));
+            moved.extend((&frozen.parked.0 ^ &old.assignments.frozen.parked.0).iter().filter(is_synced));
+            if frozen != *bundle.assignments.frozen {
+                self.delivery.edit(name, |bundle| bundle.assignments.frozen = Arc::new(frozen));
             }
         }
     }
 
     pub(in crate::state) fn unpark_thawed(&mut self) {
         for (name, mut bundle) in
-            self.delivery.bundles.clone().into_iter().filter(|(_, bundle)| bundle.frozen.has_leftovers())
+            self.delivery.bundles.clone().into_iter().filter(|(_, bundle)| bundle.assignments.frozen.has_leftovers())
         {
-            let Frozen { clusters, parked, .. } = Arc::make_mut(&mut Arc::make_mut(&mut bundle).frozen);
+            let Frozen { clusters, parked, .. } = Arc::make_mut(&mut Arc::make_mut(&mut bundle).assignments.frozen);
             parked.0 &= &clusters.0;
             self.delivery.bundles.insert(name, bundle);
         }
-    }
-
-    fn frozen_since(&self, before: &HubHolds, name: &str, bundle: &Bundle, old: &Bundle) -> Frozen {
-        let mut clusters = RoaringBitmap::new();
-        let mut started = RoaringBitmap::new();
-        for (id, freeze) in self.holds.freezes().iter().filter(|(_, freeze)| !freeze.spec.except_bundles.contains(name))
-        {
-            let members = &freeze.clusters.0;
-            clusters |= members;
-            started |= before.freezes().get(id).map_or_else(|| members.clone(), |old| members - &old.clusters.0);
-        }
-        let mut expedited = (&bundle.frozen.expedited.0 & &clusters) - &started;
-        expedited -= old.goal.changed_keys(&bundle.goal).collect::<RoaringBitmap>();
-        // A report shows that the spoke has the assignment, and a new assignment was allowed to pass the freeze.
-        let mut parked = bundle.frozen.parked.0.clone();
-        parked -= old.unconfirmed.changed_keys(&bundle.unconfirmed).collect::<RoaringBitmap>();
-        // An outdated assignment stays parked until the planner has had its turn, so that the site can skip it.
-        parked -= (&parked - (&clusters - &expedited))
-            .iter()
-            .filter(|cluster| bundle.has_goal(*cluster))
-            .collect::<RoaringBitmap>();
-        if !started.is_empty() {
-            let is_rollback =
-                |cluster: u32| bundle.unrestored.contains_key(&cluster) && !bundle.awaits_restore(cluster);
-            parked
-                .extend(bundle.unconfirmed.keys().copied().filter(|one| started.contains(*one) && !is_rollback(*one)));
-        }
-        Frozen { clusters: Bits(clusters), expedited: Bits(expedited), parked: Bits(parked) }
     }
 
     pub(in crate::state) fn expedite_through_freezes(
@@ -205,13 +188,14 @@ impl DeliveryHandler<'_> {
     ) -> Result<String, Refused> {
         let mut bundle =
             Bundle::clone(self.delivery.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?);
-        let waiting: RoaringBitmap = bundle.frozen.clusters.0.iter().filter(|one| bundle.awaits_thaw(*one)).collect();
+        let waiting: RoaringBitmap =
+            bundle.assignments.frozen.clusters.0.iter().filter(|one| bundle.awaits_thaw(*one)).collect();
         let refuse =
             |cause: &str, verb: &str| Err(Refused::Invalid(format!("{name}: {cause} `drover rollout {verb} {name}`")));
         if self.delivery.goal_digest(&bundle) != goal {
             return refuse("the release has changed since it was shown; check it again with", "describe");
         }
-        if bundle.queued.is_some() && !bundle.is_rolling_back() {
+        if bundle.goals.queued.is_some() && !bundle.is_rolling_back() {
             return refuse("this would deploy an older release than the queued one; first run", "supersede");
         }
         if waiting.is_empty() {
@@ -220,8 +204,38 @@ impl DeliveryHandler<'_> {
         if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state == State::Running) {
             Arc::make_mut(rollout).expedited = Some(by);
         }
-        Arc::make_mut(&mut bundle.frozen).expedited.0 |= &waiting;
+        Arc::make_mut(&mut bundle.assignments.frozen).expedited.0 |= &waiting;
         self.delivery.bundles.insert(name.into(), Arc::new(bundle));
         Ok(results::expedited_through_freeze(name, counted(waiting.len(), "frozen cluster")))
     }
+}
+
+fn frozen_since(handler: &DeliveryHandler<'_>, before: &HubHolds, name: &str, bundle: &Bundle, old: &Bundle) -> Frozen {
+    let mut clusters = RoaringBitmap::new();
+    let mut started = RoaringBitmap::new();
+    for (id, freeze) in handler.holds.freezes().iter().filter(|(_, freeze)| !freeze.spec.except_bundles.contains(name))
+    {
+        let members = &freeze.clusters.0;
+        clusters |= members;
+        started |= before.freezes().get(id).map_or_else(|| members.clone(), |old| members - &old.clusters.0);
+    }
+    let mut expedited = (&bundle.assignments.frozen.expedited.0 & &clusters) - &started;
+    expedited -= old.goals.in_force.changed_keys(&bundle.goals.in_force).collect::<RoaringBitmap>();
+    // A report shows that the spoke has the assignment, and a new assignment was allowed to pass the freeze.
+    let mut parked = bundle.assignments.frozen.parked.0.clone();
+    parked -= old.reports.unconfirmed().changed_keys(bundle.reports.unconfirmed()).collect::<RoaringBitmap>();
+    // An outdated assignment stays parked until the planner has had its turn, so that the site can skip it.
+    parked -= (&parked - (&clusters - &expedited))
+        .iter()
+        .filter(|cluster| bundle.has_goal(*cluster))
+        .collect::<RoaringBitmap>();
+    if !started.is_empty() {
+        let is_rollback = |cluster: ClusterId| {
+            bundle.assignments.unrestored.contains_key(&cluster) && !bundle.assignments.awaits_restore(cluster)
+        };
+        parked.extend(
+            bundle.reports.unconfirmed().keys().copied().filter(|one| started.contains(*one) && !is_rollback(*one)),
+        );
+    }
+    Frozen { clusters: Bits(clusters), expedited: Bits(expedited), parked: Bits(parked) }
 }

@@ -3,10 +3,15 @@
 //! Example: a cluster is assigned a release at generation 8. Its report from generation 7 is ignored, even if it says
 //! Healthy. The one from generation 8 confirms the assignment.
 
+use crate::state::delivery::assignments::applied::record_applied;
+use crate::state::delivery::assignments::applied::record_site_revert;
+use crate::state::delivery::assignments::track_record::record_failures;
+use crate::state::delivery::bundle::record_status;
+use crate::state::delivery::bundle::update_rollout_health;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use hub_desired::feature::Feature;
 
 use crate::state::command::{Observation, Observations};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -18,63 +23,56 @@ impl DeliveryView<'_> {
     }
 }
 
-impl DeliveryHandler<'_> {
-    pub(in crate::state) fn observe(
-        &mut self,
-        observations: &Observations,
-        moved: &mut BTreeSet<u32>,
-    ) -> Result<(), Refused> {
-        let mut by_bundle: Vec<Vec<&Observation>> = vec![Vec::new(); observations.bundles.len()];
-        for item in &observations.items {
-            if let Some(list) = by_bundle.get_mut(item.bundle as usize) {
-                list.push(item);
-            }
+pub(in crate::state::delivery) fn observe(
+    handler: &mut DeliveryHandler<'_>,
+    observations: &Observations,
+    moved: &mut BTreeSet<u32>,
+) -> Result<(), Refused> {
+    let mut by_bundle: Vec<Vec<&Observation>> = vec![Vec::new(); observations.bundles.len()];
+    for item in &observations.items {
+        if let Some(list) = by_bundle.get_mut(item.bundle as usize) {
+            list.push(item);
         }
-        // Replicas below level 3 do not keep this generation, and all replicas must reach the same state.
-        let keeps_generation = self.header.supports(Feature::ConfirmedGenerations);
-        for (name, items) in observations.bundles.iter().zip(by_bundle) {
-            let Some(known) = self.delivery.bundles.get(name) else {
-                continue;
-            };
-            let mut bundle = (**known).clone();
-            for item in items {
-                // Ignore reports that predate the current assignment.
-                if bundle.is_stale_report(item.cluster, item.generation) {
-                    continue;
-                }
-                match item.status {
-                    Some(status) if bundle.assigned.contains_key(&item.cluster) => {
-                        if let Some(at) = bundle.unconfirmed.remove(&item.cluster).filter(|_| keeps_generation) {
-                            bundle.confirmed.insert(item.cluster, at);
-                        }
-                        bundle.record_status(item.cluster, status);
-                        if self.header.supports(Feature::AppliedVersions) && !self.membership.is_observing(item.cluster)
-                        {
-                            bundle.record_applied(item.cluster);
-                        }
-                        if bundle.reverted.contains(item.cluster) && bundle.keeps_track_record() {
-                            bundle.record_failures(&[item.cluster].into());
-                            self.delivery.record_site_revert(&mut bundle, item.cluster);
-                        }
-                        bundle.update_rollout_health(item.cluster, self.header.clock_millis());
-                    }
-                    Some(status) if bundle.removing.contains(item.cluster) => {
-                        bundle.record_status(item.cluster, status);
-                    }
-                    None if bundle.removing.contains(item.cluster) => {
-                        bundle.mark_removed(item.cluster);
-                        moved.insert(item.cluster);
-                    }
-                    _ => {}
-                }
-            }
-            if bundle.queued.is_some() {
-                // If only moves held by the guard remain, the queued goal can start.
-                self.start_next_rollout(&mut bundle);
-            }
-            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
-            self.tidy_bundle(name);
-        }
-        Ok(())
     }
+    for (name, items) in observations.bundles.iter().zip(by_bundle) {
+        let Some(known) = handler.delivery.bundles.get(name) else {
+            continue;
+        };
+        let mut bundle = (**known).clone();
+        for item in items {
+            // Ignore reports that predate the current assignment.
+            if bundle.reports.is_stale_report(item.cluster, item.generation) {
+                continue;
+            }
+            match item.status {
+                Some(status) if bundle.assignments.pairs.contains_key(&item.cluster) => {
+                    bundle.reports.confirm(item.cluster);
+                    record_status(&mut bundle, item.cluster, status);
+                    if !handler.membership.is_observing(item.cluster) {
+                        record_applied(&mut bundle, item.cluster);
+                    }
+                    if bundle.reports.reverted().contains(item.cluster) && bundle.rollout.is_some() {
+                        record_failures(&mut bundle, &[item.cluster].into());
+                        record_site_revert(handler.delivery, &mut bundle, item.cluster);
+                    }
+                    update_rollout_health(&mut bundle, item.cluster, handler.header.clock_millis());
+                }
+                Some(status) if bundle.assignments.removing.contains(item.cluster) => {
+                    record_status(&mut bundle, item.cluster, status);
+                }
+                None if bundle.assignments.removing.contains(item.cluster) => {
+                    bundle.mark_removed(item.cluster);
+                    moved.insert(item.cluster);
+                }
+                _ => {}
+            }
+        }
+        if bundle.goals.queued.is_some() {
+            // If only moves held by the guard remain, the queued goal can start.
+            start_next_rollout(handler, &mut bundle);
+        }
+        handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        tidy_bundle(handler, name);
+    }
+    Ok(())
 }

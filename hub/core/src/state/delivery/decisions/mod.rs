@@ -22,6 +22,9 @@ mod standing;
 mod succession;
 mod target;
 
+use crate::state::delivery::rollouts::rollback::may_roll_back;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::tidy_bundle;
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
@@ -109,7 +112,7 @@ impl Rules for CurrentRules {
 }
 
 impl DeliveryView<'_> {
-    fn logs_decisions(&self) -> bool {
+    pub(super) fn logs_decisions(&self) -> bool {
         self.header.supports(Feature::Decisions)
     }
 
@@ -126,7 +129,7 @@ impl DeliveryView<'_> {
         for (name, bundle) in &self.delivery.bundles {
             let is_changed = reviewed.get(name).is_none_or(|earlier| !Arc::ptr_eq(earlier, bundle));
             let may_start_rollout =
-                bundle.may_roll_back() || bundle.queued.is_some() && self.rules().starts_queued_goal(self, bundle);
+                may_roll_back(bundle) || bundle.goals.queued.is_some() && self.rules().starts_queued_goal(self, bundle);
             // A stage's turn comes with a change to an earlier one.
             if is_changed && may_start_rollout
                 || self.recovery.pending().is_none() && self.rules().promotion(self, bundle).is_some()
@@ -180,7 +183,7 @@ impl DeliveryHandler<'_> {
     pub(super) fn ask_promotion<'b>(&mut self, bundle: &'b Bundle) -> Option<&'b Candidate> {
         let answer = self.ask(|rules, view| Some(Answer::Promote { candidate: rules.promotion(view, bundle)? }))?;
         let Answer::Promote { candidate: number } = answer else { return self.answers.refuse() };
-        let mut waiting = bundle.stage.iter().flat_map(|stage| stage.waiting());
+        let mut waiting = bundle.goals.stage.iter().flat_map(|stage| stage.waiting());
         waiting.rfind(|candidate| candidate.number == number).or_else(|| self.answers.refuse())
     }
 
@@ -199,9 +202,9 @@ impl DeliveryHandler<'_> {
     pub(in crate::state) fn review(&mut self, names: &[String]) {
         for name in names {
             let Some(mut bundle) = self.delivery.bundles.get(name).map(|known| Bundle::clone(known)) else { continue };
-            self.start_next_rollout(&mut bundle);
+            start_next_rollout(self, &mut bundle);
             self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
-            self.tidy_bundle(name);
+            tidy_bundle(self, name);
         }
     }
 }

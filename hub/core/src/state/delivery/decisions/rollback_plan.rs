@@ -2,6 +2,8 @@
 //!
 //! Each cluster can have variables of its own, so the log names the revision that a group of clusters returns to.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::{Bundle, Column, Delivery, RollbackTarget};
 
 /// The clusters that get something else than their assignment; `None` removes the bundle.
-pub(in crate::state::delivery) type Changes = BTreeMap<u32, Option<Pair>>;
+pub(in crate::state::delivery) type Changes = BTreeMap<ClusterId, Option<Pair>>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::state::delivery) struct RollbackPlan {
@@ -34,9 +36,9 @@ pub struct Rollback {
     /// The clusters that get their content of each revision.
     revisions: Vec<(Digest, Bits)>,
     /// Clusters whose target no retained revision has, each with the number of its pair.
-    known_pairs: Vec<(u32, u32)>,
+    known_pairs: Vec<(ClusterId, PairId)>,
     /// The same for pairs without a number.
-    new_pairs: Vec<(u32, Pair)>,
+    new_pairs: Vec<(ClusterId, Pair)>,
     removed: Bits,
     stranded: Bits,
     revision: Option<Digest>,
@@ -45,15 +47,16 @@ pub struct Rollback {
 }
 
 /// The changes that give the bundle this goal.
-pub(in crate::state::delivery) fn changes_to(delivery: &Delivery, bundle: &Bundle, goal: &Column<u32>) -> Changes {
-    let changed = goal.changed_keys(&bundle.assigned);
+pub(in crate::state::delivery) fn changes_to(delivery: &Delivery, bundle: &Bundle, goal: &Column<PairId>) -> Changes {
+    let changed = goal.changed_keys(&bundle.assignments.pairs);
     changed.map(|cluster| (cluster, delivery.pair_of(goal.get(&cluster).copied()))).collect()
 }
 
 impl RollbackPlan {
     pub(in crate::state::delivery) fn for_target(delivery: &Delivery, bundle: &Bundle, target: RollbackTarget) -> Self {
         let kept: RoaringBitmap = target.pairs.iter().map(|(cluster, _)| *cluster).collect();
-        let mut changes: Changes = (bundle.assigned.key_set() - kept).iter().map(|cluster| (cluster, None)).collect();
+        let mut changes: Changes =
+            (bundle.assignments.pairs.key_set() - kept).iter().map(|cluster| (cluster, None)).collect();
         for (cluster, pair) in target.pairs {
             if delivery.assigned(bundle, cluster) != Some(pair) {
                 changes.insert(cluster, Some(pair));
@@ -69,8 +72,8 @@ impl RollbackPlan {
     }
 
     /// The bundle's assignments with the changes.
-    pub(in crate::state::delivery) fn goal(&self, delivery: &mut Delivery, bundle: &Bundle) -> Column<u32> {
-        let mut goal = bundle.assigned.clone();
+    pub(in crate::state::delivery) fn goal(&self, delivery: &mut Delivery, bundle: &Bundle) -> Column<PairId> {
+        let mut goal = bundle.assignments.pairs.clone();
         for (cluster, pair) in &self.changes {
             match pair {
                 Some(pair) => goal.insert(*cluster, delivery.pairs.intern(*pair)),

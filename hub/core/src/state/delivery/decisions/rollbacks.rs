@@ -6,6 +6,12 @@
 //! | automatic | the revision before the failed one | those that the failed change has reached |
 //! | of a dependent | the revision before the commit that its dependency gives up | those where it has that commit |
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::legacy::rollback_targets::target_without_revision;
+use crate::state::delivery::rollouts::rollback::revision_with;
+use crate::state::delivery::rollouts::rollback_target::failed_before;
+use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -20,27 +26,29 @@ use crate::state::{Bundle, Revision, RollbackTarget};
 
 fn staying(view: &DeliveryView<'_>, clusters: &RoaringBitmap) -> RoaringBitmap {
     let is_staying =
-        |cluster: &u32| view.membership.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none());
+        |cluster: &ClusterId| view.membership.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none());
     clusters.iter().filter(is_staying).collect()
 }
 
 fn declared(view: &DeliveryView<'_>, clusters: &RoaringBitmap) -> RoaringBitmap {
     let is_declared =
-        |cluster: &u32| view.membership.by_number(*cluster).is_some_and(|(_, known)| !known.is_undeclared());
+        |cluster: &ClusterId| view.membership.by_number(*cluster).is_some_and(|(_, known)| !known.is_undeclared());
     clusters.iter().filter(is_declared).collect()
 }
 
 /// The ceiling of `drover rollback` without `--to`.
 pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -> Option<&'a Revision> {
-    let current = bundle.current_revision().or(bundle.revisions.newest())?;
+    let current = bundle.current_revision().or(bundle.past.revisions.newest())?;
     let targets = Targets::of(view, bundle);
     let clusters = declared(view, &staying(view, &bundle.rollback_clusters()));
-    let undoes_something = |revision: &Revision, cluster: u32, pair: Pair| match view.delivery.assigned(bundle, cluster)
+    let undoes_something = |revision: &Revision, cluster: ClusterId, pair: Pair| match view
+        .delivery
+        .assigned(bundle, cluster)
     {
         // The operator repeats a rollback that a restored hub has forgotten.
-        Some(assigned) if bundle.may_be_rolled_back() => assigned == pair && bundle.gone_back.contains(cluster),
+        Some(assigned) if bundle.may_be_rolled_back() => assigned == pair && bundle.proofs.gone_back.contains(cluster),
         Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &revision.commit),
-        None => !bundle.goal.contains_key(&cluster),
+        None => !bundle.goals.in_force.contains_key(&cluster),
     };
     let mut walk = view.delivery.walk_revisions(bundle);
     walk.step_back_to(&current.id);
@@ -57,12 +65,14 @@ pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -
             failed = failed.or(targets.standings.offers(&revision.id, cluster).then_some(revision));
         }
     }
-    failed.or_else(|| bundle.revision_before_first_transfer())
+    failed.or_else(|| bundle.past.revision_before_first_transfer())
 }
 
 /// An operator may name a withdrawn revision. It still reaches no cluster that it was not cleared for, or has failed in.
 pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
-    let Some(ceiling) = bundle.revisions.get(to) else { return view.delivery.target_without_revision(bundle, to) };
+    let Some(ceiling) = bundle.past.revisions.get(to) else {
+        return target_without_revision(view.delivery, bundle, to);
+    };
     let delivery = view.delivery;
     let targets = Targets::of(view, bundle);
     let clusters = staying(view, &bundle.rollback_clusters());
@@ -70,8 +80,8 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
     let content = targets.content(to, &declared);
     let cleared = targets.cleared_for(to, &content);
     let failed =
-        delivery.failed_before(bundle, &Vec::from_iter(content.iter().map(|(cluster, pair)| (*cluster, *pair))));
-    let gets_ceiling = |cluster: u32| {
+        failed_before(delivery, bundle, &Vec::from_iter(content.iter().map(|(cluster, pair)| (*cluster, *pair))));
+    let gets_ceiling = |cluster: ClusterId| {
         content
             .get(&cluster)
             .is_some_and(|pair| cleared.contains(cluster) || delivery.assigned(bundle, cluster) == Some(*pair))
@@ -84,7 +94,10 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         let assigned = delivery.assigned(bundle, cluster);
         let is_uncleared = content.contains_key(&cluster) && !gets_ceiling(cluster);
         target.is_cleared_everywhere &= !is_uncleared;
-        if !content.contains_key(&cluster) && bundle.is_origin(to) && bundle.was_installed_by_transfer(cluster) {
+        if !content.contains_key(&cluster)
+            && bundle.past.is_origin(to)
+            && bundle.past.was_installed_by_transfer(cluster)
+        {
             // Its objects return to the bundle that had them then.
             continue;
         }
@@ -104,7 +117,7 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
                 let has_newer = if is_uncleared {
                     !bundle.is_older_than(cluster, &ceiling.commit)
                 } else {
-                    declared.contains(cluster) && bundle.wanted().0.contains_key(&cluster)
+                    declared.contains(cluster) && bundle.goals.wanted().0.contains_key(&cluster)
                 };
                 target.unreached.extend(is_uncleared.then_some(cluster));
                 target.stranded.extend((found.is_none() && assigned.is_some() && has_newer).then_some(cluster));
@@ -122,16 +135,16 @@ fn ways_back(
     ceiling: Option<&Revision>,
     clusters: &RoaringBitmap,
     newcomers: Newcomers,
-    own: impl Fn(u32) -> Option<u32>,
-) -> BTreeMap<u32, Pair> {
+    own: impl Fn(ClusterId) -> Option<PairId>,
+) -> BTreeMap<ClusterId, Pair> {
     let delivery = view.delivery;
     let targets = Targets::of(view, bundle);
-    let is_change = |cluster: u32, pair: Pair| delivery.assigned(bundle, cluster) != Some(pair);
+    let is_change = |cluster: ClusterId, pair: Pair| delivery.assigned(bundle, cluster) != Some(pair);
     let found = ceiling.map(|ceiling| targets.newest_good(&ceiling.id, clusters, newcomers, is_change));
     let found = found.unwrap_or_default();
     let mut pairs = BTreeMap::from_iter(found.iter().map(|(cluster, found)| (*cluster, found.pair)));
     // A rename copies the history, and the former name may have withdrawn a revision since.
-    let own_name = bundle.revisions.iter().rev().take_while(|revision| revision.release != Digest::default());
+    let own_name = bundle.past.revisions.iter().rev().take_while(|revision| revision.release != Digest::default());
     let own_name = BTreeSet::from_iter(own_name.map(|revision| revision.id));
     let mut differing = BTreeMap::new();
     for (cluster, pair) in clusters.iter().filter_map(|cluster| Some((cluster, delivery.pair_of(own(cluster))?))) {
@@ -149,9 +162,9 @@ fn ways_back(
 /// `None` if no cluster has anything to return to, or `pauseAfterHooks` forbids it.
 pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
     let rollout = bundle.rollout.as_deref().filter(|_| !bundle.pauses_after_hook())?;
-    let clusters = staying(view, &reached_by_failure(view, bundle, rollout)) - &bundle.other_stages.0;
+    let clusters = staying(view, &reached_by_failure(view, bundle, rollout)) - &bundle.goals.other_stages.0;
     let failed = bundle.current_revision().map(|revision| revision.id);
-    let ceiling = bundle.revisions.iter().rev().skip_while(|revision| Some(revision.id) != failed).nth(1);
+    let ceiling = bundle.past.revisions.iter().rev().skip_while(|revision| Some(revision.id) != failed).nth(1);
     let earlier =
         ways_back((view, bundle), ceiling, &clusters, Newcomers::HaveNoTarget, |cluster| bundle.way_back(cluster));
 
@@ -159,7 +172,7 @@ pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Roll
     for cluster in &clusters {
         let assigned = view.delivery.assigned(bundle, cluster);
         let pair = earlier.get(&cluster).copied();
-        if pair.is_none() && !bundle.was_installed_by_transfer(cluster) {
+        if pair.is_none() && !bundle.past.was_installed_by_transfer(cluster) {
             // It keeps the failed content until there is a fix.
             plan.stranded.extend(assigned.is_some().then_some(cluster));
         } else if pair != assigned {
@@ -167,10 +180,10 @@ pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Roll
         }
     }
     let (cluster, pair) = plan.changes.first_key_value()?;
-    let completed = || bundle.revisions.completed().next().map(|revision| revision.id);
-    let superseded = || bundle.history.iter().rev().find(|record| record.state == State::Running)?.revision;
-    plan.revision = view.delivery.revision_with(bundle, *cluster, *pair).or_else(completed).or_else(superseded);
-    let relabelled = bundle.assigned.key_set() & &bundle.other_stages.0;
+    let completed = || bundle.past.revisions.completed().next().map(|revision| revision.id);
+    let superseded = || bundle.past.rollouts.iter().rev().find(|record| record.state == State::Running)?.revision;
+    plan.revision = revision_with(view.delivery, bundle, *cluster, *pair).or_else(completed).or_else(superseded);
+    let relabelled = bundle.assignments.pairs.key_set() & &bundle.goals.other_stages.0;
     plan.changes.extend(relabelled.iter().map(|cluster| (cluster, None)));
     Some(plan)
 }
@@ -178,14 +191,14 @@ pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Roll
 /// That leaves out the clusters with an earlier release that is still waiting for an approval, say.
 fn reached_by_failure(view: &DeliveryView<'_>, bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
     let failed = &rollout.failed.0 & &rollout.moved.0;
-    let age = |commit: &str| bundle.changes.position(view.sources, commit);
+    let age = |commit: &str| bundle.past.changes.position(view.sources, commit);
     let commits: BTreeSet<&str> =
-        failed.iter().filter_map(|cluster| bundle.commits.get(cluster)).map(String::as_str).collect();
+        failed.iter().filter_map(|cluster| bundle.assignments.commits.get(cluster)).map(String::as_str).collect();
     let first = commits.into_iter().map(age).min().unwrap_or_else(|| age(&rollout.commit));
-    let older = bundle.commits.clusters_where(|commit| age(commit) < first);
-    let has_change = |cluster: &u32| match bundle.assigned.get(cluster) {
+    let older = bundle.assignments.commits.clusters_where(|commit| age(commit) < first);
+    let has_change = |cluster: &ClusterId| match bundle.assignments.pairs.get(cluster) {
         Some(pair) => {
-            !older.contains(*cluster) && bundle.proven.get(cluster) != Some(pair) && !rollout.is_ahead(*cluster)
+            !older.contains(*cluster) && bundle.proofs.proven.get(cluster) != Some(pair) && !rollout.is_ahead(*cluster)
         }
         None => rollout.moved.contains(*cluster),
     };
@@ -194,29 +207,32 @@ fn reached_by_failure(view: &DeliveryView<'_>, bundle: &Bundle, rollout: &Rollou
 
 /// `None` if the dependency's rollback leaves no cluster with a part that can follow it.
 pub(super) fn dependent(view: &DeliveryView<'_>, bundle: &Bundle, dependency: &Bundle) -> Option<RollbackPlan> {
-    let shared = Vec::from_iter(bundle.changes.shared_with(&dependency.changes));
+    let shared = Vec::from_iter(bundle.past.changes.shared_with(&dependency.past.changes));
     let is_shared = |index: usize| shared.iter().any(|shared| shared.own == index);
     let mut plan = RollbackPlan::default();
     // By the index of the change that they give up.
     let mut following: BTreeMap<usize, RoaringBitmap> = BTreeMap::new();
-    for (&cluster, &pair) in bundle.lasting_pairs().iter().filter(|_| !shared.is_empty()) {
+    for (&cluster, &pair) in lasting_pairs(bundle).iter().filter(|_| !shared.is_empty()) {
         let Some(split) = view.split_in(&shared, [bundle, dependency], cluster) else { continue };
-        let finished = if bundle.rollout.is_some() { bundle.proven.get(&cluster).copied() } else { Some(pair) };
+        let finished = if bundle.rollout.is_some() { bundle.proofs.proven.get(&cluster).copied() } else { Some(pair) };
         let finished = finished.and_then(|pair| view.index_of_pair(bundle, cluster, pair)).unwrap_or_default();
         // No revision has a later change of its own without that part.
-        if (split.own..=finished).all(|index| is_shared(index) || !bundle.changes.reaches(index, cluster)) {
+        if (split.own..=finished).all(|index| is_shared(index) || !bundle.past.changes.reaches(index, cluster)) {
             following.entry(split.own).or_default().insert(cluster);
             plan.shared_commit.get_or_insert_with(|| split.commit.into());
         }
     }
     plan.shared_commit.as_ref()?;
-    plan.changes = changes_to(view.delivery, bundle, bundle.lasting_pairs());
+    plan.changes = changes_to(view.delivery, bundle, lasting_pairs(bundle));
     for (index, clusters) in following {
-        let ceiling =
-            bundle.revisions.iter().rfind(|revision| bundle.changes.index_at(view.sources, &revision.commit) < index);
+        let ceiling = bundle
+            .past
+            .revisions
+            .iter()
+            .rfind(|revision| bundle.past.changes.index_at(view.sources, &revision.commit) < index);
         let is_earlier =
-            |cluster: u32, pair: u32| view.index_of_pair(bundle, cluster, pair).is_some_and(|own| own < index);
-        let own = |cluster: u32| bundle.way_back(cluster).filter(|pair| is_earlier(cluster, *pair));
+            |cluster: ClusterId, pair: PairId| view.index_of_pair(bundle, cluster, pair).is_some_and(|own| own < index);
+        let own = |cluster: ClusterId| bundle.way_back(cluster).filter(|pair| is_earlier(cluster, *pair));
         let earlier = ways_back((view, bundle), ceiling, &clusters, Newcomers::FollowPeers, own);
         plan.stranded.extend(clusters.iter().filter(|cluster| !earlier.contains_key(cluster)));
         plan.changes.extend(earlier.into_iter().map(|(cluster, pair)| (cluster, Some(pair))));

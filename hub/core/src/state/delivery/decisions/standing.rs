@@ -8,6 +8,7 @@
 //! | was replaced in its first wave | none |
 //! | failed or was aborted, or a rollback has gone back past it | none |
 
+use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use proto_model::Digest;
@@ -29,7 +30,7 @@ struct Standing {
 
 impl Standing {
     fn complete(&mut self, bundle: &Bundle, id: &Digest) {
-        match bundle.revisions.unapproved.get(id) {
+        match bundle.past.revisions.unapproved.get(id) {
             Some(own) => self.clusters |= &own.0,
             None => self.is_for_all = true,
         }
@@ -53,10 +54,10 @@ pub(super) struct Standings(BTreeMap<Digest, Standing>);
 
 impl Standings {
     pub(super) fn of(view: &DeliveryView<'_>, bundle: &Bundle) -> Self {
-        let position = |id: &Digest| bundle.revisions.iter().position(|revision| revision.id == *id);
+        let position = |id: &Digest| bundle.past.revisions.iter().position(|revision| revision.id == *id);
         let mut standings: BTreeMap<Digest, Standing> = BTreeMap::new();
         let current = bundle.rollout.as_ref().map(|rollout| view.rollout_record(bundle, rollout, 0));
-        let mut records = bundle.history.iter().chain(&current).peekable();
+        let mut records = bundle.past.rollouts.iter().chain(&current).peekable();
         while let Some(record) = records.next() {
             // The numbers start again after a rename, and that rollout has gone on under the former name.
             let is_outcome_known = records.peek().is_none_or(|next| next.number > record.number);
@@ -75,7 +76,7 @@ impl Standings {
         }
         // These need not have had a rollout, or it has left the history. An operator's rollback puts its target first.
         let mut oldest = None;
-        for revision in bundle.revisions.completed() {
+        for revision in bundle.past.revisions.completed() {
             let own = position(&revision.id);
             oldest = oldest.filter(|oldest| Some(*oldest) < own).or(own);
             let standing = standings.entry(revision.id).or_default();
@@ -88,12 +89,12 @@ impl Standings {
     }
 
     /// Whether a revision was assigned to a cluster or has passed its wave, whatever has become of it since.
-    pub(super) fn has_reached(&self, id: &Digest, cluster: u32) -> bool {
+    pub(super) fn has_reached(&self, id: &Digest, cluster: ClusterId) -> bool {
         self.0.get(id).is_some_and(|standing| standing.is_for_all || standing.clusters.contains(cluster))
     }
 
     /// Whether a revision is cleared for a cluster, and is not withdrawn.
-    pub(super) fn offers(&self, id: &Digest, cluster: u32) -> bool {
+    pub(super) fn offers(&self, id: &Digest, cluster: ClusterId) -> bool {
         self.has_reached(id, cluster) && self.0.get(id).is_some_and(|standing| standing.is_offered)
     }
 

@@ -11,30 +11,38 @@
 //! **Invariant:** content that no cluster has run starts at the first wave.
 
 use super::Succession;
+use crate::state::delivery::releases::promotion::advance::must_finish_rollout;
+use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use crate::state::delivery::rollouts::supersede::changed;
+use crate::state::delivery::rollouts::supersede::is_held_up;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Delivery};
 
 pub(super) fn for_new_goal(delivery: &Delivery, before: &Bundle, now: &Bundle) -> Succession {
     let Some(rollout) = before.rollout.as_deref() else { return Succession::Replace };
-    let must_finish = now.stage.is_some() && before.must_finish_rollout();
+    let must_finish = now.goals.stage.is_some() && must_finish_rollout(before);
     if can_continue(delivery, before, now, rollout, must_finish) {
         return Succession::Continue;
     }
-    let is_held_back = before.pinned.is_some() || before.followed_rollback().is_some();
+    let is_held_back = before.goals.pinned.is_some() || before.followed_rollback().is_some();
     if !is_held_back && (is_easily_replaced(rollout) && !must_finish || is_stuck(delivery, before)) {
         return Succession::Replace;
     }
     // The goal of an automatic rollback can have failed content, for clusters with nothing to return to.
-    let adds_new_clusters = !rollout.is_rollback || before.pinned.is_some() && !before.is_pinned_to_unproven();
+    let adds_new_clusters = !rollout.is_rollback || before.goals.pinned.is_some() && !is_pinned_to_unproven(before);
     Succession::Queue { adds_new_clusters }
 }
 
 /// Whether the new goal brings nothing new to clusters that were updated, whose wave has passed, or that a wave with `take`
 /// would have chosen.
 fn can_continue(delivery: &Delivery, before: &Bundle, now: &Bundle, rollout: &Rollout, must_finish: bool) -> bool {
-    let keeps_updated = rollout.moved.0.iter().all(|cluster| before.goal.get(&cluster) == now.goal.get(&cluster));
-    if before.pinned.is_some() || rollout.is_rollback || !keeps_updated || delivery.is_rejected(now, &now.goal) {
+    let keeps_updated =
+        rollout.moved.0.iter().all(|cluster| before.goals.in_force.get(&cluster) == now.goals.in_force.get(&cluster));
+    if before.goals.pinned.is_some()
+        || rollout.is_rollback
+        || !keeps_updated
+        || delivery.is_rejected(now, &now.goals.in_force)
+    {
         return false;
     }
     let mut changed = changed(delivery, before, now).peekable();
@@ -57,16 +65,16 @@ fn is_easily_replaced(rollout: &Rollout) -> bool {
 
 fn is_stuck(delivery: &Delivery, bundle: &Bundle) -> bool {
     // The clusters may be past the goal of a recovered rollout.
-    let is_recovered = bundle.stale && !bundle.is_rolling_back();
-    is_recovered || bundle.is_held_up() || bundle.goal.values().any(|pair| delivery.is_pending(Some(pair)))
+    let is_recovered = bundle.goals.stale && !bundle.is_rolling_back();
+    is_recovered || is_held_up(bundle) || bundle.goals.in_force.values().any(|pair| delivery.is_pending(Some(pair)))
 }
 
 pub(super) fn starts_queued_goal(delivery: &Delivery, bundle: &Bundle) -> bool {
-    if bundle.pinned.is_some() || bundle.followed_rollback().is_some() {
+    if bundle.goals.pinned.is_some() || bundle.followed_rollback().is_some() {
         return false;
     }
     let Some(rollout) = bundle.rollout.as_deref() else { return true };
-    let is_over = has_ended_or_stalled(rollout) && !bundle.must_finish_rollout() || bundle.is_held_up();
+    let is_over = has_ended_or_stalled(rollout) && !must_finish_rollout(bundle) || is_held_up(bundle);
     is_over && !awaits_offline_clusters(delivery, bundle, rollout)
 }
 
@@ -86,7 +94,7 @@ fn awaits_offline_clusters(delivery: &Delivery, bundle: &Bundle, rollout: &Rollo
     if !rollout.is_rollback {
         return false;
     }
-    let is_unfinished = rollout.deferred.0.iter().any(|cluster| bundle.assigned.contains_key(&cluster))
-        || bundle.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
-    is_unfinished && bundle.queued.as_ref().is_some_and(|queued| delivery.is_rejected(bundle, &queued.goal))
+    let is_unfinished = rollout.deferred.0.iter().any(|cluster| bundle.assignments.pairs.contains_key(&cluster))
+        || bundle.assignments.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
+    is_unfinished && bundle.goals.queued.as_ref().is_some_and(|queued| delivery.is_rejected(bundle, &queued.goal))
 }

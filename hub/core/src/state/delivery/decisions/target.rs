@@ -10,6 +10,7 @@
 //! | a shop that could not pull it | failed there | 1 |
 //! | the data centre | was never cleared for it | 1 |
 
+use crate::state::ClusterId;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -54,8 +55,8 @@ impl<'a> Targets<'a> {
         ceiling: &Digest,
         clusters: &RoaringBitmap,
         newcomers: Newcomers,
-        is_wanted: impl Fn(u32, Pair) -> bool,
-    ) -> BTreeMap<u32, Target<'a>> {
+        is_wanted: impl Fn(ClusterId, Pair) -> bool,
+    ) -> BTreeMap<ClusterId, Target<'a>> {
         let mut found = BTreeMap::new();
         let mut open = clusters.clone();
         let mut walk = self.delivery.walk_revisions(self.bundle);
@@ -86,34 +87,37 @@ impl<'a> Targets<'a> {
     }
 
     /// Whether a cluster may get its content of a revision.
-    pub(super) fn is_good(&self, revision: &Revision, cluster: u32, pair: Pair) -> bool {
+    pub(super) fn is_good(&self, revision: &Revision, cluster: ClusterId, pair: Pair) -> bool {
         let is_offered = self.standings.offers(&revision.id, cluster);
         let Some(number) = self.delivery.pairs.number(&pair) else { return is_offered };
         let bundle = self.bundle;
-        if bundle.rejected_in.contains(&(cluster, number)) || bundle.track_record.has_failed(cluster, number) {
+        if bundle.proofs.rejected_in.contains(&(cluster, number))
+            || bundle.proofs.track_record.has_failed(cluster, number)
+        {
             return false;
         }
-        let has_run = bundle.assigned.get(&cluster) == Some(&number) || bundle.way_back(cluster) == Some(number);
+        let has_run =
+            bundle.assignments.pairs.get(&cluster) == Some(&number) || bundle.way_back(cluster) == Some(number);
         is_offered || has_run && !self.standings.has_failed(&revision.id)
     }
 
     /// Each cluster's content of one revision, whether or not it may get that.
-    pub(super) fn content(&self, id: &Digest, clusters: &RoaringBitmap) -> BTreeMap<u32, Pair> {
+    pub(super) fn content(&self, id: &Digest, clusters: &RoaringBitmap) -> BTreeMap<ClusterId, Pair> {
         let mut walk = self.delivery.walk_revisions(self.bundle);
         walk.step_back_to(id);
         let peers = LazyCell::new(|| self.peers(&walk, clusters));
         let content =
-            |cluster: u32| Some((cluster, walk.pair(cluster).or_else(|| self.pair_of_peers(&peers, cluster))?));
+            |cluster: ClusterId| Some((cluster, walk.pair(cluster).or_else(|| self.pair_of_peers(&peers, cluster))?));
         clusters.iter().filter_map(content).collect()
     }
 
     /// The clusters that this content has reached or has been cleared for, as part of any revision. It may be withdrawn.
-    pub(super) fn cleared_for(&self, id: &Digest, content: &BTreeMap<u32, Pair>) -> RoaringBitmap {
+    pub(super) fn cleared_for(&self, id: &Digest, content: &BTreeMap<ClusterId, Pair>) -> RoaringBitmap {
         let mut open: RoaringBitmap =
             content.keys().copied().filter(|cluster| !self.standings.has_reached(id, *cluster)).collect();
         let mut walk = self.delivery.walk_revisions(self.bundle);
         while let Some(revision) = walk.step_back().filter(|_| !open.is_empty()) {
-            let has_same = |cluster: &u32| {
+            let has_same = |cluster: &ClusterId| {
                 self.standings.has_reached(&revision.id, *cluster)
                     && walk.pair(*cluster).as_ref() == content.get(cluster)
             };
@@ -123,7 +127,7 @@ impl<'a> Targets<'a> {
     }
 
     /// The clusters whose pair is in no retained revision, such as one that a restored hub has found.
-    pub(super) fn without_revision(&self, mut pairs: BTreeMap<u32, Pair>) -> BTreeMap<u32, Pair> {
+    pub(super) fn without_revision(&self, mut pairs: BTreeMap<ClusterId, Pair>) -> BTreeMap<ClusterId, Pair> {
         let mut walk = self.delivery.walk_revisions(self.bundle);
         while !pairs.is_empty() && walk.step_back().is_some() {
             pairs.retain(|cluster, pair| walk.pair(*cluster) != Some(*pair));
@@ -134,11 +138,11 @@ impl<'a> Targets<'a> {
     fn peers(&self, walk: &RevisionWalk<'_>, clusters: &RoaringBitmap) -> Peers {
         let asking = clusters.iter().filter(|cluster| walk.pair(*cluster).is_none()).collect();
         // Content that was checked for one cluster's late values says nothing about another's.
-        let earlier = walk.pairs().filter(|_| !self.bundle.has_late_checks);
-        Peers::new(self.delivery, (self.bundle.wanted().0, &asking), earlier)
+        let earlier = walk.pairs().filter(|_| !self.bundle.declaration.has_late_checks);
+        Peers::new(self.delivery, (self.bundle.goals.wanted().0, &asking), earlier)
     }
 
-    fn pair_of_peers(&self, peers: &Peers, cluster: u32) -> Option<Pair> {
-        peers.earlier_pair(self.delivery.pair_of(self.bundle.wanted().0.get(&cluster).copied())?)
+    fn pair_of_peers(&self, peers: &Peers, cluster: ClusterId) -> Option<Pair> {
+        peers.earlier_pair(self.delivery.pair_of(self.bundle.goals.wanted().0.get(&cluster).copied())?)
     }
 }

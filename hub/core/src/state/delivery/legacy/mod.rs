@@ -5,10 +5,31 @@
 //!
 //! **Invariant:** what these rules store never changes, because every replica must reach the state that older ones did.
 
-mod rollback;
-mod rollback_targets;
+pub(super) mod actions;
+pub(super) mod backfill;
+pub(super) mod moves;
+pub(super) mod proofs;
+pub(super) mod publish;
+pub(super) mod records;
+pub(in crate::state::delivery) mod releases;
+pub(super) mod restores;
+pub(super) mod rollback;
+pub(in crate::state::delivery) mod rollback_targets;
+pub(super) mod rollouts;
+pub(super) mod since;
+pub(super) mod stage_actions;
+pub(super) mod stages;
 mod succession;
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::Since;
+use crate::state::delivery::assignments::applied::record_applied;
+use crate::state::delivery::assignments::track_record::record_failures;
+use crate::state::delivery::legacy::backfill::update_exemptions;
+use crate::state::delivery::releases::revisions::legacy::seed_revisions;
+use crate::state::delivery::rollouts::withdrawal::record_wanted_withdrawal;
+use hub_desired::goal::Bits;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,7 +40,7 @@ use proto_model::Digest;
 use super::decisions::{RollbackPlan, Rules, Succession};
 use super::{Delivery, DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{ApprovalScope, Bundle, Relapses, Revision, RollbackTarget, Turns};
+use crate::state::{ApprovalScope, Bundle, Revision, RollbackTarget};
 
 /// The rules by which every replica decides for itself, below level 12.
 pub(super) struct OldRules;
@@ -60,37 +81,36 @@ impl Rules for OldRules {
     }
 }
 
-impl Delivery {
-    /// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
-    /// their variables do not count.
-    fn skips_no_wave_by_variant(
-        &self,
-        before: &Bundle,
-        rollout: &Rollout,
-        mut changed: impl Iterator<Item = (u32, u32)>,
-    ) -> bool {
-        let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
-        let known: BTreeSet<u32> = before.goal.values().copied().filter(|pair| !self.is_pending(Some(pair))).collect();
-        let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
-        let is_known = |pair: u32| variant(pair).is_none_or(|variant| known.contains(&variant));
-        !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
-    }
+/// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
+/// their variables do not count.
+fn skips_no_wave_by_variant(
+    delivery: &Delivery,
+    before: &Bundle,
+    rollout: &Rollout,
+    mut changed: impl Iterator<Item = (ClusterId, PairId)>,
+) -> bool {
+    let variant = |pair: PairId| delivery.pairs.pair(pair).map(|pair| pair.variant);
+    let known: BTreeSet<PairId> =
+        before.goals.in_force.values().copied().filter(|pair| !delivery.is_pending(Some(pair))).collect();
+    let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
+    let is_known = |pair: PairId| variant(pair).is_none_or(|variant| known.contains(&variant));
+    !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
+}
 
-    /// Starts from the failures of the current rollout, and from the release that is withdrawn now.
-    fn seed_track_record(&self, bundle: &mut Bundle) {
-        let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) else { return };
-        rollout.turns = Some(Turns::default());
-        let failed = &rollout.failed.0 | &bundle.reverted.0;
-        bundle.record_failures(&failed);
-        self.record_wanted_withdrawal(bundle);
-    }
+/// Starts from the failures of the current rollout, and from the release that is withdrawn now.
+fn seed_track_record(delivery: &Delivery, bundle: &mut Bundle) {
+    let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) else { return };
+    rollout.turns = Since::new_if(true);
+    let failed = &rollout.failed.0 | &bundle.reports.reverted().0;
+    record_failures(bundle, &failed);
+    record_wanted_withdrawal(delivery, bundle);
+}
 
-    /// Brings an unfinished rollout of an earlier level under the approval rules of level 10.
-    fn seed_approval_scope(&self, bundle: &mut Bundle) {
-        if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state != State::Done) {
-            Arc::make_mut(rollout).approval_scope = Some(ApprovalScope::default());
-            self.update_exemptions(bundle);
-        }
+/// Brings an unfinished rollout of an earlier level under the approval rules of level 10.
+fn seed_approval_scope(delivery: &Delivery, bundle: &mut Bundle) {
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state != State::Done) {
+        Arc::make_mut(rollout).approval_scope = Since::new_if(true);
+        update_exemptions(delivery, bundle);
     }
 }
 
@@ -105,43 +125,50 @@ impl DeliveryHandler<'_> {
         let adds_track_records = crosses(Feature::TrackRecords);
         for (name, mut bundle) in self.delivery.bundles.clone() {
             if adds_revisions {
-                bundle = Arc::new(self.seed_revisions(&name, &bundle));
+                bundle = Arc::new(seed_revisions(self, &name, &bundle));
             }
             if adds_applied {
-                Arc::make_mut(&mut bundle).seed_applied();
+                seed_applied(Arc::make_mut(&mut bundle));
             }
             if adds_relapses && let Some(rollout) = &mut Arc::make_mut(&mut bundle).rollout {
-                Arc::make_mut(rollout).relapses = Some(Relapses::default());
+                Arc::make_mut(rollout).relapses = Since::new_if(true);
             }
             if adds_guarantees {
-                self.delivery.seed_approval_scope(Arc::make_mut(&mut bundle));
+                seed_approval_scope(self.delivery, Arc::make_mut(&mut bundle));
             }
             if adds_track_records {
-                self.delivery.seed_track_record(Arc::make_mut(&mut bundle));
+                seed_track_record(self.delivery, Arc::make_mut(&mut bundle));
+            }
+            if crosses(Feature::Decisions) {
+                exempt_from_finished_rollout(Arc::make_mut(&mut bundle));
             }
             self.delivery.bundles.insert(name, bundle);
         }
     }
+}
 
-    /// Below level 10, the pair outlives its mark. The leader repairs that with `RestoreFinding::LostBodies`.
-    pub(super) fn forget_lost_marks(&mut self) {
-        let named = self
-            .delivery
-            .bundles
-            .values()
-            .flat_map(|one| one.assigned.values().chain(one.goal.values()).chain(one.applied.pairs()));
-        let named: BTreeSet<u32> = named.copied().collect();
-        let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| self.delivery.pairs.pair(number)).collect();
-        self.delivery.lost =
-            self.delivery.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
+/// Below level 10, the pair outlives its mark. The leader repairs that with `RestoreFinding::LostBodies`.
+pub(super) fn forget_lost_marks(handler: &mut DeliveryHandler<'_>) {
+    let named = handler.delivery.bundles.values().flat_map(|one| {
+        one.assignments.pairs.values().chain(one.goals.in_force.values()).chain(one.assignments.applied.pairs())
+    });
+    let named: BTreeSet<PairId> = named.copied().collect();
+    let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| handler.delivery.pairs.pair(number)).collect();
+    handler.delivery.lost =
+        handler.delivery.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
+}
+
+/// Starts from the stored reports. Content from before the current assignments is unknown.
+fn seed_applied(bundle: &mut Bundle) {
+    for cluster in bundle.assignments.pairs.clone().keys() {
+        record_applied(bundle, *cluster);
     }
 }
 
-impl Bundle {
-    /// Starts from the stored reports. Content from before the current assignments is unknown.
-    fn seed_applied(&mut self) {
-        for cluster in self.assigned.clone().keys() {
-            self.record_applied(*cluster);
-        }
+/// A rollout that finished below level 10 has no approval scope yet. The clusters that have missed it still need no approval.
+fn exempt_from_finished_rollout(bundle: &mut Bundle) {
+    let exempt = Bits(bundle.goals.in_force.changed_set(&bundle.assignments.pairs));
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| !rollout.approval_scope.is_stored()) {
+        Arc::make_mut(rollout).approval_scope = Since::new(ApprovalScope { exempt, ..ApprovalScope::default() });
     }
 }

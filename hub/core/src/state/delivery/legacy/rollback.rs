@@ -1,139 +1,235 @@
-//! Rolls back to releases that were recorded without a revision, below level 9.
-//!
-//! Such a release has variants but no variables. A cluster gets its earlier pair if that is still known, and otherwise
-//! the release's variant with its current variables. The operator's request is refused where that would be a guess.
+//! Starts rollbacks, below level 12.
 
-use std::collections::BTreeSet;
-
-use hub_desired::goal::Pair;
+use crate::state::Bundle;
+use crate::state::ClusterId;
+use crate::state::Column;
+use crate::state::Delivery;
+use crate::state::PairId;
+use crate::state::QueuedGoal;
+use crate::state::Refused;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::decisions::RollbackPlan;
+use crate::state::delivery::legacy::actions::reject;
+use crate::state::delivery::legacy::actions::reject_pairs;
+use crate::state::delivery::legacy::records::has_only_observed;
+use crate::state::delivery::legacy::releases::commit_of;
+use crate::state::delivery::legacy::rollouts::archive_rollout;
+use crate::state::delivery::legacy::rollouts::new_rollout;
+use crate::state::delivery::releases::promotion::proof::record_undone;
+use crate::state::delivery::releases::revisions::legacy::adopt_release;
+use crate::state::delivery::rollouts::actions::rollout_changed;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::rollouts::rollback::pinned_rollback;
+use crate::state::delivery::rollouts::supersede::digest_of;
+use crate::state::delivery::rollouts::supersede::record_unproven;
+use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
+use crate::state::results;
+use crate::state::rollout::Attribution;
+use crate::state::rollout::Rollout;
+use crate::state::rollout::State;
+use crate::state::stored_text;
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
 use proto_model::Digest;
+use roaring::RoaringBitmap;
+use std::sync::Arc;
 
-use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Delivery, Release};
+fn withdraw_undone(delivery: &Delivery, bundle: &mut Bundle, goal: &Column<PairId>, to: Digest) {
+    let Some(target) = bundle.past.revisions.get(&to) else { return };
+    let is_undone = |cluster: &ClusterId| goal.contains_key(cluster) && !bundle.is_older_than(*cluster, &target.commit);
+    let clusters: RoaringBitmap = goal.changed_keys(&bundle.assignments.pairs).filter(is_undone).collect();
+    let pairs =
+        clusters.iter().filter_map(|cluster| Some((cluster, *bundle.assignments.pairs.get(&cluster)?))).collect();
+    let newer: Vec<Digest> =
+        bundle.past.revisions.iter().rev().map(|revision| revision.id).take_while(|id| *id != to).collect();
+    let running = bundle.past.revisions.completed().next().map(|revision| revision.id).filter(|id| newer.contains(id));
+    reject_pairs(delivery, bundle, &clusters, pairs);
+    running.into_iter().for_each(|id| bundle.past.unmark_completed(id));
+}
 
-const NO_EARLIER_RELEASE: &str = "the history has no earlier release to roll back to";
-
-impl Delivery {
-    /// Finds a release that was recorded without a revision.
-    pub(in crate::state::delivery) fn find_old_release(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
-        let to = bundle.find_release(text)?;
-        let revisions = &bundle.revisions;
-        let first = bundle.releases.iter().find(|release| release.release == to);
-        if !revisions.is_empty() && first.is_none_or(|release| release.at_unix_millis > revisions.since_unix_millis) {
-            return Err(match text {
-                "" if bundle
-                    .rollout
-                    .as_ref()
-                    .is_some_and(|rollout| rollout.is_in_progress() && rollout.moved.is_empty()) =>
-                {
-                    format!(
-                        "{NO_EARLIER_RELEASE}, and the current rollout has updated no cluster; stop it with `drover rollout abort`"
-                    )
-                }
-                "" => NO_EARLIER_RELEASE.into(),
-                _ => format!(
-                    "{text} has no rollout in the history that reached a cluster; `drover history` lists the available commits"
-                ),
-            });
-        }
-        let release = bundle.retained_release(&to).ok_or(NO_EARLIER_RELEASE)?;
-        // Until the fleet has revisions, the current rollout still knows what it replaced.
-        let rollout =
-            bundle.rollout.as_deref().filter(|rollout| text.is_empty() && revisions.is_empty() && !rollout.is_rollback);
-        let replaced = |cluster: u32| match rollout.map(|rollout| (rollout, rollout.previous_pairs.get(&cluster))) {
-            Some((_, Some(previous))) => self.pair_of(*previous),
-            Some((rollout, None)) if rollout.previous_pairs.values().any(Option::is_some) => {
-                self.assigned(bundle, cluster)
-            }
-            _ => None,
-        };
-        let is_exact = |(cluster, pair): &(u32, Pair)| !pair.has_variables() || replaced(*cluster) == Some(*pair);
-        if self.rollback_pairs(bundle, release).iter().all(is_exact) {
-            return Ok(to);
-        }
-        Err(format!(
-            "{} was recorded by an older version of Drover, without its variables, so it cannot be restored; revert to \
-             it in Git instead",
-            if text.is_empty() { "the previous release" } else { text }
-        ))
+pub(super) fn roll_back(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    mut bundle: Bundle,
+    to: Digest,
+    reviewed: Digest,
+    by: Attribution,
+) -> Result<String, Refused> {
+    let plan = handler.ask_rollback(&bundle, |rules, view| {
+        Some(RollbackPlan::for_target(view.delivery, &bundle, rules.manual_rollback(view, &bundle, &to)?))
+    });
+    let goal = plan.as_ref().map(|plan| plan.goal(handler.delivery, &bundle)).unwrap_or_default();
+    let pairs =
+        Vec::from_iter(goal.iter().filter_map(|(cluster, pair)| Some((*cluster, handler.delivery.pairs.pair(*pair)?))));
+    if reviewed != digest_of(pairs.iter().map(|(cluster, pair)| (*cluster, Some(*pair)))) {
+        return Err(rollout_changed(name));
     }
+    let target = bundle.past.release_and_commit(&to).map(|(release, commit)| (release, commit.to_owned()));
+    let (Some(plan), Some((release, commit))) = (plan, target) else {
+        let short = to.short();
+        let reason = format!(
+            "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
+                 available releases"
+        );
+        return Err(Refused::Invalid(reason));
+    };
+    let Some(last) = bundle.rollout.clone() else {
+        return Err(Refused::Invalid(format!("{name}: {}", bundle.goals.without_rollout())));
+    };
+    let is_pinned = pinned_rollback(&bundle).is_some();
+    let revision = (!bundle.past.revisions.is_empty()).then_some(to);
+    let release_name = stored_text::release_name(release, &commit);
+    if is_pinned_to(&bundle, to) {
+        return Ok(results::already_pinned(name, release_name));
+    }
+    let was_rejected = bundle.proofs.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));
+    // A pin to the release that the clusters already run undoes nothing.
+    let only_pins =
+        handler.header.supports(Feature::Guarantees) && last.state == State::Done && goal == bundle.goals.in_force;
+    if !last.is_rollback && !only_pins {
+        let deployed = bundle.goals.in_force.clone();
+        reject(handler.delivery, &mut bundle, &deployed, &last);
+    }
+    if handler.header.supports(Feature::Guarantees) {
+        withdraw_undone(handler.delivery, &mut bundle, &goal, to);
+    }
+    if revision.is_some() {
+        if bundle.past.revisions.get(&to).is_none() {
+            adopt_release(handler.delivery, &mut bundle, to, &commit, &pairs);
+        }
+        if let Some(undone) = bundle.current_revision().map(|revision| revision.id).filter(|_| !last.is_rollback) {
+            bundle.past.unmark_completed(undone);
+        }
+        if plan.is_cleared_everywhere {
+            bundle.past.mark_completed(to);
+        }
+    }
+    let is_repeated = is_pinned
+        && bundle.goals.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to)
+        && bundle.goals.in_force == goal;
+    if !is_repeated || !handler.header.supports(Feature::RepeatedRollbacks) {
+        start_rollback(handler, &mut bundle, goal, revision, &plan.stranded);
+    }
+    bundle.goals.pinned = Some((release, by));
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    Ok(match revision {
+        Some(_) if was_rejected => results::rolling_back_to_rejected(name, release_name),
+        Some(_) => results::rolling_back(name, release_name),
+        None => results::rolling_back_without_revision(name, to.short(), &commit),
+    })
+}
 
-    /// The pairs for a release without a revision: a cluster's earlier pair if that is still known, otherwise the
-    /// release's variant with the current variables.
-    pub(in crate::state) fn rollback_pairs(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
-        let back = |(cluster, pair): (&u32, &u32)| {
-            let was = release.clusters.iter().find(|(_, clusters)| clusters.contains(*cluster));
-            // A cluster that joined later gets the release's variant if there is only one, and otherwise keeps its
-            // assignment.
-            let only = release.variants.first().filter(|_| release.variants.len() == 1);
-            let now = self.pairs.pair(*pair)?;
-            let Some(variant) = was.map(|(variant, _)| variant).or(only) else {
-                return Some((*cluster, self.pairs.pair(*bundle.assigned.get(cluster)?)?));
-            };
-            let before = bundle.rollout.as_ref().and_then(|rollout| rollout.previous_pairs.get(cluster)?.as_ref());
-            let known = before.into_iter().chain(bundle.proven.get(cluster)).chain(bundle.assigned.get(cluster));
-            let known = known.filter_map(|pair| self.pairs.pair(*pair)).find(|pair| pair.variant == *variant);
-            Some((*cluster, known.unwrap_or(Pair { variant: *variant, ..now })))
-        };
-        bundle.wanted().0.iter().filter_map(back).collect()
+pub(super) fn roll_back_failed(handler: &mut DeliveryHandler<'_>, bundle: &mut Bundle) {
+    let Some(rollout) = bundle.rollout.clone() else { return };
+    let mut next = bundle.clone();
+    reject(handler.delivery, &mut next, &bundle.goals.in_force, &rollout);
+    extend_withdrawal_to_queue(handler, &mut next);
+    if let Some(plan) = handler.ask_rollback(&next, |rules, view| rules.automatic_rollback(view, &next)) {
+        let goal = plan.goal(handler.delivery, &next);
+        start_rollback(handler, &mut next, goal, plan.revision, &plan.stranded);
+        *bundle = next;
     }
 }
 
-impl Bundle {
-    /// The last commit that produced a release; empty if the release is no longer retained.
-    pub(in crate::state::delivery) fn commit_of(&self, release: &Digest) -> String {
-        let found = self.releases.iter().rev().find(|one| one.release == *release);
-        found.map(|one| one.commit.clone()).unwrap_or_default()
-    }
+fn start_rollback(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    goal: Column<PairId>,
+    revision: Option<Digest>,
+    stranded: &RoaringBitmap,
+) {
+    let Some(last) = bundle.rollout.clone() else { return };
+    record_undone(bundle, revision);
+    replace_goal_for_rollback(handler, bundle, &last, goal, revision, stranded);
+}
 
-    /// The default rollback target: the last release whose rollout completed, else the last one from before the bundle
-    /// had rollouts, else the last one that was tried. A release that was only queued never ran, so it does not
-    /// qualify.
-    fn release_before(&self, current: &Digest) -> Option<Digest> {
-        let is_kept = |release: &Digest| release != current && self.retained_release(release).is_some();
-        let others = || self.history.iter().rev().filter(|one| is_kept(&one.release));
-        let completed = others().find(|one| one.state == State::Done).map(|one| one.release);
-        let is_tried = |release: &Digest| release == current || self.history.iter().any(|one| one.release == *release);
-        let before_rollouts = || self.releases.iter().map(|one| one.release).take_while(|release| !is_tried(release));
-        completed
-            .or_else(|| before_rollouts().filter(is_kept).last())
-            .or_else(|| others().next().map(|one| one.release))
+fn replace_goal_for_rollback(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    last: &Rollout,
+    mut goal: Column<PairId>,
+    revision: Option<Digest>,
+    stranded: &RoaringBitmap,
+) {
+    for cluster in stranded.iter().filter(|cluster| has_only_observed(handler, bundle, *cluster)) {
+        goal.remove(&cluster);
     }
+    let wanted = QueuedGoal {
+        goal: std::mem::replace(&mut bundle.goals.in_force, goal),
+        guard: bundle.goals.guard.clone(),
+        policy: bundle.goals.policy.clone(),
+        commit: last.commit.clone(),
+        is_rerendering: false,
+    };
+    bundle.goals.queued.get_or_insert_with(|| Arc::new(wanted));
+    record_unproven(bundle);
+    archive_rollout(handler, bundle);
+    let back = new_rollout(handler, bundle, last.number + 1, last.policy.clone());
+    let commit = match revision.and_then(|id| bundle.past.revisions.get(&id)) {
+        Some(revision) => revision.commit.clone(),
+        None if bundle.past.revisions.is_empty() => commit_of(bundle, &back.release),
+        None => String::new(),
+    };
+    let mut broken = Bits::default();
+    if handler.header.supports(Feature::Verdicts) {
+        let reported = bundle.reports.apply_failed() | bundle.failing();
+        broken.0 = (reported | &last.failed.0) - bundle.passing();
+    }
+    if last.turns.is_stored() && last.gate_failure().is_some() {
+        broken.0 |= &last.failed.0;
+    }
+    bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, ..back }));
+    bundle.edit_turns(|turns| turns.is_unlinked = true);
+    extend_withdrawal_to_queue(handler, bundle);
+    if handler.header.supports(Feature::Revisions) {
+        record_unrestored(handler, bundle, stranded);
+    }
+}
 
-    /// Whether the rollout changes only the variables of the last completed release.
-    fn changes_only_variables(&self, rollout: &Rollout) -> bool {
-        let same = self.history.iter().rev().take_while(|one| one.release == rollout.release && !one.is_rollback);
-        rollout.previous_pairs.values().any(Option::is_some) && same.into_iter().any(|one| one.state == State::Done)
-    }
+pub(in crate::state::delivery) fn record_unrestored(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    stranded: &RoaringBitmap,
+) {
+    // A cluster that an earlier rollback has updated may not be healthy yet.
+    let is_pending =
+        |cluster: &&ClusterId| !bundle.is_passing(**cluster) && !bundle.assignments.awaits_restore(**cluster);
+    let pending = bundle.assignments.unrestored.keys().filter(is_pending).filter(|cluster| bundle.has_goal(**cluster));
+    let pending = pending.filter_map(|cluster| Some((*cluster, *bundle.assignments.unrestored.get(cluster)?)));
+    let is_served = |cluster: &ClusterId| {
+        handler
+            .membership
+            .by_number(*cluster)
+            .is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared())
+    };
+    // A cluster that is waiting for its first installation has nothing to undo.
+    let is_installed = |cluster: &ClusterId| {
+        bundle.assignments.pairs.contains_key(cluster) || !bundle.goals.wanted().0.contains_key(cluster)
+    };
+    let differing = bundle
+        .goals
+        .in_force
+        .changed_keys(&bundle.assignments.pairs)
+        .filter(is_installed)
+        .chain(stranded)
+        .filter(is_served);
+    let differing = differing.filter(|cluster| !has_only_observed(handler, bundle, *cluster));
+    let differing = differing.map(|cluster| (cluster, bundle.assignments.pairs.get(&cluster).copied()));
+    bundle.assignments.unrestored = pending.chain(differing).collect();
+}
 
-    /// Finds a retained release by a prefix of its digest or of a commit that produced it. An empty text selects the
-    /// release before the current rollout, or the target of the current rollback.
-    ///
-    /// # Errors
-    /// No release or several releases match. The text is meant for the operator.
-    pub(crate) fn find_release(&self, text: &str) -> Result<Digest, String> {
-        if text.is_empty() {
-            let current = self.rollout.as_deref().ok_or(self.without_rollout())?;
-            let keeps_release = current.is_rollback || self.changes_only_variables(current);
-            let same =
-                Some(current.release).filter(|release| keeps_release && self.retained_release(release).is_some());
-            let before = same.or_else(|| self.release_before(&current.release));
-            return before.ok_or_else(|| "the history has no earlier release to roll back to".into());
-        }
-        let releases = self.releases.iter().map(|one| (one.release, &one.commit));
-        let rollouts = self.history.iter().map(|one| (one.release, &one.commit));
-        let current = self.rollout.iter().map(|one| (one.release, &one.commit));
-        let is_match =
-            |(release, commit): &(Digest, &String)| release.to_string().starts_with(text) || commit.starts_with(text);
-        // Exclude the empty release, which marks the bundle's removal.
-        let matching = releases.chain(rollouts).chain(current).filter(is_match).map(|(release, _)| release);
-        let found: BTreeSet<Digest> = matching.filter(|release| self.retained_release(release).is_some()).collect();
-        match found.len() {
-            0 => Err(format!(
-                "no release or commit {text} is in the history; `drover history` lists the available releases"
-            )),
-            1 => found.into_iter().next().ok_or_else(String::new),
-            _ => Err(format!("{text} matches several releases; give more characters")),
-        }
-    }
+pub(super) fn is_pinned_to_unproven(bundle: &Bundle) -> bool {
+    let rollback =
+        bundle.rollout.as_ref().filter(|last| bundle.goals.pinned.is_some() && last.approval_scope.is_stored());
+    let is_unproven = |id| bundle.past.revisions.completed().all(|done| done.id != id) || has_unapproved_proof(bundle);
+    rollback.and_then(|last| last.revision).is_some_and(is_unproven)
+}
+
+fn is_pinned_to(bundle: &Bundle, revision: Digest) -> bool {
+    // From level 10, a recovered pin leaves clusters alone that have moved on.
+    let has_moved_on = |cluster: ClusterId| bundle.assignments.awaits_restore(cluster) && bundle.has_goal(cluster);
+    let is_in_force =
+        |last: &Rollout| !last.approval_scope.is_stored() || !bundle.assignments.discovered.0.iter().any(has_moved_on);
+    !bundle.past.revisions.is_empty()
+        && pinned_rollback(bundle).is_some_and(|last| last.revision == Some(revision) && is_in_force(last))
 }

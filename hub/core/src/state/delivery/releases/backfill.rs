@@ -12,10 +12,15 @@
 //!
 //! **Invariant:** a backfill only fills gaps. It changes no content, assigns nothing and starts no rollout.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::releases::rename::inherited_rollout;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -70,7 +75,7 @@ pub struct Backfill {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Newcomer {
-    pub cluster: u32,
+    pub cluster: ClusterId,
     /// Its pair at the head. If that has changed, so may have the values that `pairs` were computed with.
     pub latest: Pair,
     /// In the order of [`Backfill::goals`]; `None` where the commit has no content for it.
@@ -95,41 +100,24 @@ impl BackfillRequest {
 }
 
 /// The record of one goal in the clusters that it has.
-struct Standing {
-    id: GoalId,
-    is_proven: bool,
+pub(in crate::state::delivery) struct Standing {
+    pub(in crate::state::delivery) id: GoalId,
+    pub(in crate::state::delivery) is_proven: bool,
     /// Whether it was rejected in every cluster that it changes, as by an abort.
-    is_rejected: bool,
-    chart: Option<String>,
+    pub(in crate::state::delivery) is_rejected: bool,
+    pub(in crate::state::delivery) chart: Option<String>,
 }
 
-impl Bundle {
-    /// Oldest first.
-    fn backfilled_revisions(&self) -> impl Iterator<Item = &Revision> {
-        let completed = self.revisions.completed().take(COMPLETED_MAX);
-        let needed = completed.chain(self.current_revision()).chain(self.revisions.newest());
-        let needed = Vec::from_iter(needed.map(|revision| revision.id));
-        self.revisions.iter().filter(move |revision| needed.contains(&revision.id) && !revision.commit.is_empty())
-    }
+/// Oldest first.
+pub(in crate::state::delivery) fn backfilled_revisions(bundle: &Bundle) -> impl Iterator<Item = &Revision> {
+    let completed = bundle.past.revisions.completed().take(COMPLETED_MAX);
+    let needed = completed.chain(bundle.current_revision()).chain(bundle.past.revisions.newest());
+    let needed = Vec::from_iter(needed.map(|revision| revision.id));
+    bundle.past.revisions.iter().filter(move |revision| needed.contains(&revision.id) && !revision.commit.is_empty())
 }
 
 impl Delivery {
-    /// The installed clusters that a rollback would leave out, because their late values are not checked for its release.
-    fn without_way_back(&self, bundle: &Bundle) -> RoaringBitmap {
-        let target = bundle.revisions.completed().nth(COMPLETED_MAX - 1).filter(|_| bundle.has_late_checks);
-        let Some(goal) = target.filter(|_| bundle.queued.is_none()).and_then(|target| self.goal_at(bundle, &target.id))
-        else {
-            return RoaringBitmap::new();
-        };
-        bundle
-            .assigned
-            .keys()
-            .copied()
-            .filter(|cluster| !goal.contains_key(cluster) && bundle.has_goal(*cluster))
-            .collect()
-    }
-
-    fn lacks(&self, goal: &Column<u32>, cluster: u32) -> bool {
+    pub(in crate::state::delivery) fn lacks(&self, goal: &Column<PairId>, cluster: ClusterId) -> bool {
         self.pair_of(goal.get(&cluster).copied()).is_none_or(|pair| pair.is_withheld())
     }
 
@@ -141,7 +129,7 @@ impl Delivery {
                 self.goal_at(bundle, &id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair)).collect()
             }
             GoalId::Candidate(number) => {
-                let content = bundle.stage.as_ref().and_then(|stage| stage.get(number)?.content.as_ref());
+                let content = bundle.goals.stage.as_ref().and_then(|stage| stage.get(number)?.content.as_ref());
                 let goal = content.into_iter().flat_map(|content| &content.goal);
                 let pairs = goal.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
                 pairs.filter(|(_, pair)| !pair.is_withheld()).collect()
@@ -149,24 +137,27 @@ impl Delivery {
         }
     }
 
-    fn standing(&self, bundle: &Bundle, id: GoalId) -> Standing {
+    pub(in crate::state::delivery) fn standing(&self, bundle: &Bundle, id: GoalId) -> Standing {
         let mut has_proof = false;
         let mut rejections = Vec::new();
         let pairs = self.retained_pairs(bundle, id);
         // A renamed bundle has inherited proofs before it has assignments.
-        let is_peer = |cluster: &u32| bundle.assigned.contains_key(cluster) || bundle.proven.contains_key(cluster);
+        let is_peer = |cluster: &ClusterId| {
+            bundle.assignments.pairs.contains_key(cluster) || bundle.proofs.proven.contains_key(cluster)
+        };
         for (cluster, pair) in pairs.iter().filter(|(cluster, _)| is_peer(cluster)) {
-            let mut rejected = bundle.rejected_in.range((*cluster, 0)..=(*cluster, u32::MAX));
+            let mut rejected = bundle.proofs.rejected_in.range((*cluster, PairId::MIN)..=(*cluster, PairId::MAX));
             let is_rejected = rejected.any(|(_, number)| self.pairs.pair(*number) == Some(*pair));
-            if !is_rejected && self.pair_of(bundle.proven.get(cluster).copied()) == Some(*pair) {
+            if !is_rejected && self.pair_of(bundle.proofs.proven.get(cluster).copied()) == Some(*pair) {
                 has_proof = true;
             } else {
                 rejections.push(is_rejected);
             }
         }
-        let is_last_completed = bundle.revisions.completed().next().is_some_and(|last| GoalId::Revision(last.id) == id);
+        let is_last_completed =
+            bundle.past.revisions.completed().next().is_some_and(|last| GoalId::Revision(last.id) == id);
         let charts: std::collections::BTreeSet<_> =
-            pairs.values().filter_map(|pair| bundle.charts.get(&pair.variant)).collect();
+            pairs.values().filter_map(|pair| bundle.past.charts.get(&pair.variant)).collect();
         Standing {
             id,
             is_proven: is_last_completed && has_proof,
@@ -175,67 +166,97 @@ impl Delivery {
             chart: charts.first().filter(|_| charts.len() == 1).map(|chart| (*chart).clone()),
         }
     }
+}
 
-    /// `own` has the cluster's interned pairs.
-    fn fill_goals(&self, bundle: &mut Bundle, cluster: u32, standings: &[Standing], own: &BTreeMap<GoalId, u32>) {
-        let fill = |goal: &mut Column<u32>, pair: Option<u32>| {
-            let missing = pair.filter(|_| self.lacks(goal, cluster));
-            goal.extend(missing.map(|pair| (cluster, pair)));
+/// The installed clusters that a rollback would leave out, because their late values are not checked for its release.
+fn without_way_back(delivery: &Delivery, bundle: &Bundle) -> RoaringBitmap {
+    let target =
+        bundle.past.revisions.completed().nth(COMPLETED_MAX - 1).filter(|_| bundle.declaration.has_late_checks);
+    let Some(goal) =
+        target.filter(|_| bundle.goals.queued.is_none()).and_then(|target| delivery.goal_at(bundle, &target.id))
+    else {
+        return RoaringBitmap::new();
+    };
+    bundle
+        .assignments
+        .pairs
+        .keys()
+        .copied()
+        .filter(|cluster| !goal.contains_key(cluster) && bundle.has_goal(*cluster))
+        .collect()
+}
+
+/// `own` has the cluster's interned pairs.
+fn fill_goals(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    cluster: ClusterId,
+    standings: &[Standing],
+    own: &BTreeMap<GoalId, PairId>,
+) {
+    let fill = |goal: &mut Column<PairId>, pair: Option<PairId>| {
+        let missing = pair.filter(|_| delivery.lacks(goal, cluster));
+        goal.extend(missing.map(|pair| (cluster, pair)));
+    };
+    let in_revision = |revision: Option<&Revision>| own.get(&GoalId::Revision(revision?.id)).copied();
+    let proven = standings.iter().find(|goal| goal.is_proven).and_then(|goal| own.get(&goal.id)).copied();
+    let proven = proven.filter(|_| !has_unapproved_proof(bundle));
+    if !bundle.assignments.pairs.contains_key(&cluster) {
+        fill(&mut bundle.proofs.proven, proven);
+    }
+    // A rollback passes every gate, and its revision may never have completed. Nor has the commit of a rename.
+    let is_unproven = bundle.goals.pinned.is_none() && bundle.is_rolling_back()
+        || is_pinned_to_unproven(bundle)
+        || bundle.has_only_inherited_content();
+    // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
+    let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
+    // What a bundle has proven may be from after the transfer that it follows back.
+    let is_completed = |revision: &&Revision| bundle.past.revisions.completed().any(|done| done.id == revision.id);
+    let followed = bundle.followed_rollback().map(|_| in_revision(bundle.current_revision().filter(is_completed)));
+    let newest = in_revision(bundle.past.revisions.newest()).or(current);
+    let completed = in_revision(bundle.past.revisions.completed().next());
+    fill(&mut bundle.goals.in_force, followed.unwrap_or(current));
+    if let Some(queued) = &mut bundle.goals.queued {
+        fill(&mut Arc::make_mut(queued).goal, newest);
+    }
+    for candidate in bundle.goals.stage.iter_mut().flat_map(|stage| &mut Arc::make_mut(stage).candidates) {
+        if let Some(content) = &mut candidate.content {
+            fill(&mut Arc::make_mut(content).goal, own.get(&GoalId::Candidate(candidate.number)).copied());
+        }
+    }
+    let rejected = standings.iter().filter(|goal| goal.is_rejected).filter_map(|goal| own.get(&goal.id));
+    rejected.filter(|pair| Some(**pair) != completed).for_each(|pair| bundle.proofs.reject_in(cluster, *pair));
+}
+
+/// Call it after [`Delivery::fill_goals`]. Revisions are stored relative to the goal from Git, so it reads them in `before`.
+pub(in crate::state::delivery) fn fill_revisions(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    before: &Bundle,
+    cluster: ClusterId,
+    own: &BTreeMap<GoalId, PairId>,
+) {
+    let mut contents = delivery.contents_of(before, cluster);
+    let newest = before.past.revisions.newest().map(|newest| newest.id);
+    let mut previous: Option<(Pair, &str)> = None;
+    for (revision, content) in before.past.revisions.iter().zip(&mut contents) {
+        let number = match Some(revision.id) == newest {
+            true => bundle.goals.wanted().0.get(&cluster),
+            false => own.get(&GoalId::Revision(revision.id)),
         };
-        let in_revision = |revision: Option<&Revision>| own.get(&GoalId::Revision(revision?.id)).copied();
-        let proven = standings.iter().find(|goal| goal.is_proven).and_then(|goal| own.get(&goal.id)).copied();
-        let proven = proven.filter(|_| !bundle.has_unapproved_proof());
-        if !bundle.assigned.contains_key(&cluster) {
-            fill(&mut bundle.proven, proven);
+        if content.is_none_or(|(pair, _)| pair.is_withheld())
+            && let Some(pair) = delivery.pair_of(number.copied())
+        {
+            *content = previous.filter(|(earlier, _)| *earlier == pair).or(Some((pair, &revision.commit)));
         }
-        // A rollback passes every gate, and its revision may never have completed. Nor has the commit of a rename.
-        let is_unproven = bundle.pinned.is_none() && bundle.is_rolling_back()
-            || bundle.is_pinned_to_unproven()
-            || bundle.has_only_inherited_content();
-        // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
-        let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
-        // What a bundle has proven may be from after the transfer that it follows back.
-        let is_completed = |revision: &&Revision| bundle.revisions.completed().any(|done| done.id == revision.id);
-        let followed = bundle.followed_rollback().map(|_| in_revision(bundle.current_revision().filter(is_completed)));
-        let newest = in_revision(bundle.revisions.newest()).or(current);
-        let completed = in_revision(bundle.revisions.completed().next());
-        fill(&mut bundle.goal, followed.unwrap_or(current));
-        if let Some(queued) = &mut bundle.queued {
-            fill(&mut Arc::make_mut(queued).goal, newest);
-        }
-        for candidate in bundle.stage.iter_mut().flat_map(|stage| &mut Arc::make_mut(stage).candidates) {
-            if let Some(content) = &mut candidate.content {
-                fill(&mut Arc::make_mut(content).goal, own.get(&GoalId::Candidate(candidate.number)).copied());
-            }
-        }
-        let rejected = standings.iter().filter(|goal| goal.is_rejected).filter_map(|goal| own.get(&goal.id));
-        rejected.filter(|pair| Some(**pair) != completed).for_each(|pair| bundle.reject_in(cluster, *pair));
+        previous = *content;
     }
-
-    /// Call it after [`Self::fill_goals`]. Revisions are stored relative to the goal from Git, so it reads them in `before`.
-    fn fill_revisions(&self, bundle: &mut Bundle, before: &Bundle, cluster: u32, own: &BTreeMap<GoalId, u32>) {
-        let mut contents = self.contents_of(before, cluster);
-        let newest = before.revisions.newest().map(|newest| newest.id);
-        let mut previous: Option<(Pair, &str)> = None;
-        for (revision, content) in before.revisions.iter().zip(&mut contents) {
-            let number = match Some(revision.id) == newest {
-                true => bundle.wanted().0.get(&cluster),
-                false => own.get(&GoalId::Revision(revision.id)),
-            };
-            if content.is_none_or(|(pair, _)| pair.is_withheld())
-                && let Some(pair) = self.pair_of(number.copied())
-            {
-                *content = previous.filter(|(earlier, _)| *earlier == pair).or(Some((pair, &revision.commit)));
-            }
-            previous = *content;
-        }
-        Arc::make_mut(&mut bundle.revisions).set_contents(cluster, &contents);
-    }
+    Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
 }
 
 impl DeliveryView<'_> {
     pub(in crate::state) fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
-        if !self.header.supports(Feature::Guarantees) || self.recovery.pending().is_some() {
+        if self.recovery.pending().is_some() {
             return Vec::new();
         }
         let own = self
@@ -247,7 +268,7 @@ impl DeliveryView<'_> {
     }
 
     fn accepts_backfill(&self, bundle: &Bundle) -> bool {
-        !bundle.stale || self.has_confirmed_backup(bundle)
+        !bundle.goals.stale || self.has_confirmed_backup(bundle)
     }
 
     fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
@@ -258,26 +279,28 @@ impl DeliveryView<'_> {
         let has_rollout = is_inherited || bundle.rollout.is_some();
         let is_unfinished = is_inherited || bundle.rollout.as_ref().is_some_and(|rollout| rollout.state != State::Done);
         let needs_proven =
-            is_unfinished && bundle.revisions.completed().next().is_some() && !bundle.has_unapproved_proof();
-        let is_at_head = !has_rollout || !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none();
-        let without_way_back = self.delivery.without_way_back(bundle);
+            is_unfinished && bundle.past.revisions.completed().next().is_some() && !has_unapproved_proof(bundle);
+        let is_at_head =
+            !has_rollout || !needs_proven && bundle.goals.queued.is_none() && bundle.goals.promoted_from().is_none();
+        let without_way_back = without_way_back(self.delivery, bundle);
         if is_at_head && without_way_back.is_empty() {
             return None;
         }
         // A cluster that runs the bundle under a former name has a past of its own, with the values of that time.
         let former_names = Vec::from_iter(self.delivery.renamed_from(bundle));
-        let is_waiting = |cluster: &u32| {
+        let is_waiting = |cluster: &ClusterId| {
             !is_at_head
-                && !bundle.assigned.contains_key(cluster)
-                && former_names.iter().all(|(_, old)| !old.assigned.contains_key(cluster))
-                && (self.delivery.lacks(&bundle.goal, *cluster)
-                    || needs_proven && self.delivery.lacks(&bundle.proven, *cluster))
+                && !bundle.assignments.pairs.contains_key(cluster)
+                && former_names.iter().all(|(_, old)| !old.assignments.pairs.contains_key(cluster))
+                && (self.delivery.lacks(&bundle.goals.in_force, *cluster)
+                    || needs_proven && self.delivery.lacks(&bundle.proofs.proven, *cluster))
                 && self
                     .membership
                     .by_number(*cluster)
                     .is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none())
         };
         let waiting = bundle
+            .goals
             .latest_goal()
             .iter()
             .filter(|(cluster, _)| is_waiting(cluster) || without_way_back.contains(**cluster));
@@ -287,63 +310,62 @@ impl DeliveryView<'_> {
             return None;
         }
         let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
-        let required = [bundle.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
-        let revisions = bundle.backfilled_revisions().map(|revision| RetainedGoal {
+        let required = [bundle.past.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
+        let revisions = backfilled_revisions(bundle).map(|revision| RetainedGoal {
             id: GoalId::Revision(revision.id),
             commit: revision.commit.clone(),
             is_required: required.iter().flatten().any(|other| other.id == revision.id),
         });
-        let candidates = bundle.stage.iter().flat_map(|stage| stage.candidates.iter().rev()).filter_map(|candidate| {
-            let goal = &candidate.content.as_ref()?.goal;
-            let has_gap = clusters.keys().any(|cluster| self.delivery.lacks(goal, *cluster));
-            has_gap.then(|| RetainedGoal {
-                id: GoalId::Candidate(candidate.number),
-                commit: candidate.commit().into(),
-                is_required: false,
-            })
-        });
+        let candidates =
+            bundle.goals.stage.iter().flat_map(|stage| stage.candidates.iter().rev()).filter_map(|candidate| {
+                let goal = &candidate.content.as_ref()?.goal;
+                let has_gap = clusters.keys().any(|cluster| self.delivery.lacks(goal, *cluster));
+                has_gap.then(|| RetainedGoal {
+                    id: GoalId::Candidate(candidate.number),
+                    commit: candidate.commit().into(),
+                    is_required: false,
+                })
+            });
         let goals = revisions.chain(candidates.take(CANDIDATES_MAX)).collect();
         Some(BackfillRequest { bundle: name.to_owned(), clusters, goals })
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Leaves out what has become outdated since the request, which then comes again.
-    pub(in crate::state) fn backfill(&mut self, command: &Backfill) {
-        let Some(before) =
-            self.delivery.bundles.get(&command.bundle).filter(|bundle| self.view().accepts_backfill(bundle)).cloned()
-        else {
-            return;
-        };
-        if !before.backfilled_revisions().all(|revision| command.goals.contains(&GoalId::Revision(revision.id))) {
-            return;
-        }
-        let standings = Vec::from_iter(command.goals.iter().map(|id| self.delivery.standing(&before, *id)));
-        let mut bundle = Bundle::clone(&before);
-        for Newcomer { cluster, latest, pairs } in &command.newcomers {
-            if self.delivery.pair_of(before.latest_goal().get(cluster).copied()) != Some(*latest) {
-                continue;
-            }
-            let mut own = BTreeMap::new();
-            for (standing, pair) in standings.iter().zip(pairs) {
-                let Some(pair) = *pair else { continue };
-                own.insert(standing.id, self.delivery.pairs.intern(pair));
-                self.delivery.lost.remove(&pair);
-                if let Some(chart) = &standing.chart {
-                    bundle.charts.entry(pair.variant).or_insert_with(|| chart.clone());
-                }
-            }
-            self.delivery.fill_goals(&mut bundle, *cluster, &standings, &own);
-            self.delivery.fill_revisions(&mut bundle, &before, *cluster, &own);
-        }
-        if bundle.goal != before.goal {
-            if bundle.rollout.is_none() && bundle.has_only_inherited_content() {
-                bundle.rollout = self.inherited_rollout(&bundle);
-            }
-            let goal = self.delivery.goal_digest(&bundle);
-            bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
-        }
-        self.delivery.update_exemptions(&mut bundle);
-        self.delivery.bundles.insert(command.bundle.clone(), Arc::new(bundle));
+/// Leaves out what has become outdated since the request, which then comes again.
+pub(in crate::state::delivery) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
+    let Some(before) =
+        handler.delivery.bundles.get(&command.bundle).filter(|bundle| handler.view().accepts_backfill(bundle)).cloned()
+    else {
+        return;
+    };
+    if !backfilled_revisions(&before).all(|revision| command.goals.contains(&GoalId::Revision(revision.id))) {
+        return;
     }
+    let standings = Vec::from_iter(command.goals.iter().map(|id| handler.delivery.standing(&before, *id)));
+    let mut bundle = Bundle::clone(&before);
+    for Newcomer { cluster, latest, pairs } in &command.newcomers {
+        if handler.delivery.pair_of(before.goals.latest_goal().get(cluster).copied()) != Some(*latest) {
+            continue;
+        }
+        let mut own = BTreeMap::new();
+        for (standing, pair) in standings.iter().zip(pairs) {
+            let Some(pair) = *pair else { continue };
+            own.insert(standing.id, handler.delivery.pairs.intern(pair));
+            handler.delivery.lost.remove(&pair);
+            if let Some(chart) = &standing.chart {
+                bundle.past.charts.entry(pair.variant).or_insert_with(|| chart.clone());
+            }
+        }
+        fill_goals(handler.delivery, &mut bundle, *cluster, &standings, &own);
+        fill_revisions(handler.delivery, &mut bundle, &before, *cluster, &own);
+    }
+    if bundle.goals.in_force != before.goals.in_force {
+        if bundle.rollout.is_none() && bundle.has_only_inherited_content() {
+            bundle.rollout = inherited_rollout(handler, &bundle);
+        }
+        let goal = handler.delivery.goal_digest(&bundle);
+        bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
+    }
+    update_exemptions(handler.delivery, &mut bundle);
+    handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(bundle));
 }

@@ -3,6 +3,7 @@
 //! A commit that was only queued, or that a stage left out, keeps no revision. This is then the only way to tell whether
 //! a later commit still has its change.
 
+use crate::state::ClusterId;
 use std::collections::BTreeSet;
 
 use hub_desired::goal::Pair;
@@ -27,7 +28,7 @@ struct Side {
 }
 
 pub(super) struct ClusterChange {
-    pub(super) cluster: u32,
+    pub(super) cluster: ClusterId,
     pub(super) before: Pair,
     pub(super) after: Pair,
 }
@@ -51,7 +52,7 @@ impl Side {
         self.variables.merge(winner.variables);
     }
 
-    fn pair(&self, cluster: u32, unchanged: Pair) -> Pair {
+    fn pair(&self, cluster: ClusterId, unchanged: Pair) -> Pair {
         Pair {
             variant: self.variants.get(cluster).copied().unwrap_or(unchanged.variant),
             variables: self.variables.get(cluster).copied().unwrap_or(unchanged.variables),
@@ -73,7 +74,7 @@ impl ChangedContent {
 
     /// A cluster's goal before the commit and with it. `unchanged` stands in for what the commit left alone.
     #[must_use]
-    pub fn pairs(&self, cluster: u32, unchanged: Pair) -> [Pair; 2] {
+    pub fn pairs(&self, cluster: ClusterId, unchanged: Pair) -> [Pair; 2] {
         [&self.before, &self.after].map(|side| side.pair(cluster, unchanged))
     }
 

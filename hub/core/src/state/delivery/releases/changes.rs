@@ -7,10 +7,12 @@
 //! | C | `web:2`, `proxy:2` | the ImagePolicy `proxy` | 4 | yes, by D |
 //! | D | `web:2`, `proxy:1` | a person | 7 | |
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::rollouts::turns::expire_approval_at_head;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair};
 use imbl::ordmap::DiffItem;
 use proto_model::Digest;
@@ -67,7 +69,7 @@ pub(in crate::state::delivery) struct SharedChange<'a> {
 }
 
 impl SharedChange<'_> {
-    pub(in crate::state::delivery) fn reaches(&self, cluster: u32) -> bool {
+    pub(in crate::state::delivery) fn reaches(&self, cluster: ClusterId) -> bool {
         self.only.iter().flatten().all(|only| only.contains(cluster))
     }
 
@@ -158,7 +160,7 @@ impl GoalChanges {
     }
 
     /// Whether a change that still stands affects a cluster.
-    pub(in crate::state::delivery) fn reaches(&self, index: usize, cluster: u32) -> bool {
+    pub(in crate::state::delivery) fn reaches(&self, index: usize, cluster: ClusterId) -> bool {
         let change = self.list.get(index).filter(|change| !change.is_reverted);
         change.is_some_and(|change| change.only.as_ref().is_none_or(|only| only.contains(cluster)))
     }
@@ -276,58 +278,62 @@ fn fingerprint_step(change: &ClusterChange) -> u64 {
     hash(change.after).wrapping_sub(hash(change.before)).wrapping_mul(2 * u64::from(change.cluster) + 1)
 }
 
-impl Delivery {
-    /// Only of the clusters that are in both goals.
-    fn cluster_changes(&self, before: &Column<u32>, now: &Column<u32>) -> Vec<ClusterChange> {
-        let changes = before.diff(now).filter_map(|change| {
-            let DiffItem::Update { old: (cluster, old), new: (_, new) } = change else { return None };
-            Some(ClusterChange { cluster: *cluster, before: self.pairs.pair(*old)?, after: self.pairs.pair(*new)? })
-        });
-        changes.collect()
-    }
+/// Only of the clusters that are in both goals.
+fn cluster_changes(delivery: &Delivery, before: &Column<PairId>, now: &Column<PairId>) -> Vec<ClusterChange> {
+    let changes = before.diff(now).filter_map(|change| {
+        let DiffItem::Update { old: (cluster, old), new: (_, new) } = change else { return None };
+        Some(ClusterChange { cluster: *cluster, before: delivery.pairs.pair(*old)?, after: delivery.pairs.pair(*new)? })
+    });
+    changes.collect()
 }
 
 impl DeliveryView<'_> {
     pub(in crate::state) fn is_goal_reverted(&self, bundle: &Bundle) -> bool {
-        bundle.current_revision().is_some_and(|revision| bundle.changes.is_reverted(self.sources, &revision.commit))
+        bundle
+            .current_revision()
+            .is_some_and(|revision| bundle.past.changes.is_reverted(self.sources, &revision.commit))
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Records that the head changes a bundle's goal from `before` to `now`. Call it before that goal can start.
-    pub(super) fn record_change(
-        &self,
-        name: &str,
-        bundle: &mut Bundle,
-        [before, now]: [&Column<u32>; 2],
-        commit: &str,
-        image_policies: &BTreeSet<String>,
-    ) {
-        let updates = self.header.supports(Feature::TrackRecords).then(|| self.delivery.cluster_changes(before, now));
-        let Some(updates) = updates.filter(|updates| !updates.is_empty()) else { return };
-        let changes = Arc::make_mut(&mut bundle.changes);
-        if changes.is_empty() {
-            name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
-            changes.list.push(GoalChange::default());
-        }
-        if let Some(last) = changes.list.last_mut().filter(|last| last.commit != commit && bundle.rollout.is_none()) {
-            let behind = before.changed_keys(&bundle.assigned).filter(|cluster| bundle.assigned.contains_key(cluster));
-            last.passed_over = Some(Bits(behind.collect())).filter(|clusters| !clusters.is_empty());
-        }
-        let changed: RoaringBitmap = before.changed_keys(now).take(LISTED_CLUSTERS_MAX + 1).collect();
-        let is_few = changed.len() < now.len().min(LISTED_CLUSTERS_MAX + 1) as u64;
-        changes.add(commit, image_policies, &updates, is_few.then_some(Bits(changed)));
-        let archived = bundle.history.iter().filter_map(|record| bundle.revisions.get(record.revision.as_ref()?));
-        let retained = archived.chain(bundle.revisions.completed()).map(|revision| &*revision.commit);
-        changes.drop_needless_content(&retained.filter(|retained| *retained != commit).collect());
-        bundle.expire_approval_at_head();
-        // A cluster that has missed a release does not catch up with one that the head has taken back.
-        let is_reverted = bundle
-            .revisions
-            .completed()
-            .next()
-            .is_some_and(|last| bundle.changes.is_reverted(self.sources, &last.commit));
-        let is_behind = |cluster: &u32| !is_reverted && now.get(cluster) != bundle.assigned.get(cluster);
-        bundle.missed.0 = bundle.missed.0.iter().filter(is_behind).collect();
+/// Records that the head changes a bundle's goal from `before` to `now`. Call it before that goal can start.
+pub(in crate::state::delivery) fn record_change(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    [before, now]: [&Column<PairId>; 2],
+    commit: &str,
+    image_policies: &BTreeSet<String>,
+) {
+    let updates = cluster_changes(handler.delivery, before, now);
+    if updates.is_empty() {
+        return;
     }
+    let changes = Arc::make_mut(&mut bundle.past.changes);
+    if changes.is_empty() {
+        name.split('/').next().unwrap_or_default().clone_into(&mut changes.source);
+        changes.list.push(GoalChange::default());
+    }
+    if let Some(last) = changes.list.last_mut().filter(|last| last.commit != commit && bundle.rollout.is_none()) {
+        let behind = before
+            .changed_keys(&bundle.assignments.pairs)
+            .filter(|cluster| bundle.assignments.pairs.contains_key(cluster));
+        last.passed_over = Some(Bits(behind.collect())).filter(|clusters| !clusters.is_empty());
+    }
+    let changed: RoaringBitmap = before.changed_keys(now).take(LISTED_CLUSTERS_MAX + 1).collect();
+    let is_few = changed.len() < now.len().min(LISTED_CLUSTERS_MAX + 1) as u64;
+    changes.add(commit, image_policies, &updates, is_few.then_some(Bits(changed)));
+    let archived =
+        bundle.past.rollouts.iter().filter_map(|record| bundle.past.revisions.get(record.revision.as_ref()?));
+    let retained = archived.chain(bundle.past.revisions.completed()).map(|revision| &*revision.commit);
+    changes.drop_needless_content(&retained.filter(|retained| *retained != commit).collect());
+    expire_approval_at_head(bundle);
+    // A cluster that has missed a release does not catch up with one that the head has taken back.
+    let is_reverted = bundle
+        .past
+        .revisions
+        .completed()
+        .next()
+        .is_some_and(|last| bundle.past.changes.is_reverted(handler.sources, &last.commit));
+    let is_behind = |cluster: &ClusterId| !is_reverted && now.get(cluster) != bundle.assignments.pairs.get(cluster);
+    bundle.proofs.missed.0 = bundle.proofs.missed.0.iter().filter(is_behind).collect();
 }

@@ -4,6 +4,11 @@
 //! with the same variables as now, `c` would have had V1 with its id. If their variables have changed too, `c`'s table
 //! has the new values, and nothing is derived.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::PairIds;
+use crate::state::delivery::releases::revisions::completed_variant;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -23,10 +28,10 @@ impl Peers {
     /// It can answer only for the goals of the clusters in `asking`.
     pub(in crate::state::delivery) fn new(
         delivery: &Delivery,
-        (goal, asking): (&Column<u32>, &RoaringBitmap),
-        earlier: impl Iterator<Item = (u32, Pair)>,
+        (goal, asking): (&Column<PairId>, &RoaringBitmap),
+        earlier: impl Iterator<Item = (ClusterId, Pair)>,
     ) -> Self {
-        let asked: RoaringBitmap = asking.iter().filter_map(|cluster| goal.get(&cluster)).collect();
+        let asked: PairIds = asking.iter().filter_map(|cluster| goal.get(&cluster).copied()).collect();
         let mut peers = Self { by_pair: BTreeMap::new(), by_variant: BTreeMap::new() };
         for (cluster, then) in earlier {
             let Some(now) = delivery.pair_of(goal.get(&cluster).copied()) else { continue };
@@ -55,82 +60,85 @@ impl Peers {
 
 /// How the clusters with a proven revision differ from each other, in that revision or in the goal.
 #[derive(Default)]
-struct Differences {
-    in_variants: bool,
-    in_variables: bool,
+pub(in crate::state::delivery) struct Differences {
+    pub(in crate::state::delivery) in_variants: bool,
+    pub(in crate::state::delivery) in_variables: bool,
 }
 
 impl Delivery {
     /// The proven revision for clusters that do not have the bundle yet, where it is known.
-    pub(crate) fn first_installs(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<(u32, Pair)> {
-        if bundle.proven.is_empty() || bundle.has_unapproved_proof() {
+    pub(crate) fn first_installs(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<(ClusterId, Pair)> {
+        if bundle.proofs.proven.is_empty() || has_unapproved_proof(bundle) {
             return Vec::new();
         }
-        let peers = std::cell::LazyCell::new(|| self.proven_peers(bundle, clusters));
-        let differences = std::cell::LazyCell::new(|| self.differences_between_peers(bundle));
-        let first_install = |cluster: u32| {
+        let peers = std::cell::LazyCell::new(|| proven_peers(self, bundle, clusters));
+        let differences = std::cell::LazyCell::new(|| differences_between_peers(self, bundle));
+        let first_install = |cluster: ClusterId| {
             let goal = self.goal(bundle, cluster)?;
             let derived = || {
                 // The only proven peer may have come from another group since.
                 let is_own =
-                    |pair: &Pair| self.completed_variant(bundle, cluster).is_none_or(|then| then == pair.variant);
+                    |pair: &Pair| completed_variant(self, bundle, cluster).is_none_or(|then| then == pair.variant);
                 // Where peers differ, only the backfill can tell which of them this cluster would have been like.
                 let is_certain = |pair: &Pair| {
                     *pair == goal
-                        || !bundle.keeps_track_record()
+                        || bundle.rollout.is_none()
                         || !differences.in_variants && (pair.variables == goal.variables || !differences.in_variables)
                 };
                 peers.earlier_pair(goal).filter(is_own).filter(is_certain)
             };
-            let pair = self.pair_of(bundle.proven.get(&cluster).copied()).or_else(derived)?;
+            let pair = self.pair_of(bundle.proofs.proven.get(&cluster).copied()).or_else(derived)?;
             Some((cluster, pair))
         };
         clusters.iter().filter_map(first_install).collect()
     }
+}
 
-    /// Those of these clusters, which must have a goal, whose [first install](Self::first_installs) is their goal.
-    pub(in crate::state::delivery) fn installing_goal(
-        &self,
-        bundle: &Bundle,
-        clusters: &RoaringBitmap,
-    ) -> RoaringBitmap {
-        if bundle.has_unapproved_proof() {
-            return RoaringBitmap::new();
+/// Those of these clusters, which must have a goal, whose [first install](Self::first_installs) is their goal.
+pub(in crate::state::delivery) fn installing_goal(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    clusters: &RoaringBitmap,
+) -> RoaringBitmap {
+    if has_unapproved_proof(bundle) {
+        return RoaringBitmap::new();
+    }
+    let unproven = bundle.goals.in_force.changed_keys(&bundle.proofs.proven).collect::<RoaringBitmap>() & clusters;
+    let installs = delivery.first_installs(bundle, &unproven).into_iter();
+    let derived = installs.filter(|(cluster, pair)| delivery.goal(bundle, *cluster) == Some(*pair));
+    (clusters - &unproven) | derived.map(|(cluster, _)| cluster).collect::<RoaringBitmap>()
+}
+
+pub(in crate::state::delivery) fn differences_between_peers(delivery: &Delivery, bundle: &Bundle) -> Differences {
+    let mut found = Differences::default();
+    for column in [&bundle.proofs.proven, &bundle.goals.in_force] {
+        let peers = column.iter().filter(|(cluster, _)| bundle.proofs.proven.contains_key(cluster));
+        let mut pairs = peers.filter_map(|(_, pair)| delivery.pairs.pair(*pair)).filter(|pair| !pair.is_withheld());
+        let Some(first) = pairs.next() else { continue };
+        for pair in pairs {
+            found.in_variants |= pair.variant != first.variant;
+            found.in_variables |= pair.variables != first.variables;
         }
-        let unproven = bundle.goal.changed_keys(&bundle.proven).collect::<RoaringBitmap>() & clusters;
-        let installs = self.first_installs(bundle, &unproven).into_iter();
-        let derived = installs.filter(|(cluster, pair)| self.goal(bundle, *cluster) == Some(*pair));
-        (clusters - &unproven) | derived.map(|(cluster, _)| cluster).collect::<RoaringBitmap>()
     }
+    found
+}
 
-    fn differences_between_peers(&self, bundle: &Bundle) -> Differences {
-        let mut found = Differences::default();
-        for column in [&bundle.proven, &bundle.goal] {
-            let peers = column.iter().filter(|(cluster, _)| bundle.proven.contains_key(cluster));
-            let mut pairs = peers.filter_map(|(_, pair)| self.pairs.pair(*pair)).filter(|pair| !pair.is_withheld());
-            let Some(first) = pairs.next() else { continue };
-            for pair in pairs {
-                found.in_variants |= pair.variant != first.variant;
-                found.in_variables |= pair.variables != first.variables;
-            }
-        }
-        found
-    }
-
-    /// It can answer only for those of `clusters` that have no proven pair.
-    fn proven_peers(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Peers {
-        let asking: RoaringBitmap = clusters.iter().filter(|cluster| !bundle.proven.contains_key(cluster)).collect();
-        let asked: RoaringBitmap = asking.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
-        let changed: RoaringBitmap = bundle.goal.changed_keys(&bundle.proven).collect();
-        // All clusters whose goal is proven say the same about a variant, so one of them is enough.
-        let mut unseen = self.pairs.variants(asked.iter());
-        let mut is_first_of_variant =
-            |pair: u32| !unseen.is_empty() && self.pairs.pair(pair).is_some_and(|pair| unseen.remove(&pair.variant));
-        let proven = bundle.proven.iter().filter(|_| !bundle.has_late_checks);
-        let telling = proven.filter(|(cluster, pair)| {
-            changed.contains(**cluster) || asked.contains(**pair) || is_first_of_variant(**pair)
-        });
-        let earlier = telling.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
-        Peers::new(self, (&bundle.goal, &asking), earlier)
-    }
+/// It can answer only for those of `clusters` that have no proven pair.
+pub(in crate::state::delivery) fn proven_peers(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    clusters: &RoaringBitmap,
+) -> Peers {
+    let asking: RoaringBitmap = clusters.iter().filter(|cluster| !bundle.proofs.proven.contains_key(cluster)).collect();
+    let asked: PairIds = asking.iter().filter_map(|cluster| bundle.goals.in_force.get(&cluster).copied()).collect();
+    let changed: RoaringBitmap = bundle.goals.in_force.changed_keys(&bundle.proofs.proven).collect();
+    // All clusters whose goal is proven say the same about a variant, so one of them is enough.
+    let mut unseen = delivery.pairs.variants(asked.iter());
+    let mut is_first_of_variant =
+        |pair: PairId| !unseen.is_empty() && delivery.pairs.pair(pair).is_some_and(|pair| unseen.remove(&pair.variant));
+    let proven = bundle.proofs.proven.iter().filter(|_| !bundle.declaration.has_late_checks);
+    let telling = proven
+        .filter(|(cluster, pair)| changed.contains(**cluster) || asked.contains(**pair) || is_first_of_variant(**pair));
+    let earlier = telling.filter_map(|(cluster, pair)| Some((*cluster, delivery.pairs.pair(*pair)?)));
+    Peers::new(delivery, (&bundle.goals.in_force, &asking), earlier)
 }

@@ -5,9 +5,15 @@
 //! **Invariant:** a wave waits for its pending clusters. Only the head commit is rendered, so no goal queues behind one
 //! that has any.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::releases::changes::record_change;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::withdrawal::extend_withdrawal;
+use crate::state::delivery::rollouts::withdrawal::will_be_rejected;
+use crate::state::delivery::tidy_bundle;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::goal::pending::{digest, unchecked_digest};
 use proto_model::Digest;
@@ -19,94 +25,92 @@ use crate::state::{Bundle, Delivery, stored_text};
 
 impl Delivery {
     /// Takes the number of a pair.
-    pub(crate) fn is_pending(&self, pair: Option<&u32>) -> bool {
+    pub(crate) fn is_pending(&self, pair: Option<&PairId>) -> bool {
         self.pair_of(pair.copied()).is_some_and(|pair| pair.is_pending())
     }
 
     /// The clusters whose goal from Git awaits generated values.
     pub fn pending_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
-        self.promised_clusters(bundle, &digest())
+        promised_clusters(self, bundle, &digest())
     }
 
     /// The clusters whose goal from Git awaits the check of their late values.
     pub fn unchecked_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
-        self.promised_clusters(bundle, &unchecked_digest())
-    }
-
-    /// The cost depends only on their number.
-    fn promised_clusters(&self, bundle: &Bundle, variant: &Digest) -> RoaringBitmap {
-        let recorded = bundle.releases.back().and_then(|release| release.clusters.get(variant));
-        let recorded = recorded.into_iter().flat_map(|clusters| &clusters.0);
-        recorded.filter(|cluster| self.is_pending(bundle.wanted().0.get(cluster))).collect()
-    }
-
-    /// The rollout keeps its goal digest, or an operator's action would be refused after every fill.
-    fn fill_rollout(&self, bundle: &mut Bundle) {
-        let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
-            return;
-        };
-        rollout.release = bundle.release;
-        match &rollout.state {
-            State::Aborted(by) if by.actor != stored_text::HUB => {
-                let goal = bundle.goal.clone();
-                self.reject(bundle, &goal, &rollout);
-            }
-            // Rejected content cannot be recognised until it is rendered.
-            State::Running | State::Paused(_) | State::Done if self.is_rejected(bundle, &bundle.goal) => {
-                let reason = stored_text::REPEATS_FAILED_CONTENT.to_owned();
-                rollout.state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
-            }
-            _ => {}
-        }
-        bundle.rollout = Some(Arc::new(rollout));
+        promised_clusters(self, bundle, &unchecked_digest())
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Leaves out clusters that are no longer pending, such as those that have left the fleet.
-    pub(in crate::state) fn fill(&mut self, name: &str, pairs: &[(u32, Pair)]) {
-        let Some(mut bundle) = self.delivery.bundles.get(name).map(|bundle| Bundle::clone(bundle)) else { return };
-        let mut goal = bundle.wanted().0.clone();
-        for (cluster, pair) in pairs {
-            let Some(promise) = self.delivery.pair_of(goal.get(cluster).copied()).filter(Pair::is_pending) else {
-                continue;
-            };
-            let chart = bundle.charts.get(&promise.variant).cloned();
-            goal.insert(*cluster, self.delivery.pairs.intern(*pair));
-            self.delivery.lost.remove(pair);
-            bundle.charts.extend(chart.map(|chart| (pair.variant, chart)));
-            if let Some(release) = bundle.releases.back_mut() {
-                release.variants.insert(pair.variant);
-                release.clusters.entry(promise.variant).or_default().0.remove(*cluster);
-                release.clusters.entry(pair.variant).or_default().0.insert(*cluster);
-            }
+/// The cost depends only on their number.
+fn promised_clusters(delivery: &Delivery, bundle: &Bundle, variant: &Digest) -> RoaringBitmap {
+    let recorded = bundle.past.releases.back().and_then(|release| release.clusters.get(variant));
+    let recorded = recorded.into_iter().flat_map(|clusters| &clusters.0);
+    recorded.filter(|cluster| delivery.is_pending(bundle.goals.wanted().0.get(cluster))).collect()
+}
+
+/// The rollout keeps its goal digest, or an operator's action would be refused after every fill.
+fn fill_rollout(delivery: &Delivery, bundle: &mut Bundle) {
+    let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
+        return;
+    };
+    rollout.release = bundle.past.release;
+    match &rollout.state {
+        State::Aborted(by) if by.actor != stored_text::HUB => {
+            let goal = bundle.goals.in_force.clone();
+            reject(delivery, bundle, &goal, &rollout);
         }
-        let before = bundle.wanted().0.clone();
-        let commit = bundle.last_commit().unwrap_or_default().to_owned();
-        self.record_change(name, &mut bundle, [&before, &goal], &commit, &std::collections::BTreeSet::new());
-        let release = self.delivery.release_of(&Bundle { goal: goal.clone(), ..Bundle::new() });
-        bundle.release = release;
-        Arc::make_mut(&mut bundle.revisions).set_newest_release(release);
-        if let Some(newest) = bundle.releases.back_mut() {
-            newest.release = release;
-            for variant in [digest(), unchecked_digest()] {
-                if newest.clusters.get(&variant).is_some_and(|clusters| clusters.is_empty()) {
-                    newest.clusters.remove(&variant);
-                    newest.variants.remove(&variant);
-                }
-            }
+        // Rejected content cannot be recognised until it is rendered.
+        State::Running | State::Paused(_) | State::Done if delivery.is_rejected(bundle, &bundle.goals.in_force) => {
+            let reason = stored_text::REPEATS_FAILED_CONTENT.to_owned();
+            rollout.state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
         }
-        if self.header.supports(Feature::Decisions) && self.delivery.will_be_rejected(&bundle, &before) {
-            self.extend_withdrawal(&mut bundle, &goal, &commit);
-        }
-        match &mut bundle.queued {
-            Some(queued) => Arc::make_mut(queued).goal = goal,
-            None => {
-                bundle.goal = goal;
-                self.delivery.fill_rollout(&mut bundle);
-            }
-        }
-        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
-        self.tidy_bundle(name);
+        _ => {}
     }
+    bundle.rollout = Some(Arc::new(rollout));
+}
+
+/// Leaves out clusters that are no longer pending, such as those that have left the fleet.
+pub(in crate::state::delivery) fn fill(handler: &mut DeliveryHandler<'_>, name: &str, pairs: &[(ClusterId, Pair)]) {
+    let Some(mut bundle) = handler.delivery.bundles.get(name).map(|bundle| Bundle::clone(bundle)) else { return };
+    let mut goal = bundle.goals.wanted().0.clone();
+    for (cluster, pair) in pairs {
+        let Some(promise) = handler.delivery.pair_of(goal.get(cluster).copied()).filter(Pair::is_pending) else {
+            continue;
+        };
+        let chart = bundle.past.charts.get(&promise.variant).cloned();
+        goal.insert(*cluster, handler.delivery.pairs.intern(*pair));
+        handler.delivery.lost.remove(pair);
+        bundle.past.charts.extend(chart.map(|chart| (pair.variant, chart)));
+        if let Some(release) = bundle.past.releases.back_mut() {
+            release.variants.insert(pair.variant);
+            release.clusters.entry(promise.variant).or_default().0.remove(*cluster);
+            release.clusters.entry(pair.variant).or_default().0.insert(*cluster);
+        }
+    }
+    let before = bundle.goals.wanted().0.clone();
+    let commit = bundle.past.last_commit().unwrap_or_default().to_owned();
+    record_change(handler, name, &mut bundle, [&before, &goal], &commit, &std::collections::BTreeSet::new());
+    let release = handler.delivery.release_of(&Bundle::new().with_goal(goal.clone()));
+    bundle.past.release = release;
+    Arc::make_mut(&mut bundle.past.revisions).set_newest_release(release);
+    if let Some(newest) = bundle.past.releases.back_mut() {
+        newest.release = release;
+        for variant in [digest(), unchecked_digest()] {
+            if newest.clusters.get(&variant).is_some_and(|clusters| clusters.is_empty()) {
+                newest.clusters.remove(&variant);
+                newest.variants.remove(&variant);
+            }
+        }
+    }
+    if will_be_rejected(handler.delivery, &bundle, &before) {
+        extend_withdrawal(handler, &mut bundle, &goal, &commit);
+    }
+    match &mut bundle.goals.queued {
+        Some(queued) => Arc::make_mut(queued).goal = goal,
+        None => {
+            bundle.goals.in_force = goal;
+            fill_rollout(handler.delivery, &mut bundle);
+        }
+    }
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    tidy_bundle(handler, name);
 }

@@ -12,15 +12,17 @@
 //! **Invariant:** only promoted content enters a later stage's goal, queue and revisions. Rollbacks, retries and
 //! fallbacks draw on those alone, so they need no check of their own.
 
-mod actions;
-mod advance;
-mod eligibility;
-mod lapse;
-mod proof;
-mod record;
-mod relabel;
-mod retention;
+pub(in crate::state::delivery) mod actions;
+pub(in crate::state::delivery) mod advance;
+pub(in crate::state::delivery) mod eligibility;
+pub(in crate::state::delivery) mod lapse;
+pub(in crate::state::delivery) mod proof;
+pub(in crate::state::delivery) mod record;
+pub(in crate::state::delivery) mod relabel;
+pub(in crate::state::delivery) mod retention;
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -89,7 +91,7 @@ pub struct Candidate {
 #[serde(deny_unknown_fields)]
 pub struct CandidateContent {
     /// As in [`Bundle::goal`].
-    pub goal: Column<u32>,
+    pub goal: Column<PairId>,
     pub guard: Guard,
 }
 
@@ -121,7 +123,7 @@ impl Stage {
         self.candidates.iter().rfind(|candidate| candidate.number == number)
     }
 
-    fn get_mut(&mut self, number: u64) -> Option<&mut Candidate> {
+    pub(in crate::state::delivery) fn get_mut(&mut self, number: u64) -> Option<&mut Candidate> {
         self.candidates.iter_mut().rfind(|candidate| candidate.number == number)
     }
 
@@ -145,16 +147,16 @@ impl Stage {
         self.candidates.last().is_some_and(|newest| newest.number == candidate.number)
     }
 
-    fn drop_contents(&mut self) {
+    pub(in crate::state::delivery) fn drop_contents(&mut self) {
         self.candidates.iter_mut().for_each(|candidate| candidate.content = None);
     }
 
     /// The interned pairs that garbage collection must keep.
-    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
         self.candidates.iter().flat_map(|candidate| &candidate.content).flat_map(|content| content.goal.values())
     }
 
-    pub(in crate::state::delivery) fn remove_cluster(&mut self, cluster: u32) {
+    pub(in crate::state::delivery) fn remove_cluster(&mut self, cluster: ClusterId) {
         for content in self.candidates.iter_mut().flat_map(|candidate| &mut candidate.content) {
             Arc::make_mut(content).goal.remove(&cluster);
         }
@@ -172,38 +174,12 @@ impl Stage {
 }
 
 impl Bundle {
-    /// The full name of the upstream, if this is a later stage.
-    #[must_use]
-    pub fn promoted_from(&self) -> Option<&str> {
-        self.stage.as_ref()?.from.as_deref()
-    }
-
-    /// The goal at Git's head. Unlike [`Self::wanted`], it may still await promotion.
-    #[must_use]
-    pub fn latest_goal(&self) -> &Column<u32> {
-        self.stage.as_deref().and_then(Stage::latest).map_or(self.wanted().0, |content| &content.goal)
-    }
-
     /// The candidate of the goal in force.
     #[must_use]
     pub fn current_candidate(&self) -> Option<&Candidate> {
-        let (stage, revision) = (self.stage.as_ref()?, self.current_revision()?.id);
+        let (stage, revision) = (self.goals.stage.as_ref()?, self.current_revision()?.id);
         let is_current = |candidate: &&Candidate| candidate.revisions.contains(&revision);
         stage.get(stage.promoted).filter(is_current).or_else(|| stage.candidates.iter().rfind(is_current))
-    }
-
-    /// Marks the promoted candidate, unless the new head has the same content.
-    pub(super) fn mark_force_pushed(&mut self) {
-        let promoted = self.wanted().0;
-        let latest = self.latest_goal();
-        let is_replaced = promoted
-            .changed_keys(latest)
-            .any(|cluster| promoted.contains_key(&cluster) && latest.contains_key(&cluster));
-        if let Some(stage) = self.stage.as_mut().filter(|stage| is_replaced || stage.is_held).map(Arc::make_mut)
-            && let Some(candidate) = stage.get_mut(stage.promoted)
-        {
-            candidate.is_force_pushed = true;
-        }
     }
 
     /// Whether the hub aborted the goal's rollout, because an earlier stage rolled its commit back or it was force-pushed away.
@@ -219,8 +195,8 @@ impl Bundle {
 impl Delivery {
     /// The stages before a bundle, nearest first. Held bundles keep their old links, which can form a cycle.
     pub fn earlier_stages<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = &'a str> {
-        let next = move |name: &&'a str| self.bundles.get(*name)?.promoted_from();
-        std::iter::successors(bundle.promoted_from(), next).take(limits::STAGES_MAX)
+        let next = move |name: &&'a str| self.bundles.get(*name)?.goals.promoted_from();
+        std::iter::successors(bundle.goals.promoted_from(), next).take(limits::STAGES_MAX)
     }
 
     /// The bundles that can be promoted or withdrawn when the selected ones change.
@@ -231,7 +207,7 @@ impl Delivery {
 }
 
 impl DeliveryHandler<'_> {
-    fn stage_mut(&mut self, name: &str) -> Option<&mut Stage> {
-        Arc::make_mut(self.delivery.bundles.get_mut(name)?).stage.as_mut().map(Arc::make_mut)
+    pub(in crate::state::delivery) fn stage_mut(&mut self, name: &str) -> Option<&mut Stage> {
+        Arc::make_mut(self.delivery.bundles.get_mut(name)?).goals.stage.as_mut().map(Arc::make_mut)
     }
 }

@@ -9,15 +9,19 @@
 //! | B | a new `tag` for staging | staging had the variables of A |
 //! | C | a new manifest | both had the variant of A; staging since B, prod since A |
 
-mod legacy;
+pub(in crate::state::delivery) mod legacy;
 mod rewrite;
-mod undo;
+pub(in crate::state::delivery) mod undo;
 mod walk;
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::Past;
+use crate::state::delivery::releases::reverted_commits::record_reverted;
+use crate::state::delivery::releases::reverted_commits::record_reverted_before_transfer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -80,7 +84,7 @@ impl Revisions {
         self.iter().next_back()
     }
 
-    pub(super) fn set_newest_release(&mut self, release: Digest) {
+    pub(in crate::state::delivery) fn set_newest_release(&mut self, release: Digest) {
         self.list.last_mut().into_iter().for_each(|newest| Arc::make_mut(newest).release = release);
     }
 
@@ -142,86 +146,43 @@ impl Bundle {
     /// The revision of the goal in force, which is not the newest while that is queued.
     #[must_use]
     pub fn current_revision(&self) -> Option<&Revision> {
-        match &self.queued {
-            Some(_) => self.revisions.get(self.rollout.as_ref()?.revision.as_ref()?),
-            None => self.revisions.newest(),
+        match &self.goals.queued {
+            Some(_) => self.past.revisions.get(self.rollout.as_ref()?.revision.as_ref()?),
+            None => self.past.revisions.newest(),
         }
     }
 
     /// The most recent revision that completed, other than the current one.
     pub fn last_completed_revision(&self) -> Option<&Revision> {
         let current = self.current_revision()?;
-        self.revisions.completed().find(|revision| revision.id != current.id)
+        self.past.revisions.completed().find(|revision| revision.id != current.id)
     }
+}
 
-    /// The last commit that changed the goal from Git.
-    #[must_use]
-    pub fn last_commit(&self) -> Option<&str> {
-        let by_release = || self.releases.back().map(|release| &*release.commit);
-        self.revisions.newest().map(|newest| &*newest.commit).or_else(by_release)
-    }
-
-    /// Makes a revision the default target of later rollbacks.
-    pub(in crate::state::delivery) fn mark_completed(&mut self, id: Digest) {
-        self.unmark_completed(id);
-        let completed = &mut Arc::make_mut(&mut self.revisions).completed;
-        completed.push(id);
-        completed.drain(..completed.len().saturating_sub(limits::RELEASES_KEPT));
-    }
-
-    pub(in crate::state::delivery) fn unmark_completed(&mut self, id: Digest) {
-        Arc::make_mut(&mut self.revisions).completed.retain(|other| *other != id);
-    }
-
-    /// Keeps the newest revision, the completed ones and those of retained rollouts. Others were only queued.
-    pub(in crate::state::delivery) fn drop_unused_revisions(&mut self) {
-        let mut used: BTreeSet<Digest> = self.history.iter().filter_map(|record| record.revision).collect();
-        used.extend(self.rollout.as_ref().and_then(|rollout| rollout.revision));
-        used.extend(self.revisions.newest().map(|newest| newest.id));
-        used.extend(&self.revisions.completed);
-        self.past_transfers.retain(|transfer| used.contains(&transfer.revision));
-        used.extend(self.past_transfers.iter().filter_map(|transfer| transfer.origin));
-        if !self.revisions.iter().all(|revision| used.contains(&revision.id)) {
-            Arc::make_mut(&mut self.revisions).retain(|_, revision| used.contains(&revision.id));
-        }
+/// Keeps the newest revision, the completed ones and those of retained rollouts. Others were only queued.
+pub(in crate::state::delivery) fn drop_unused_revisions(bundle: &mut Bundle) {
+    let mut used: BTreeSet<Digest> = bundle.past.rollouts.iter().filter_map(|record| record.revision).collect();
+    used.extend(bundle.rollout.as_ref().and_then(|rollout| rollout.revision));
+    used.extend(bundle.past.revisions.newest().map(|newest| newest.id));
+    used.extend(&bundle.past.revisions.completed);
+    bundle.past.transfers.retain(|transfer| used.contains(&transfer.revision));
+    used.extend(bundle.past.transfers.iter().filter_map(|transfer| transfer.origin));
+    if !bundle.past.revisions.iter().all(|revision| used.contains(&revision.id)) {
+        Arc::make_mut(&mut bundle.past.revisions).retain(|_, revision| used.contains(&revision.id));
     }
 }
 
 impl Delivery {
     /// The goal of a retained revision.
     pub(in crate::state::delivery) fn goal_at<'a>(&self, bundle: &'a Bundle, id: &Digest) -> Option<Goal<'a>> {
-        bundle.revisions.get(id)?;
-        let newest = |cluster: &u32| Some((*cluster, self.newest_content(bundle, *cluster)?));
-        let mut goal: Goal<'a> = bundle.wanted().0.keys().filter_map(newest).collect();
-        for later in bundle.revisions.iter().rev().take_while(|revision| revision.id != *id) {
+        bundle.past.revisions.get(id)?;
+        let newest = |cluster: &ClusterId| Some((*cluster, self.newest_content(bundle, *cluster)?));
+        let mut goal: Goal<'a> = bundle.goals.wanted().0.keys().filter_map(newest).collect();
+        for later in bundle.past.revisions.iter().rev().take_while(|revision| revision.id != *id) {
             later.undo.apply(&mut goal);
         }
         goal.retain(|_, (pair, _)| !pair.is_withheld());
         Some(goal)
-    }
-
-    /// The pair that a cluster kept while revision `id` was withheld from it, if that came from a completed revision.
-    pub(in crate::state::delivery) fn kept_during(&self, bundle: &Bundle, id: &Digest, cluster: u32) -> Option<Pair> {
-        let mut content = self.newest_content(bundle, cluster);
-        let mut has_reached = false;
-        for revision in bundle.revisions.iter().rev() {
-            has_reached |= revision.id == *id;
-            if has_reached && !content?.0.is_withheld() {
-                let has_completed = bundle.revisions.completed().any(|completed| completed.id == revision.id);
-                return has_completed.then_some(content?.0);
-            }
-            content = revision.undo.apply_to(cluster, content);
-        }
-        None
-    }
-
-    /// A cluster's variant in the last revision that completed.
-    pub(super) fn completed_variant(&self, bundle: &Bundle, cluster: u32) -> Option<Digest> {
-        let completed = bundle.revisions.completed().next()?;
-        let later = bundle.revisions.iter().rev().take_while(|revision| revision.id != completed.id);
-        let content =
-            later.fold(self.newest_content(bundle, cluster), |content, one| one.undo.apply_to(cluster, content));
-        content.filter(|(pair, _)| !pair.is_withheld()).map(|(pair, _)| pair.variant)
     }
 
     /// Each cluster's pair in [`Bundle::last_completed_revision`].
@@ -232,9 +193,9 @@ impl Delivery {
 
     /// The last content that Git asked for in a cluster whose goal is now withheld.
     #[must_use]
-    pub fn goal_before_withheld(&self, bundle: &Bundle, cluster: u32) -> Option<Pair> {
+    pub fn goal_before_withheld(&self, bundle: &Bundle, cluster: ClusterId) -> Option<Pair> {
         let mut content = self.newest_content(bundle, cluster).filter(|(pair, _)| pair.is_withheld())?;
-        for revision in bundle.revisions.iter().rev() {
+        for revision in bundle.past.revisions.iter().rev() {
             content = revision.undo.apply_to(cluster, Some(content))?;
             if !content.0.is_withheld() {
                 return Some(content.0);
@@ -243,9 +204,9 @@ impl Delivery {
         None
     }
 
-    fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Content<'a>> {
-        let pair = self.pair_of(bundle.wanted().0.get(&cluster).copied())?;
-        Some((pair, bundle.revisions.commits.get(cluster).map_or("", String::as_str)))
+    fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: ClusterId) -> Option<Content<'a>> {
+        let pair = self.pair_of(bundle.goals.wanted().0.get(&cluster).copied())?;
+        Some((pair, bundle.past.revisions.commits.get(cluster).map_or("", String::as_str)))
     }
 
     /// The commit that gave a cluster this pair, looking at revision `from` and earlier ones first.
@@ -253,14 +214,14 @@ impl Delivery {
         &self,
         bundle: &'a Bundle,
         from: Option<&'a Revision>,
-        cluster: u32,
+        cluster: ClusterId,
         pair: Pair,
     ) -> Option<&'a str> {
         let mut content = self.newest_content(bundle, cluster);
         let mut found = None;
         let mut is_reached = false;
         let mut derived = None;
-        for revision in bundle.revisions.iter().rev() {
+        for revision in bundle.past.revisions.iter().rev() {
             if from.is_some_and(|from| from.id == revision.id) {
                 is_reached = true;
                 // A cluster that joined later was given this revision's content for similar clusters.
@@ -284,10 +245,10 @@ impl Delivery {
         from: Option<Digest>,
         clusters: &RoaringBitmap,
     ) {
-        if clusters.is_empty() || bundle.revisions.is_empty() {
+        if clusters.is_empty() || bundle.past.revisions.is_empty() {
             return;
         }
-        let from = from.and_then(|id| bundle.revisions.get(&id));
+        let from = from.and_then(|id| bundle.past.revisions.get(&id));
         let mut groups: BTreeMap<&str, RoaringBitmap> = BTreeMap::new();
         for cluster in clusters {
             if let Some(commit) =
@@ -296,97 +257,146 @@ impl Delivery {
                 groups.entry(commit).or_default().insert(cluster);
             }
         }
-        let mut commits = (*bundle.commits).clone();
+        let mut commits = (*bundle.assignments.commits).clone();
         commits.remove(clusters);
         groups.into_iter().for_each(|(commit, clusters)| commits.insert(commit.into(), clusters));
-        bundle.commits = Arc::new(commits);
+        bundle.assignments.commits = Arc::new(commits);
     }
 
     /// The commit that last changed what a cluster is assigned; `None` if that is unknown or there is no assignment.
     #[must_use]
-    pub fn assigned_commit<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<&'a str> {
+    pub fn assigned_commit<'a>(&self, bundle: &'a Bundle, cluster: ClusterId) -> Option<&'a str> {
         let pair = self.assigned(bundle, cluster)?;
-        let recorded = bundle.commits.get(cluster).map(String::as_str);
-        let by_release = || bundle.introducing_commit(&pair.variant);
+        let recorded = bundle.assignments.commits.get(cluster).map(String::as_str);
+        let by_release = || bundle.past.introducing_commit(&pair.variant);
         // An assignment that a restored hub has found may be from a commit that it has never seen.
-        let is_known = !pair.has_variables() && !bundle.discovered.contains(cluster);
-        recorded.or_else(|| (bundle.revisions.is_empty() || is_known).then(by_release)?)
+        let is_known = !pair.has_variables() && !bundle.assignments.discovered.contains(cluster);
+        recorded.or_else(|| (bundle.past.revisions.is_empty() || is_known).then(by_release)?)
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Records a published goal. `bundle.goal` is that goal, and `before` is the bundle before the publish.
-    pub(in crate::state::delivery) fn record_revision(
-        &self,
-        bundle: &mut Bundle,
-        before: Option<&Bundle>,
-        commit: &str,
-    ) {
-        if !self.header.supports(Feature::Revisions) {
-            return;
+/// The pair that a cluster kept while revision `id` was withheld from it, if that came from a completed revision.
+pub(in crate::state::delivery) fn kept_during(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    id: &Digest,
+    cluster: ClusterId,
+) -> Option<Pair> {
+    let mut content = delivery.newest_content(bundle, cluster);
+    let mut has_reached = false;
+    for revision in bundle.past.revisions.iter().rev() {
+        has_reached |= revision.id == *id;
+        if has_reached && !content?.0.is_withheld() {
+            let has_completed = bundle.past.revisions.completed().any(|completed| completed.id == revision.id);
+            return has_completed.then_some(content?.0);
         }
-        let none = Column::new();
-        let earlier = before.filter(|before| !before.revisions.is_empty()).map_or(&none, |before| before.wanted().0);
-        let changed: RoaringBitmap = earlier.changed_keys(&bundle.goal).collect();
-        let pair = |goal: &Column<u32>, cluster: u32| self.delivery.pair_of(goal.get(&cluster).copied());
-        let known = |cluster: u32| bundle.revisions.commits.get(cluster).map_or("", String::as_str);
-        // A cluster that supplies its first values is joining, not changing.
-        let content = |cluster: u32| {
-            pair(earlier, cluster)
-                .filter(|pair| !pair.is_withheld() || pair.is_pending() || bundle.assigned.contains_key(&cluster))
-        };
-        let mut undo = Undo::of(changed.iter().map(|cluster| {
-            (cluster, content(cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goal, cluster))
-        }));
-        // A cluster that gets what others have shares their commit, whichever commit is the head when it joins.
-        let added: BTreeSet<&u32> = undo.added.0.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
-        let peers = earlier.iter().filter(|(cluster, pair)| added.contains(pair) && !changed.contains(**cluster));
-        let peers: BTreeMap<u32, u32> = peers.map(|(cluster, pair)| (*pair, *cluster)).collect();
-        let mut commits: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
-        let mut own: RoaringBitmap = changed.iter().filter(|cluster| bundle.goal.contains_key(cluster)).collect();
-        for cluster in &undo.added.0 {
-            if let Some(peer) = bundle.goal.get(&cluster).and_then(|pair| peers.get(pair)) {
-                commits.entry(known(*peer).to_owned()).or_default().insert(cluster);
-                own.remove(cluster);
-            }
-        }
-        commits.entry(commit.to_owned()).or_default().extend(own);
+        content = revision.undo.apply_to(cluster, content);
+    }
+    None
+}
 
-        let revisions = Arc::make_mut(&mut bundle.revisions);
-        revisions.commits.remove(&changed);
-        commits.into_iter().for_each(|(commit, clusters)| revisions.commits.insert(commit, clusters));
-        let is_first = revisions.is_empty();
-        match revisions.list.last_mut().filter(|_| undo.only_adds() && (!earlier.is_empty() || changed.is_empty())) {
-            // Joining clusters would otherwise push the real changes out of the list.
-            Some(newest) => {
-                let newest = Arc::make_mut(newest);
-                undo.extend(std::mem::take(&mut newest.undo));
-                newest.undo = undo;
-                newest.release = bundle.release;
-            }
-            None => {
-                let last = revisions.newest().map(|newest| newest.id).unwrap_or_default();
-                let id = Digest::of_parts([&last.0, commit.as_bytes(), &self.header.revision().to_be_bytes()]);
-                let undo = if is_first { Undo::default() } else { undo };
-                revisions.list.push(Arc::new(Revision { id, commit: commit.into(), release: bundle.release, undo }));
-            }
+/// A cluster's variant in the last revision that completed.
+pub(in crate::state::delivery) fn completed_variant(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    cluster: ClusterId,
+) -> Option<Digest> {
+    let completed = bundle.past.revisions.completed().next()?;
+    let later = bundle.past.revisions.iter().rev().take_while(|revision| revision.id != completed.id);
+    let content =
+        later.fold(delivery.newest_content(bundle, cluster), |content, one| one.undo.apply_to(cluster, content));
+    content.filter(|(pair, _)| !pair.is_withheld()).map(|(pair, _)| pair.variant)
+}
+
+/// Records a published goal. `bundle.goal` is that goal, and `before` is the bundle before the publish.
+pub(in crate::state::delivery) fn record_revision(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    before: Option<&Bundle>,
+    commit: &str,
+) {
+    let none = Column::new();
+    let earlier =
+        before.filter(|before| !before.past.revisions.is_empty()).map_or(&none, |before| before.goals.wanted().0);
+    let changed: RoaringBitmap = earlier.changed_keys(&bundle.goals.in_force).collect();
+    let pair = |goal: &Column<PairId>, cluster: ClusterId| handler.delivery.pair_of(goal.get(&cluster).copied());
+    let known = |cluster: ClusterId| bundle.past.revisions.commits.get(cluster).map_or("", String::as_str);
+    // A cluster that supplies its first values is joining, not changing.
+    let content = |cluster: ClusterId| {
+        pair(earlier, cluster)
+            .filter(|pair| !pair.is_withheld() || pair.is_pending() || bundle.assignments.pairs.contains_key(&cluster))
+    };
+    let mut undo = Undo::of(changed.iter().map(|cluster| {
+        (cluster, content(cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goals.in_force, cluster))
+    }));
+    // A cluster that gets what others have shares their commit, whichever commit is the head when it joins.
+    let added: BTreeSet<&PairId> =
+        undo.added.0.iter().filter_map(|cluster| bundle.goals.in_force.get(&cluster)).collect();
+    let peers = earlier.iter().filter(|(cluster, pair)| added.contains(pair) && !changed.contains(**cluster));
+    let peers: BTreeMap<PairId, ClusterId> = peers.map(|(cluster, pair)| (*pair, *cluster)).collect();
+    let mut commits: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
+    let mut own: RoaringBitmap = changed.iter().filter(|cluster| bundle.goals.in_force.contains_key(cluster)).collect();
+    for cluster in &undo.added.0 {
+        if let Some(peer) = bundle.goals.in_force.get(&cluster).and_then(|pair| peers.get(pair)) {
+            commits.entry(known(*peer).to_owned()).or_default().insert(cluster);
+            own.remove(cluster);
         }
     }
+    commits.entry(commit.to_owned()).or_default().extend(own);
 
-    /// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
-    pub(super) fn record_behind(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
-        let knows_last_head =
-            |before: &Bundle| !before.stale || before.stage.as_ref().is_some_and(|stage| stage.latest().is_some());
-        let Some(before) = before.filter(|before| self.header.supports(Feature::Guarantees) && knows_last_head(before))
-        else {
-            return;
-        };
-        let Some(bundle) = self.delivery.bundles.get_mut(name).map(Arc::make_mut) else { return };
-        let changed = before.latest_goal().changed_keys(bundle.latest_goal());
-        let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();
-        let were_behind: RoaringBitmap = before.latest_goal().changed_keys(&before.assigned).collect();
-        bundle.record_reverted(before, &(&changed & &were_behind), commit);
-        bundle.record_reverted_before_transfer(before, commit);
-        Arc::make_mut(&mut bundle.behind_since).insert(commit.into(), changed - were_behind);
+    let revisions = Arc::make_mut(&mut bundle.past.revisions);
+    revisions.commits.remove(&changed);
+    commits.into_iter().for_each(|(commit, clusters)| revisions.commits.insert(commit, clusters));
+    let is_first = revisions.is_empty();
+    match revisions.list.last_mut().filter(|_| undo.only_adds() && (!earlier.is_empty() || changed.is_empty())) {
+        // Joining clusters would otherwise push the real changes out of the list.
+        Some(newest) => {
+            let newest = Arc::make_mut(newest);
+            undo.extend(std::mem::take(&mut newest.undo));
+            newest.undo = undo;
+            newest.release = bundle.past.release;
+        }
+        None => {
+            let last = revisions.newest().map(|newest| newest.id).unwrap_or_default();
+            let id = Digest::of_parts([&last.0, commit.as_bytes(), &handler.header.revision().to_be_bytes()]);
+            let undo = if is_first { Undo::default() } else { undo };
+            revisions.list.push(Arc::new(Revision { id, commit: commit.into(), release: bundle.past.release, undo }));
+        }
+    }
+}
+
+/// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
+pub(in crate::state::delivery) fn record_behind(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    before: Option<&Bundle>,
+    commit: &str,
+) {
+    let knows_last_head = |before: &Bundle| {
+        !before.goals.stale || before.goals.stage.as_ref().is_some_and(|stage| stage.latest().is_some())
+    };
+    let Some(before) = before.filter(|before| knows_last_head(before)) else {
+        return;
+    };
+    let Some(bundle) = handler.delivery.bundles.get_mut(name).map(Arc::make_mut) else { return };
+    let changed = before.goals.latest_goal().changed_keys(bundle.goals.latest_goal());
+    let changed: RoaringBitmap = changed.filter(|cluster| before.assignments.pairs.contains_key(cluster)).collect();
+    let were_behind: RoaringBitmap = before.goals.latest_goal().changed_keys(&before.assignments.pairs).collect();
+    record_reverted(bundle, before, &(&changed & &were_behind), commit);
+    record_reverted_before_transfer(bundle, before, commit);
+    Arc::make_mut(&mut bundle.past.behind_since).insert(commit.into(), changed - were_behind);
+}
+
+impl Past {
+    /// Makes a revision the default target of later rollbacks.
+    pub(in crate::state::delivery) fn mark_completed(&mut self, id: Digest) {
+        self.unmark_completed(id);
+        let completed = &mut Arc::make_mut(&mut self.revisions).completed;
+        completed.push(id);
+        completed.drain(..completed.len().saturating_sub(limits::RELEASES_KEPT));
+    }
+
+    pub(in crate::state::delivery) fn unmark_completed(&mut self, id: Digest) {
+        Arc::make_mut(&mut self.revisions).completed.retain(|other| *other != id);
     }
 }

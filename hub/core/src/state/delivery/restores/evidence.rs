@@ -11,9 +11,11 @@
 //! | 2 | 2 or more | it may have gone back from 4 |
 //! | 1 | any | it has gone back |
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::rollouts::supersede::adopt_unproven_clusters;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -27,105 +29,116 @@ impl DeliveryView<'_> {
     /// Whether a later stage that has promoted nothing since the recovery still knows what its clusters run: none has
     /// reported anything but what the backup says, and one is healthy on the proven revision. From level 11.
     pub(in crate::state::delivery) fn has_confirmed_backup(&self, bundle: &Bundle) -> bool {
-        let runs_proven = |(cluster, pair): (&u32, &u32)| {
-            bundle.assigned.get(cluster) == Some(pair)
+        let runs_proven = |(cluster, pair): (&ClusterId, &PairId)| {
+            bundle.assignments.pairs.get(cluster) == Some(pair)
                 && self.membership.by_number(*cluster).is_some_and(|(_, known)| self.is_healthy(bundle, known))
         };
-        bundle.stale
-            && self.header.supports(Feature::TrackRecords)
+        bundle.goals.stale
             && bundle.published_goal().is_some()
-            && bundle.discovered.is_empty()
+            && bundle.assignments.discovered.is_empty()
             && !bundle.is_rolling_back()
-            && bundle.proven.iter().any(runs_proven)
+            && bundle.proofs.proven.iter().any(runs_proven)
     }
 
     pub(in crate::state) fn newcomers_before_promotion(&self, bundle: &Bundle) -> RoaringBitmap {
         if !self.has_confirmed_backup(bundle) {
             return RoaringBitmap::new();
         }
-        let is_new =
-            |cluster: &u32| !bundle.assigned.contains_key(cluster) && bundle.latest_goal().contains_key(cluster);
-        bundle.goal.changed_keys(&bundle.assigned).filter(is_new).collect()
+        let is_new = |cluster: &ClusterId| {
+            !bundle.assignments.pairs.contains_key(cluster) && bundle.goals.latest_goal().contains_key(cluster)
+        };
+        bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).filter(is_new).collect()
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// `bundle` has adopted the cluster's assignment, and is not stored yet.
-    pub(super) fn distrust_adopted(&self, name: &str, bundle: &mut Bundle, cluster: u32) {
-        if !self.header.supports(Feature::Guarantees) || !bundle.assigned.contains_key(&cluster) {
-            return;
-        }
-        let recorded = self.delivery.bundles.get(name);
-        let commit = recorded.and_then(|recorded| recorded.commits.get(cluster));
-        // An assignment without a report may never have arrived.
-        let had_arrived = recorded.is_some_and(|recorded| !recorded.unconfirmed.contains_key(&cluster));
-        if had_arrived && commit.is_some_and(|commit| bundle.is_older_than(cluster, commit)) {
-            bundle.gone_back.0.insert(cluster);
-        }
-        // An observing cluster has applied nothing, so no rollout may wait for it.
-        let only_observes = self.header.supports(Feature::TrackRecords) && self.membership.is_observing(cluster);
-        if bundle.proven.get(&cluster) != bundle.assigned.get(&cluster) && !only_observes {
-            bundle.unproven.0.insert(cluster);
-        }
-        // The recovered rollback or pin has ended since, and must not take the cluster back again.
-        let newer =
-            bundle.assigned.get(&cluster).copied().filter(|pair| !bundle.rejected_in.contains(&(cluster, *pair)));
-        if let Some(pair) = newer.filter(|_| bundle.is_rolling_back() && !bundle.awaits_restore(cluster))
-            && bundle.goal.insert(cluster, pair).is_some_and(|target| target != pair)
-        {
-            bundle.unrestored.insert(cluster, Some(pair));
-        }
-        let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
-            return;
-        };
-        rollout.forget_assignment(cluster);
-        if rollout.state != State::Done {
-            bundle.adopt_unproven_clusters(&mut rollout, self.header.clock_millis());
-        }
-        bundle.rollout = Some(Arc::new(rollout));
+/// `bundle` has adopted the cluster's assignment, and is not stored yet.
+pub(super) fn distrust_adopted(handler: &DeliveryHandler<'_>, name: &str, bundle: &mut Bundle, cluster: ClusterId) {
+    if !bundle.assignments.pairs.contains_key(&cluster) {
+        return;
     }
-
-    /// An assignment that has changed and come back can differ from the backup in its permit alone. From level 11.
-    pub(super) fn suspect_round_trip(&self, name: &str, bundle: &mut Bundle, cluster: u32, forgotten_changes: u64) {
-        let recorded = self.delivery.bundles.get(name).and_then(|recorded| recorded.assigned.get(&cluster));
-        let is_back = recorded.is_some() && recorded == bundle.assigned.get(&cluster);
-        if is_back && bundle.keeps_track_record() {
-            bundle.suspect_rollback(cluster, forgotten_changes);
-        }
+    let recorded = handler.delivery.bundles.get(name);
+    let commit = recorded.and_then(|recorded| recorded.assignments.commits.get(cluster));
+    // An assignment without a report may never have arrived.
+    let had_arrived = recorded.is_some_and(|recorded| !recorded.reports.unconfirmed().contains_key(&cluster));
+    if had_arrived && commit.is_some_and(|commit| bundle.is_older_than(cluster, commit)) {
+        bundle.proofs.gone_back.0.insert(cluster);
     }
+    // An observing cluster has applied nothing, so no rollout may wait for it.
 
-    /// A cluster that has lost the bundle counts for nothing in the rollout until it is assigned the goal again.
-    pub(in crate::state::delivery) fn forget_missing(&self, bundle: &mut Bundle, cluster: u32) {
-        let is_wanted = self.header.supports(Feature::Guarantees) && bundle.goal.contains_key(&cluster);
-        if let Some(rollout) = bundle.rollout.as_mut().filter(|_| is_wanted) {
-            Arc::make_mut(rollout).forget_assignment(cluster);
-        }
+    if bundle.proofs.proven.get(&cluster) != bundle.assignments.pairs.get(&cluster)
+        && !handler.membership.is_observing(cluster)
+    {
+        bundle.proofs.unproven.0.insert(cluster);
     }
-
-    /// Finds the commits of adopted assignments, once the bundle has the revision that they are from.
-    pub(in crate::state::delivery) fn identify_adopted(&self, bundle: &mut Bundle) {
-        if self.header.supports(Feature::Guarantees) && !bundle.discovered.is_empty() {
-            let unknown = &bundle.discovered.0 - bundle.commits.clusters();
-            self.delivery.record_commits(bundle, None, &unknown);
-        }
+    // The recovered rollback or pin has ended since, and must not take the cluster back again.
+    let newer = bundle
+        .assignments
+        .pairs
+        .get(&cluster)
+        .copied()
+        .filter(|pair| !bundle.proofs.rejected_in.contains(&(cluster, *pair)));
+    if let Some(pair) = newer.filter(|_| bundle.is_rolling_back() && !bundle.assignments.awaits_restore(cluster))
+        && bundle.goals.in_force.insert(cluster, pair).is_some_and(|target| target != pair)
+    {
+        bundle.assignments.unrestored.insert(cluster, Some(pair));
     }
+    let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
+        return;
+    };
+    rollout.forget_assignment(cluster);
+    if rollout.state != State::Done {
+        adopt_unproven_clusters(bundle, &mut rollout, handler.header.clock_millis());
+    }
+    bundle.rollout = Some(Arc::new(rollout));
+}
 
-    /// Marks the bundles that the cluster's forgotten changes may have rolled back.
-    pub(super) fn suspect_rollbacks(&mut self, cluster: &Cluster, forgotten_changes: u64) {
-        if !self.header.supports(Feature::Guarantees) {
-            return;
-        }
-        let names: Vec<String> = self.delivery.bundles_in(cluster).into_iter().map(str::to_owned).collect();
-        for name in names {
-            let Some(bundle) = self.delivery.bundles.get_mut(&name).map(Arc::make_mut) else { continue };
-            let explained = u64::from(bundle.discovered.contains(cluster.number));
-            bundle.suspect_rollback(cluster.number, forgotten_changes.saturating_sub(explained));
-        }
+/// An assignment that has changed and come back can differ from the backup in its permit alone. From level 11.
+pub(in crate::state::delivery) fn suspect_round_trip(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    cluster: ClusterId,
+    forgotten_changes: u64,
+) {
+    let recorded = handler.delivery.bundles.get(name).and_then(|recorded| recorded.assignments.pairs.get(&cluster));
+    let is_back = recorded.is_some() && recorded == bundle.assignments.pairs.get(&cluster);
+    if is_back && bundle.rollout.is_some() {
+        suspect_rollback(bundle, cluster, forgotten_changes);
+    }
+}
+
+/// A cluster that has lost the bundle counts for nothing in the rollout until it is assigned the goal again.
+pub(in crate::state::delivery) fn forget_missing(bundle: &mut Bundle, cluster: ClusterId) {
+    let is_wanted = bundle.goals.in_force.contains_key(&cluster);
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|_| is_wanted) {
+        Arc::make_mut(rollout).forget_assignment(cluster);
+    }
+}
+
+/// Finds the commits of adopted assignments, once the bundle has the revision that they are from.
+pub(in crate::state::delivery) fn identify_adopted(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    if !bundle.assignments.discovered.is_empty() {
+        let unknown = &bundle.assignments.discovered.0 - bundle.assignments.commits.clusters();
+        handler.delivery.record_commits(bundle, None, &unknown);
+    }
+}
+
+/// Marks the bundles that the cluster's forgotten changes may have rolled back.
+pub(in crate::state::delivery) fn suspect_rollbacks(
+    handler: &mut DeliveryHandler<'_>,
+    cluster: &Cluster,
+    forgotten_changes: u64,
+) {
+    let names: Vec<String> = handler.delivery.bundles_in(cluster).into_iter().map(str::to_owned).collect();
+    for name in names {
+        let Some(bundle) = handler.delivery.bundles.get_mut(&name).map(Arc::make_mut) else { continue };
+        let explained = u64::from(bundle.assignments.discovered.contains(cluster.number));
+        suspect_rollback(bundle, cluster.number, forgotten_changes.saturating_sub(explained));
     }
 }
 
 impl Rollout {
-    pub(in crate::state::delivery) fn forget_assignment(&mut self, cluster: u32) {
+    pub(in crate::state::delivery) fn forget_assignment(&mut self, cluster: ClusterId) {
         self.moved.0.remove(cluster);
         self.unhealthy.remove(&cluster);
         self.healthy_since.remove(&cluster);
@@ -134,41 +147,41 @@ impl Rollout {
 }
 
 impl Bundle {
-    fn suspect_rollback(&mut self, cluster: u32, unexplained_changes: u64) {
-        // A cluster that returns after the rollout has ended is merely behind.
-        let is_decided = !self.stale && self.missed.contains(cluster);
-        if unexplained_changes >= ROUND_TRIP_CHANGES && !is_decided {
-            self.gone_back.0.insert(cluster);
-        }
-    }
-
     /// Whether the goal may be a release that was rolled back before a hub recovery.
     #[must_use]
     pub fn may_be_rolled_back(&self) -> bool {
-        let would_update = |cluster: u32| self.goal.contains_key(&cluster) && !self.has_goal(cluster);
+        let would_update = |cluster: ClusterId| self.goals.in_force.contains_key(&cluster) && !self.has_goal(cluster);
         let is_forward = self.rollout.as_ref().is_some_and(|rollout| !rollout.is_rollback);
-        is_forward && !self.stale && self.gone_back.0.iter().any(would_update)
+        is_forward && !self.goals.stale && self.proofs.gone_back.0.iter().any(would_update)
     }
+}
 
-    /// Ends that hold. A wave in which a cluster has lost the release since is no evidence for the later ones.
-    pub(in crate::state::delivery) fn confirm_after_recovery(&mut self) {
-        let mut lost = std::mem::take(&mut self.gone_back.0);
-        lost &= self.goal.changed_keys(&self.assigned).collect::<RoaringBitmap>();
-        let has_passed = |rollout: &&mut Arc<Rollout>| {
-            let is_behind = rollout.state == State::Done || !lost.is_disjoint(&rollout.passed.0);
-            !lost.is_empty() && is_behind && rollout.turns.is_some() && !rollout.is_rollback
-        };
-        if let Some(rollout) = self.rollout.as_mut().filter(has_passed) {
-            Arc::make_mut(rollout).return_to_first_wave();
-        }
+fn suspect_rollback(bundle: &mut Bundle, cluster: ClusterId, unexplained_changes: u64) {
+    // A cluster that returns after the rollout has ended is merely behind.
+    let is_decided = !bundle.goals.stale && bundle.proofs.missed.contains(cluster);
+    if unexplained_changes >= ROUND_TRIP_CHANGES && !is_decided {
+        bundle.proofs.gone_back.0.insert(cluster);
     }
+}
 
-    /// Only the first goal after a recovery can be one that was rolled back. `before` lacks the new goal.
-    pub(in crate::state::delivery) fn follow_new_goal_after_recovery(&mut self, before: Option<&Self>) {
-        if let Some(before) = before.filter(|before| !before.stale && !before.gone_back.is_empty()) {
-            for cluster in before.wanted().0.changed_keys(&self.goal) {
-                self.gone_back.0.remove(cluster);
-            }
+/// Ends that hold. A wave in which a cluster has lost the release since is no evidence for the later ones.
+pub(in crate::state::delivery) fn confirm_after_recovery(bundle: &mut Bundle) {
+    let mut lost = std::mem::take(&mut bundle.proofs.gone_back.0);
+    lost &= bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect::<RoaringBitmap>();
+    let has_passed = |rollout: &&mut Arc<Rollout>| {
+        let is_behind = rollout.state == State::Done || !lost.is_disjoint(&rollout.passed.0);
+        !lost.is_empty() && is_behind && !rollout.is_rollback
+    };
+    if let Some(rollout) = bundle.rollout.as_mut().filter(has_passed) {
+        Arc::make_mut(rollout).return_to_first_wave();
+    }
+}
+
+/// Only the first goal after a recovery can be one that was rolled back. `before` lacks the new goal.
+pub(in crate::state::delivery) fn follow_new_goal_after_recovery(bundle: &mut Bundle, before: Option<&Bundle>) {
+    if let Some(before) = before.filter(|before| !before.goals.stale && !before.proofs.gone_back.is_empty()) {
+        for cluster in before.goals.wanted().0.changed_keys(&bundle.goals.in_force) {
+            bundle.proofs.gone_back.0.remove(cluster);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Marks the pairs whose bodies the hub has lost, so that neither backups nor new replicas wait for them.
 
+use crate::state::delivery::garbage::used_pairs;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
@@ -14,7 +14,7 @@ impl DeliveryView<'_> {
     pub(in crate::state) fn dispensable_bodies(&self, missing: &[Digest]) -> BTreeSet<Digest> {
         let mut bodies = self.variants();
         bodies.extend(self.delivery.pairs.iter().map(|pair| pair.variables).chain(self.delivery.revision_variables()));
-        let assigned = self.delivery.bundles.values().flat_map(|bundle| bundle.assigned.values());
+        let assigned = self.delivery.bundles.values().flat_map(|bundle| bundle.assignments.pairs.values());
         for pair in assigned.filter_map(|number| self.delivery.pairs.pair(*number)) {
             bodies.remove(&pair.variables);
             if !self.delivery.lost.contains_key(&pair) {
@@ -35,31 +35,30 @@ impl DeliveryHandler<'_> {
         self.delivery.lost.extend(lost.map(|pair| (pair, None)).collect::<Vec<_>>());
         let forget = |bundle: &Bundle| {
             let mut bundle = bundle.clone();
-            bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
-            Arc::make_mut(&mut bundle.revisions).drop_lost(missing);
-            Arc::make_mut(&mut bundle.changes).drop_lost(missing);
+            bundle.past.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
+            Arc::make_mut(&mut bundle.past.revisions).drop_lost(missing);
+            Arc::make_mut(&mut bundle.past.changes).drop_lost(missing);
             Arc::new(bundle)
         };
         self.delivery.bundles =
             self.delivery.bundles.iter().map(|(name, bundle)| (name.clone(), forget(bundle))).collect();
     }
+}
 
-    /// Drops the lost pairs that nothing refers to. A pair goes together with its mark: without the mark, backups and new
-    /// replicas would wait for its variant.
-    pub(in crate::state) fn forget_lost(&mut self) {
-        if self.delivery.lost.is_empty() {
-            return;
-        }
-        if !self.header.supports(Feature::Restores) {
-            return self.forget_lost_marks();
-        }
-        let mut used = self.delivery.used_pairs();
-        used.extend(self.delivery.bundles.values().flat_map(|bundle| bundle.unrestored.values().flatten()));
-        let is_used = |pair: &Pair| self.delivery.pairs.number(pair).is_some_and(|number| used.contains(number));
-        let unused: BTreeSet<Pair> = self.delivery.lost.keys().filter(|pair| !is_used(pair)).copied().collect();
-        self.delivery.pairs.remove(&unused);
-        for pair in &unused {
-            self.delivery.lost.remove(pair);
-        }
+/// Drops the lost pairs that nothing refers to. A pair goes together with its mark: without the mark, backups and new
+/// replicas would wait for its variant.
+pub(in crate::state::delivery) fn forget_lost(handler: &mut DeliveryHandler<'_>) {
+    if handler.delivery.lost.is_empty() {
+        return;
+    }
+    let mut used = used_pairs(handler.delivery);
+    used.extend(
+        handler.delivery.bundles.values().flat_map(|bundle| bundle.assignments.unrestored.values().flatten().copied()),
+    );
+    let is_used = |pair: &Pair| handler.delivery.pairs.number(pair).is_some_and(|number| used.contains(number));
+    let unused: BTreeSet<Pair> = handler.delivery.lost.keys().filter(|pair| !is_used(pair)).copied().collect();
+    handler.delivery.pairs.remove(&unused);
+    for pair in &unused {
+        handler.delivery.lost.remove(pair);
     }
 }

@@ -6,7 +6,7 @@
 //! | the hub | the content of release 4 is not in the backup | `lost_bodies` marks it as lost |
 //! | a cluster | it has objects that Git dropped long ago | `strays` offers them to the deletion guard |
 
-mod evidence;
-mod lost_bodies;
-mod resync;
-mod strays;
+pub(in crate::state::delivery) mod evidence;
+pub(in crate::state::delivery) mod lost_bodies;
+pub(in crate::state::delivery) mod resync;
+pub(in crate::state::delivery) mod strays;

@@ -8,10 +8,11 @@
 //!
 //! **Invariant:** a stray is deleted only after an operator has approved a list with its name.
 
+use crate::state::ClusterId;
+use crate::state::delivery::restores::resync::adopt_assignment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use proto_model::delta::Strays;
@@ -30,15 +31,17 @@ fn stand_in(objects: Digest) -> Pair {
 impl Delivery {
     /// Whether the bundle is in the cluster only because its spoke found it there.
     #[must_use]
-    pub fn is_stray(&self, bundle: &Bundle, cluster: u32) -> bool {
+    pub fn is_stray(&self, bundle: &Bundle, cluster: ClusterId) -> bool {
         let is_stand_in = |pair: Pair| self.lost.get(&pair).copied().flatten().map(stand_in) == Some(pair);
-        bundle.discovered.contains(cluster) && self.assigned(bundle, cluster).is_some_and(is_stand_in)
+        bundle.assignments.discovered.contains(cluster) && self.assigned(bundle, cluster).is_some_and(is_stand_in)
     }
+}
 
-    /// A new permit would make a spoke that has reverted its assignment try it again.
-    fn can_keep_strays(&self, bundle: &Bundle, cluster: u32) -> bool {
-        bundle.assigned.contains_key(&cluster) && !self.is_stray(bundle, cluster) && !bundle.reverted.contains(cluster)
-    }
+/// A new permit would make a spoke that has reverted its assignment try it again.
+fn can_keep_strays(delivery: &Delivery, bundle: &Bundle, cluster: ClusterId) -> bool {
+    bundle.assignments.pairs.contains_key(&cluster)
+        && !delivery.is_stray(bundle, cluster)
+        && !bundle.reports.reverted().contains(cluster)
 }
 
 impl DeliveryView<'_> {
@@ -48,8 +51,8 @@ impl DeliveryView<'_> {
         let generation = strays.generation;
         let bundle = strays.bundle.clone();
         let known = self.delivery.bundle_or_new(&bundle);
-        if self.delivery.can_keep_strays(&known, number) {
-            let kept = known.permit(number).keep;
+        if can_keep_strays(self.delivery, &known, number) {
+            let kept = known.assignments.permit(number).keep;
             let new = strays.objects.keys().filter(|object| !kept.contains(object));
             let objects: BTreeSet<_> = new.take(KEPT_OBJECTS_MAX.saturating_sub(kept.len())).cloned().collect();
             return (!objects.is_empty()).then_some(RestoreFinding::StrayObjects {
@@ -60,7 +63,7 @@ impl DeliveryView<'_> {
             });
         }
         let objects = Digest::of(&Identities { objects: strays.objects.clone(), orphans: false }.encode());
-        (!strays.objects.is_empty() && known.is_absent_from(number)).then_some(RestoreFinding::StrayBundle {
+        (!strays.objects.is_empty() && is_absent_from(&known, number)).then_some(RestoreFinding::StrayBundle {
             cluster,
             generation,
             bundle,
@@ -72,16 +75,15 @@ impl DeliveryView<'_> {
     fn cluster_for_strays(&self, cluster: &str, generation: u64, name: &str) -> Result<u32, Refused> {
         let known = self.membership.clusters().get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         let bundle = self.delivery.bundle_or_new(name);
-        let is_ready = self.header.supports(Feature::Restores)
-            && known.generation == generation
+        let is_ready = known.generation == generation
             && known.leaving.is_none()
             && self.recovery.pending().is_none()
             && self.header.is_resynced(known)
-            && !bundle.stale
+            && !bundle.goals.stale
             && self.delivery.bundles_in(known).len() < limits::BUNDLES_PER_CLUSTER_MAX;
         // Showing a stray bundle sends nothing to the cluster, so it need not wait for a freeze to end.
         let may_change =
-            bundle.is_absent_from(known.number) || self.obstacle_to_new_permit(name, &bundle, known.number).is_none();
+            is_absent_from(&bundle, known.number) || self.obstacle_to_new_permit(name, &bundle, known.number).is_none();
         if is_ready && may_change { Ok(known.number) } else { Err(outdated(cluster)) }
     }
 }
@@ -97,14 +99,13 @@ impl DeliveryHandler<'_> {
     ) -> Result<(), Refused> {
         let number = self.view().cluster_for_strays(cluster, generation, name)?;
         let mut bundle = self.delivery.bundle_or_new(name);
-        if !self.delivery.can_keep_strays(&bundle, number) {
+        if !can_keep_strays(self.delivery, &bundle, number) {
             return Err(outdated(cluster));
         }
-        let mut permit = bundle.permit(number);
+        let mut permit = bundle.assignments.permit(number);
         permit.keep.extend(objects.iter().cloned());
-        bundle.permits.insert(number, permit);
-        bundle.unconfirmed.insert(number, generation + 1);
-        bundle.clear_status(number);
+        bundle.assignments.permits.insert(number, permit);
+        bundle.reports.await_generation(number, generation + 1);
         self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
         moved.insert(number);
         Ok(())
@@ -119,7 +120,7 @@ impl DeliveryHandler<'_> {
     ) -> Result<(), Refused> {
         let number = self.view().cluster_for_strays(cluster, generation, name)?;
         let mut bundle = self.delivery.bundle_or_new(name);
-        if !bundle.is_absent_from(number) {
+        if !is_absent_from(&bundle, number) {
             return Err(outdated(cluster));
         }
         let pair = stand_in(objects);
@@ -129,39 +130,38 @@ impl DeliveryHandler<'_> {
             permit: Permit::default(),
             objects: Some(objects),
         };
-        bundle.adopt_assignment(number, Some(self.delivery.pairs.intern(pair)), &reported);
+        adopt_assignment(&mut bundle, number, Some(self.delivery.pairs.intern(pair)), &reported);
         self.delivery.lost.insert(pair, Some(objects));
         self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
         Ok(())
     }
+}
 
-    /// Where Git wants a stray bundle again, it is installed as in any other cluster, and takes its objects back.
-    pub(in crate::state::delivery) fn welcome_back(&mut self, part: &GoalPart) {
-        let Some(bundle) = self.delivery.bundles.get(&part.bundle).filter(|bundle| !bundle.discovered.is_empty())
-        else {
-            return;
-        };
-        let wanted: Vec<u32> = part
-            .clusters
-            .iter()
-            .map(|(cluster, _)| *cluster)
-            .filter(|cluster| self.delivery.is_stray(bundle, *cluster))
-            .collect();
-        if let Some(bundle) = self.delivery.bundles.get_mut(&part.bundle).map(Arc::make_mut) {
-            wanted.into_iter().for_each(|cluster| bundle.mark_removed(cluster));
-        }
+/// Where Git wants a stray bundle again, it is installed as in any other cluster, and takes its objects back.
+pub(in crate::state::delivery) fn welcome_back(handler: &mut DeliveryHandler<'_>, part: &GoalPart) {
+    let Some(bundle) =
+        handler.delivery.bundles.get(&part.bundle).filter(|bundle| !bundle.assignments.discovered.is_empty())
+    else {
+        return;
+    };
+    let wanted: Vec<u32> = part
+        .clusters
+        .iter()
+        .map(|(cluster, _)| *cluster)
+        .filter(|cluster| handler.delivery.is_stray(bundle, *cluster))
+        .collect();
+    if let Some(bundle) = handler.delivery.bundles.get_mut(&part.bundle).map(Arc::make_mut) {
+        wanted.into_iter().for_each(|cluster| bundle.mark_removed(cluster));
     }
 }
 
-impl Bundle {
-    /// Whether the cluster neither has the bundle nor waits for it.
-    fn is_absent_from(&self, cluster: u32) -> bool {
-        let is_queued = self.queued.as_ref().is_some_and(|next| next.goal.contains_key(&cluster));
-        !self.assigned.contains_key(&cluster)
-            && !self.removing.contains(cluster)
-            && !self.goal.contains_key(&cluster)
-            && !is_queued
-    }
+/// Whether the cluster neither has the bundle nor waits for it.
+fn is_absent_from(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let is_queued = bundle.goals.queued.as_ref().is_some_and(|next| next.goal.contains_key(&cluster));
+    !bundle.assignments.pairs.contains_key(&cluster)
+        && !bundle.assignments.removing.contains(cluster)
+        && !bundle.goals.in_force.contains_key(&cluster)
+        && !is_queued
 }
 
 fn outdated(cluster: &str) -> Refused {

@@ -3,6 +3,9 @@
 //! `planner::application` decides, and this stores its [`Finding`]s. A cluster with a finding is not passing, whatever its own
 //! spoke says, so the soak, the deadline, `crashGrace` and the failure budget work as for any other verdict.
 
+use crate::state::ClusterId;
+use crate::state::delivery::bundle::update_crashing;
+use crate::state::delivery::rollouts::rollback::update_unrestored;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -116,7 +119,7 @@ impl Bundle {
     }
 
     #[must_use]
-    pub fn finding(&self, cluster: u32) -> Option<&Finding> {
+    pub fn finding(&self, cluster: ClusterId) -> Option<&Finding> {
         self.findings().iter().find(|finding| finding.clusters.contains(cluster))
     }
 
@@ -128,99 +131,99 @@ impl Bundle {
 
     /// The dependent whose report has the cause, if the release itself works in a cluster.
     #[must_use]
-    pub fn harmed_dependent(&self, cluster: u32) -> Option<&str> {
+    pub fn harmed_dependent(&self, cluster: ClusterId) -> Option<&str> {
         let finding = self.finding(cluster).filter(|finding| finding.effect.counts_against_release())?;
-        self.is_passing_alone(cluster).then_some(&finding.bundle)
+        self.reports.is_passing_alone(cluster).then_some(&finding.bundle)
     }
 
     /// The clusters that this bundle's rollout has updated, and in which another bundle has been failing since.
     #[must_use]
     pub fn broken_since_update(&self, name: &str, other: &Self) -> RoaringBitmap {
         let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
-        (other.failing_alone() & &other.installed.0 & &rollout.moved.0) - rollout.application.baseline(name).broken.0
-    }
-
-    /// Whether only a recovery, an operator or a fix can move the rollout on.
-    pub(in crate::state::delivery) fn awaits_other_bundle(&self) -> bool {
-        let Some(rollout) = self.rollout.as_ref().filter(|rollout| rollout.state == State::Running) else {
-            return false;
-        };
-        let waiting = self.with_effect(|effect| !effect.counts_against_release());
-        !waiting.is_empty()
-            && !(self.with_effect(Effect::is_unresolved) | (waiting & self.failing_alone()))
-                .is_subset(&rollout.skipped.0)
+        (other.reports.failing_alone() & &other.reports.installed().0 & &rollout.moved.0)
+            - rollout.application.baseline(name).broken.0
     }
 
     /// The clusters in which the bundle has worked, and now is failing or not ready for a cause other than a node or a pause.
     pub(crate) fn unready(&self) -> RoaringBitmap {
-        let unhealthy = (&*self.with_health(Health::Progressing) - &*self.with_sync(Sync::Waiting))
-            | &*self.with_health(Health::Degraded);
-        let unready = (unhealthy - &self.verdicts.passing.0 - &self.verdicts.no_evidence.0) | &self.verdicts.failing.0;
-        (unready & &self.installed.0) - &self.suspended.0 - &self.removing.0
+        let unhealthy = (&*self.reports.with_health(Health::Progressing) - &*self.reports.with_sync(Sync::Waiting))
+            | &*self.reports.with_health(Health::Degraded);
+        let unready = (unhealthy - &self.reports.verdicts().passing.0 - &self.reports.verdicts().no_evidence.0)
+            | &self.reports.verdicts().failing.0;
+        (unready & &self.reports.installed().0) - &self.reports.suspended().0 - &self.assignments.removing.0
     }
 
     /// The clusters in which the rollout waits for its release to start working.
     pub(crate) fn updating(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
         let Some(rollout) = self.rollout.as_ref().filter(|_| self.is_soaking()) else { return RoaringBitmap::new() };
         let is_starting =
-            |cluster: &u32| rollout.unhealthy.contains_key(cluster) && !rollout.soaks.is_interrupted(*cluster);
+            |cluster: &ClusterId| rollout.unhealthy.contains_key(cluster) && !rollout.soaks.is_interrupted(*cluster);
         (clusters - &rollout.failed.0).into_iter().filter(is_starting).collect()
-    }
-
-    /// A rollout that did not finish passes its comparison on, because its harm still counts against the next release, and a
-    /// rollback has to end it.
-    pub(super) fn application_for_next_rollout(&self) -> Application {
-        let Some(last) = &self.rollout else { return Application::default() };
-        let mut application = last.application.clone();
-        application.findings.retain(|finding| !matches!(finding.effect, Effect::DependencyDown | Effect::BrokenBy(_)));
-        application
-    }
-
-    /// Passes the findings of an entry on to `crashGrace` and to a rollback's progress.
-    pub(in crate::state::delivery) fn follow_findings(&mut self, before: &Self, now_millis: u64) {
-        if self.findings() == before.findings() {
-            return;
-        }
-        let breaks = |bundle: &Self| bundle.with_effect(|effect| *effect == Effect::Breaks);
-        for cluster in breaks(self) ^ breaks(before) {
-            self.update_crashing(cluster, now_millis);
-        }
-        for cluster in before.with_effect(|_| true) {
-            self.update_unrestored(cluster);
-        }
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Call it before `clusters` are assigned the goal. `known` is the bundle before the entry.
-    pub(in crate::state::delivery) fn record_baselines(
-        &self,
-        name: &str,
-        known: &Bundle,
-        rollout: &mut Arc<Rollout>,
-        clusters: &RoaringBitmap,
-    ) {
-        if clusters.is_empty() || rollout.turns.is_none() {
-            return;
-        }
-        let mut compared = self.delivery.links().watched_by(name);
-        compared.extend(self.delivery.dependencies(known));
-        compared.insert(name, known);
-        // The earlier release is still suspected there, so its baseline stays.
-        let suspected = known.with_effect(|_| true) | (&known.unproven.0 & known.unready());
-        let is_first = rollout.moved.is_empty();
-        let renewed = if is_first { &known.installed.0 | clusters } else { clusters.clone() } - suspected;
-        let baselines = &mut Arc::make_mut(rollout).application.baselines;
-        for (other_name, other) in &compared {
-            let unready = other.unready() & &renewed;
-            let broken = (other.failing_alone() | &*other.with_health(Health::Degraded)) & &renewed;
-            if !unready.is_empty() || !broken.is_empty() || baselines.contains_key(*other_name) {
-                let baseline = baselines.entry((*other_name).to_owned()).or_default();
-                let lasting = &unready - other.updating(&unready);
-                baseline.unready.0 = (&baseline.unready.0 - &renewed) | lasting | &broken;
-                baseline.broken.0 = (&baseline.broken.0 - &renewed) | broken;
-            }
-        }
-        baselines.retain(|other, baseline| !baseline.unready.is_empty() && compared.contains_key(other.as_str()));
+/// Whether only a recovery, an operator or a fix can move the rollout on.
+pub(in crate::state::delivery) fn awaits_other_bundle(bundle: &Bundle) -> bool {
+    let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running) else {
+        return false;
+    };
+    let waiting = bundle.with_effect(|effect| !effect.counts_against_release());
+    !waiting.is_empty()
+        && !(bundle.with_effect(Effect::is_unresolved) | (waiting & bundle.reports.failing_alone()))
+            .is_subset(&rollout.skipped.0)
+}
+
+/// A rollout that did not finish passes its comparison on, because its harm still counts against the next release, and a
+/// rollback has to end it.
+pub(in crate::state::delivery) fn application_for_next_rollout(bundle: &Bundle) -> Application {
+    let Some(last) = &bundle.rollout else { return Application::default() };
+    let mut application = last.application.clone();
+    application.findings.retain(|finding| !matches!(finding.effect, Effect::DependencyDown | Effect::BrokenBy(_)));
+    application
+}
+
+/// Passes the findings of an entry on to `crashGrace` and to a rollback's progress.
+pub(in crate::state::delivery) fn follow_findings(bundle: &mut Bundle, before: &Bundle, now_millis: u64) {
+    if bundle.findings() == before.findings() {
+        return;
     }
+    let breaks = |one: &Bundle| one.with_effect(|effect| *effect == Effect::Breaks);
+    for cluster in breaks(bundle) ^ breaks(before) {
+        update_crashing(bundle, cluster, now_millis);
+    }
+    for cluster in before.with_effect(|_| true) {
+        update_unrestored(bundle, cluster);
+    }
+}
+
+/// Call it before `clusters` are assigned the goal. `known` is the bundle before the entry.
+pub(in crate::state::delivery) fn record_baselines(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    known: &Bundle,
+    rollout: &mut Arc<Rollout>,
+    clusters: &RoaringBitmap,
+) {
+    if clusters.is_empty() {
+        return;
+    }
+    let mut compared = handler.delivery.links().watched_by(name);
+    compared.extend(handler.delivery.dependencies(known));
+    compared.insert(name, known);
+    // The earlier release is still suspected there, so its baseline stays.
+    let suspected = known.with_effect(|_| true) | (&known.proofs.unproven.0 & known.unready());
+    let is_first = rollout.moved.is_empty();
+    let renewed = if is_first { &known.reports.installed().0 | clusters } else { clusters.clone() } - suspected;
+    let baselines = &mut Arc::make_mut(rollout).application.baselines;
+    for (other_name, other) in &compared {
+        let unready = other.unready() & &renewed;
+        let broken = (other.reports.failing_alone() | &*other.reports.with_health(Health::Degraded)) & &renewed;
+        if !unready.is_empty() || !broken.is_empty() || baselines.contains_key(*other_name) {
+            let baseline = baselines.entry((*other_name).to_owned()).or_default();
+            let lasting = &unready - other.updating(&unready);
+            baseline.unready.0 = (&baseline.unready.0 - &renewed) | lasting | &broken;
+            baseline.broken.0 = (&baseline.broken.0 - &renewed) | broken;
+        }
+    }
+    baselines.retain(|other, baseline| !baseline.unready.is_empty() && compared.contains_key(other.as_str()));
 }

@@ -13,6 +13,8 @@
 //! A wave with `approval: {count: 2}` is approved with the second of two different signed-in people. Until then it is as
 //! unapproved as any other, so every route that an approval gates is gated by the count too.
 
+use crate::state::ClusterId;
+use crate::state::delivery::releases::peers::installing_goal;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -39,11 +41,15 @@ pub struct ApprovalScope {
 }
 
 impl Rollout {
+    /// Below level 10, an approval gates only its own wave.
+    fn first_gating_wave(&self, wave: u32) -> u32 {
+        if self.approval_scope.is_stored() { 0 } else { wave }
+    }
+
     /// The first wave whose approval the clusters of a group lack.
     #[must_use]
     pub fn missing_approval(&self, group: &WaveGroup) -> Option<u32> {
-        let first = if self.approval_scope.is_some() { 0 } else { group.wave };
-        (first..=group.wave).find(|index| {
+        (self.first_gating_wave(group.wave)..=group.wave).find(|index| {
             let wave = self.policy.waves.get(*index as usize);
             let is_required = wave.is_some_and(|wave| wave.approval != Approval::None) && !self.is_rollback;
             is_required && !self.approved.contains_key(index)
@@ -51,7 +57,7 @@ impl Rollout {
     }
 
     /// Whether any wave lacks its approval, also one without clusters.
-    pub(super) fn lacks_approval(&self) -> bool {
+    pub(in crate::state::delivery) fn lacks_approval(&self) -> bool {
         let wave = u32::try_from(self.policy.waves.len()).unwrap_or_default();
         self.missing_approval(&WaveGroup { wave, group: String::new() }).is_some()
     }
@@ -59,24 +65,20 @@ impl Rollout {
     /// Whether the rollout stops at this group until an operator approves.
     #[must_use]
     pub fn needs_approval(&self, group: &WaveGroup) -> bool {
-        !self.is_approval_waived() && self.missing_approval(group).is_some()
+        !self.approval_scope.is_waived && self.missing_approval(group).is_some()
     }
 
     /// Whether the current group waits for approval.
     #[must_use]
     pub fn is_awaiting_approval(&self) -> bool {
         // A group whose clusters have left waits for `rollout skip`, and the next one then asks for its approval.
-        let lacks_clusters = self.turns.as_ref().is_some_and(|turns| !turns.awaited.is_empty());
+        let lacks_clusters = !self.turns.awaited.is_empty();
         !lacks_clusters && self.current.as_ref().is_some_and(|group| self.needs_approval(group))
-    }
-
-    pub(super) fn is_approval_waived(&self) -> bool {
-        self.approval_scope.as_ref().is_some_and(|scope| scope.is_waived)
     }
 
     /// Those of `clusters` that are not exempt.
     pub fn without_exempt(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
-        self.approval_scope.as_ref().map_or_else(|| clusters.clone(), |scope| clusters - &scope.exempt.0)
+        clusters - &self.approval_scope.exempt.0
     }
 
     /// The people who must approve a wave, if its policy asks for any.
@@ -135,9 +137,9 @@ impl Rollout {
     /// The wave whose approval to show for a wave: its own, or that of an empty wave just before it.
     fn approved_wave(&self, wave: u32) -> Option<u32> {
         let earlier = self.entered.iter().map(|(group, _)| group.wave).filter(|earlier| *earlier < wave).max();
-        let has_begun = self.approval_scope.is_some() && self.entered.iter().any(|(group, _)| group.wave == wave);
+        let has_begun = self.entered.iter().any(|(group, _)| group.wave == wave);
         let first = if has_begun { earlier.map_or(0, |earlier| earlier + 1) } else { wave };
-        self.approved.range(first..=wave).next_back().map(|(index, _)| *index)
+        self.approved.range(first.max(self.first_gating_wave(wave))..=wave).next_back().map(|(index, _)| *index)
     }
 
     pub fn approval_of(&self, wave: u32) -> Option<&Attribution> {
@@ -157,79 +159,92 @@ impl Bundle {
     /// The groups that its running and its next rollout accept approvals from.
     pub fn approver_groups(&self) -> impl Iterator<Item = &String> {
         let policies =
-            self.rollout.iter().map(|rollout| &rollout.policy).chain(self.wanted().2.map(|policy| &**policy));
+            self.rollout.iter().map(|rollout| &rollout.policy).chain(self.goals.wanted().2.map(|policy| &**policy));
         policies.flat_map(|policy| policy.approvers()).flat_map(|approvers| approvers.groups.iter().flatten())
     }
 
-    /// Notes the approvals with which a revision completes. Call it before `mark_completed`. `rollout` is `None` if the
-    /// revision needed none, because it changes no cluster.
-    pub(super) fn record_approvals(&mut self, id: Digest, rollout: Option<&Rollout>) {
-        let brings_content = |rollout: &&Rollout| {
-            // A cluster that has joined without its values is deferred, but has nothing to approve.
-            let is_joining = |cluster: &u32| {
-                rollout.turns.is_some() && rollout.is_approval_waived() && !self.assigned.contains_key(cluster)
-            };
-            let deferred: RoaringBitmap = rollout.deferred.0.iter().filter(|cluster| !is_joining(cluster)).collect();
-            let reached = &rollout.moved.0 | deferred | &rollout.skipped.0;
-            rollout.approval_scope.is_some()
-                && (!rollout.without_exempt(&reached).is_empty() || !rollout.approved.is_empty())
-        };
-        let last = self.revisions.completed().next().and_then(|last| self.revisions.unapproved.get(&last.id).cloned());
-        let (unapproved, by_people) = match rollout.filter(brings_content) {
-            None => (last, self.revisions.is_approved_by_people),
-            Some(rollout) => {
-                let needs_people = rollout.policy.approvers().next().is_some();
-                // A waiver means that clusters behind the approval exist, and run what they ran before.
-                let is_unapproved = rollout.lacks_approval() && (needs_people || !rollout.is_approval_waived());
-                (is_unapproved.then(|| Bits(self.goal.keys().copied().collect())), needs_people && !is_unapproved)
-            }
-        };
-        let revisions = Arc::make_mut(&mut self.revisions);
-        revisions.is_approved_by_people = by_people;
-        match unapproved {
-            Some(clusters) => revisions.unapproved.insert(id, clusters),
-            None => revisions.unapproved.remove(&id),
-        };
-    }
-
-    /// Whether the proven revision lacks an approval that the policy asks for. A new cluster then waits for its wave, because
-    /// it could otherwise get, past that approval, what only a lab has run.
-    pub(in crate::state::delivery) fn has_unapproved_proof(&self) -> bool {
-        let Some(policy) = self.wanted().2 else { return false };
-        let is_unapproved =
-            self.revisions.completed().next().is_some_and(|last| self.revisions.unapproved.contains_key(&last.id));
-        is_unapproved && policy.waves.iter().any(|wave| wave.approval != Approval::None)
-            || policy.approvers().next().is_some() && !self.revisions.is_approved_by_people
-    }
-
     /// Whether a new cluster gets, or has got, an earlier revision first, because the goal is still being rolled out.
-    pub(crate) fn starts_with_proven(&self, cluster: u32) -> bool {
+    pub(crate) fn starts_with_proven(&self, cluster: ClusterId) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| {
-            let is_exempt = rollout.approval_scope.as_ref().is_some_and(|scope| scope.exempt.contains(cluster));
+            let is_exempt = rollout.approval_scope.exempt.contains(cluster);
             let is_pending = rollout.state != State::Done && !rollout.is_rollback && !is_exempt;
-            is_pending && !self.proven.is_empty() && !self.has_unapproved_proof() && self.goal.contains_key(&cluster)
+            is_pending
+                && !self.proofs.proven.is_empty()
+                && !has_unapproved_proof(self)
+                && self.goals.in_force.contains_key(&cluster)
         })
     }
 }
 
-impl Delivery {
-    /// Call it after the goal or the proven revision of a bundle has changed.
-    pub(in crate::state::delivery) fn update_exemptions(&self, bundle: &mut Bundle) {
-        let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { return };
-        let Some(scope) = &rollout.approval_scope else { return };
-        let off_goal: RoaringBitmap = bundle.goal.changed_keys(&bundle.assigned).collect();
-        let mut exempt = &scope.exempt.0 - &off_goal;
-        let new = off_goal.iter().filter(|cluster| !bundle.assigned.contains_key(cluster)).collect();
-        exempt |= self.installing_goal(bundle, &new);
-        // A finished rollout has made its own goal the proven one.
-        let behind = if rollout.state == State::Done { &scope.exempt.0 } else { &bundle.missed.0 };
-        let is_proven =
-            |cluster: &u32| bundle.proven.get(cluster).is_some_and(|pair| bundle.goal.get(cluster) == Some(pair));
-        exempt.extend((&off_goal & behind).iter().filter(is_proven));
-        exempt |= &off_goal & &bundle.other_stages.0;
-        if exempt != scope.exempt.0 {
-            let approval_scope = Some(ApprovalScope { exempt: Bits(exempt), ..scope.clone() });
-            bundle.rollout = Some(Arc::new(Rollout { approval_scope, ..rollout.clone() }));
+/// Notes the approvals with which a revision completes. Call it before `mark_completed`. `rollout` is `None` if the
+/// revision needed none, because it changes no cluster.
+pub(super) fn record_approvals(bundle: &mut Bundle, id: Digest, rollout: Option<&Rollout>) {
+    let brings_content = |rollout: &&Rollout| {
+        // A cluster that has joined without its values is deferred, but has nothing to approve.
+        let is_joining =
+            |cluster: &ClusterId| rollout.approval_scope.is_waived && !bundle.assignments.pairs.contains_key(cluster);
+        let deferred: RoaringBitmap = rollout.deferred.0.iter().filter(|cluster| !is_joining(cluster)).collect();
+        let reached = &rollout.moved.0 | deferred | &rollout.skipped.0;
+        !rollout.without_exempt(&reached).is_empty() || !rollout.approved.is_empty()
+    };
+    let last = bundle
+        .past
+        .revisions
+        .completed()
+        .next()
+        .and_then(|last| bundle.past.revisions.unapproved.get(&last.id).cloned());
+    let (unapproved, by_people) = match rollout.filter(brings_content) {
+        None => (last, bundle.past.revisions.is_approved_by_people),
+        Some(rollout) => {
+            let needs_people = rollout.policy.approvers().next().is_some();
+            // A waiver means that clusters behind the approval exist, and run what they ran before.
+            let is_unapproved = rollout.lacks_approval() && (needs_people || !rollout.approval_scope.is_waived);
+            (
+                is_unapproved.then(|| Bits(bundle.goals.in_force.keys().copied().collect())),
+                needs_people && !is_unapproved,
+            )
         }
+    };
+    let revisions = Arc::make_mut(&mut bundle.past.revisions);
+    revisions.is_approved_by_people = by_people;
+    match unapproved {
+        Some(clusters) => revisions.unapproved.insert(id, clusters),
+        None => revisions.unapproved.remove(&id),
+    };
+}
+
+/// Whether the proven revision lacks an approval that the policy asks for. A new cluster then waits for its wave, because
+/// it could otherwise get, past that approval, what only a lab has run.
+pub(in crate::state::delivery) fn has_unapproved_proof(bundle: &Bundle) -> bool {
+    let Some(policy) = bundle.goals.wanted().2 else { return false };
+    let is_unapproved = bundle
+        .past
+        .revisions
+        .completed()
+        .next()
+        .is_some_and(|last| bundle.past.revisions.unapproved.contains_key(&last.id));
+    is_unapproved && policy.waves.iter().any(|wave| wave.approval != Approval::None)
+        || policy.approvers().next().is_some() && !bundle.past.revisions.is_approved_by_people
+}
+
+/// Call it after the goal or the proven revision of a bundle has changed.
+pub(in crate::state::delivery) fn update_exemptions(delivery: &Delivery, bundle: &mut Bundle) {
+    let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { return };
+    let scope = &rollout.approval_scope;
+    let off_goal: RoaringBitmap = bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect();
+    let mut exempt = &scope.exempt.0 - &off_goal;
+    let new = off_goal.iter().filter(|cluster| !bundle.assignments.pairs.contains_key(cluster)).collect();
+    exempt |= installing_goal(delivery, bundle, &new);
+    // A finished rollout has made its own goal the proven one.
+    let behind = if rollout.state == State::Done { &scope.exempt.0 } else { &bundle.proofs.missed.0 };
+    let is_proven = |cluster: &ClusterId| {
+        bundle.proofs.proven.get(cluster).is_some_and(|pair| bundle.goals.in_force.get(cluster) == Some(pair))
+    };
+    exempt.extend((&off_goal & behind).iter().filter(is_proven));
+    exempt |= &off_goal & &bundle.goals.other_stages.0;
+    if exempt != scope.exempt.0 {
+        let mut rollout = rollout.clone();
+        rollout.approval_scope.edit(|scope| scope.exempt = Bits(exempt));
+        bundle.rollout = Some(Arc::new(rollout));
     }
 }

@@ -4,9 +4,9 @@
 //! Example: three stores were offline during release 2, and return while release 3 soaks in the lab. With `maxConcurrent: 1`,
 //! one gets release 2. If it misses its deadline beyond the failure budget, the other two keep release 1.
 
+use crate::state::ClusterId;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ impl CatchUps {
         self.overdue.0.extend(clusters.iter().filter(|cluster| self.updating.remove(cluster).is_some()));
     }
 
-    pub(super) fn forget(&mut self, cluster: u32) {
+    pub(super) fn forget(&mut self, cluster: ClusterId) {
         self.updating.remove(&cluster);
         self.overdue.0.remove(cluster);
         self.installing.0.remove(cluster);
@@ -69,45 +69,41 @@ impl Rollout {
     }
 }
 
-impl Bundle {
-    /// Call it when a cluster passes, or loses its assignment.
-    pub(in crate::state::delivery) fn end_catch_up(&mut self, cluster: u32) {
-        let is_listed = |own: &CatchUps| own.updating.contains_key(&cluster) || own.overdue.contains(cluster);
-        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| is_listed(&rollout.catch_ups)) {
-            Arc::make_mut(rollout).catch_ups.forget(cluster);
-        }
+/// Call it when a cluster passes, or loses its assignment.
+pub(in crate::state::delivery) fn end_catch_up(bundle: &mut Bundle, cluster: ClusterId) {
+    let is_listed = |own: &CatchUps| own.updating.contains_key(&cluster) || own.overdue.contains(cluster);
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| is_listed(&rollout.catch_ups)) {
+        Arc::make_mut(rollout).catch_ups.forget(cluster);
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Call it after the assignments of `moves`. `before` lacks them.
-    pub(in crate::state::delivery) fn record_catch_ups(
-        &self,
-        bundle: &mut Bundle,
-        before: &Bundle,
-        moves: &BundleMoves,
-    ) {
-        let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return };
-        let mut clusters = moves.fallbacks.iter().fold(moves.head_starts.0.clone(), |all, (_, own)| all | &own.0);
-        // No wave is left that would stop for their failure.
-        if rollout.state == State::Done {
-            clusters |= &moves.clusters.0 & &before.missed.0;
-        }
-        if clusters.is_empty() || !self.header.supports(Feature::Decisions) {
-            return;
-        }
-        let is_applied = |cluster: &u32| {
-            bundle.assigned.get(cluster).is_some_and(|pair| before.assigned.get(cluster) != Some(pair))
-                && !self.membership.is_observing(*cluster)
-        };
-        let clusters = Vec::from_iter(clusters.iter().filter(is_applied));
-        let Some(catch_ups) = bundle.rollout.as_mut().map(|rollout| &mut Arc::make_mut(rollout).catch_ups) else {
-            return;
-        };
-        for cluster in clusters {
-            catch_ups.forget(cluster);
-            catch_ups.updating.insert(cluster, self.header.clock_millis());
-            catch_ups.installing.0.extend((!before.assigned.contains_key(&cluster)).then_some(cluster));
-        }
+/// Call it after the assignments of `moves`. `before` lacks them.
+pub(in crate::state::delivery) fn record_catch_ups(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    before: &Bundle,
+    moves: &BundleMoves,
+) {
+    let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return };
+    let mut clusters = moves.fallbacks.iter().fold(moves.head_starts.0.clone(), |all, (_, own)| all | &own.0);
+    // No wave is left that would stop for their failure.
+    if rollout.state == State::Done {
+        clusters |= &moves.clusters.0 & &before.proofs.missed.0;
+    }
+    if clusters.is_empty() {
+        return;
+    }
+    let is_applied = |cluster: &ClusterId| {
+        bundle.assignments.pairs.get(cluster).is_some_and(|pair| before.assignments.pairs.get(cluster) != Some(pair))
+            && !handler.membership.is_observing(*cluster)
+    };
+    let clusters = Vec::from_iter(clusters.iter().filter(is_applied));
+    let Some(catch_ups) = bundle.rollout.as_mut().map(|rollout| &mut Arc::make_mut(rollout).catch_ups) else {
+        return;
+    };
+    for cluster in clusters {
+        catch_ups.forget(cluster);
+        catch_ups.updating.insert(cluster, handler.header.clock_millis());
+        catch_ups.installing.0.extend((!before.assignments.pairs.contains_key(&cluster)).then_some(cluster));
     }
 }

@@ -1,10 +1,11 @@
 //! The history of a bundle's releases and rollouts.
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Bits;
 use hub_desired::waves::title;
-use proto_model::{Digest, ObjectProblem, Report, Sync};
+use proto_model::{Digest, Report, Sync};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
@@ -104,7 +105,7 @@ pub struct WaveRecord {
 impl Delivery {
     /// The release digest of the bundle's current goal.
     pub(in crate::state::delivery) fn release_of(&self, bundle: &Bundle) -> Digest {
-        hub_desired::goal::release_digest(&self.pairs.variants(bundle.goal.values().copied()))
+        hub_desired::goal::release_digest(&self.pairs.variants(bundle.goals.in_force.values().copied()))
     }
 }
 
@@ -126,7 +127,7 @@ impl DeliveryView<'_> {
         let named = rollout.failed.0.iter().take(FAILED_NAMED_MAX).filter_map(|cluster| {
             let (name, _) = self.membership.by_number(cluster)?;
             let status =
-                rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.observed_status(cluster));
+                rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.reports.observed_status(cluster));
             let message = rollout.failed_messages.get(&cluster).cloned();
             Some(FailedCluster(name.to_owned(), status, message.unwrap_or_default()))
         });
@@ -142,31 +143,32 @@ impl DeliveryView<'_> {
             failed: named.collect(),
             failed_more: rollout.failed.0.len().saturating_sub(FAILED_NAMED_MAX as u64),
             revision: rollout.revision,
-            unrestored: if rollout.is_rollback { bundle.unrestored.len() as u64 } else { 0 },
-            reached: match rollout.approval_scope {
-                Some(_) if rollout.state != State::Done && !rollout.is_rollback => {
-                    let is_tested = !rollout.without_exempt(&rollout.moved.0).is_disjoint(&rollout.passed.0);
-                    Bits(if is_tested { &rollout.moved.0 | &rollout.passed.0 } else { rollout.moved.0.clone() })
-                }
-                _ => Bits::default(),
-            },
+            unrestored: if rollout.is_rollback { bundle.assignments.unrestored.len() as u64 } else { 0 },
+            reached: reached(rollout),
         }
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Adds the bundle's rollout to its history, before another one replaces it.
-    pub(in crate::state::delivery) fn archive_rollout(&self, bundle: &mut Bundle) {
-        let Some(last) = bundle.rollout.clone().filter(|last| !last.entered.is_empty()) else { return };
-        let ended = if last.ended_unix_millis > 0 { last.ended_unix_millis } else { self.header.at_unix_millis() };
-        bundle.history.push_back(self.view().rollout_record(bundle, &last, ended));
-        while bundle.history.len() > limits::RELEASES_KEPT {
-            bundle.history.pop_front();
-        }
+/// Adds the bundle's rollout to its history, before another one replaces it.
+pub(in crate::state::delivery) fn archive_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    let Some(last) = bundle.rollout.clone().filter(|last| !last.entered.is_empty()) else { return };
+    let ended = if last.ended_unix_millis > 0 { last.ended_unix_millis } else { handler.header.at_unix_millis() };
+    bundle.past.rollouts.push_back(handler.view().rollout_record(bundle, &last, ended));
+    while bundle.past.rollouts.len() > limits::RELEASES_KEPT {
+        bundle.past.rollouts.pop_front();
     }
 }
 
-fn status_name(Observed(sync, health, _): Observed) -> String {
+/// The value of [`RolloutRecord::reached`].
+fn reached(rollout: &Rollout) -> Bits {
+    if rollout.state == State::Done || rollout.is_rollback {
+        return Bits::default();
+    }
+    let is_tested = !rollout.without_exempt(&rollout.moved.0).is_disjoint(&rollout.passed.0);
+    Bits(if is_tested { &rollout.moved.0 | &rollout.passed.0 } else { rollout.moved.0.clone() })
+}
+
+pub(in crate::state::delivery) fn status_name(Observed(sync, health, _): Observed) -> String {
     if sync == Sync::Applied { health.to_string() } else { sync.to_string() }
 }
 
@@ -177,88 +179,49 @@ impl Delivery {
         &self,
         name: &str,
         bundle: &Bundle,
-        cluster: u32,
+        cluster: ClusterId,
         report_of: impl Fn(&str) -> Option<std::sync::Arc<Report>>,
     ) -> String {
         match bundle.harmed_dependent(cluster).and_then(|other| self.bundles.get_key_value(other)) {
             Some((other, dependent)) => {
                 format!(
                     "unhealthy in its dependent {other}: {}",
-                    dependent.status_message(cluster, report_of(other).as_deref())
+                    dependent.reports.status_message(cluster, report_of(other).as_deref())
                 )
             }
-            None => bundle.status_message(cluster, report_of(name).as_deref()),
+            None => bundle.reports.status_message(cluster, report_of(name).as_deref()),
         }
     }
 }
 
-impl Bundle {
-    fn status_message(&self, cluster: u32, report: Option<&Report>) -> String {
-        let status = self.observed_status(cluster);
-        let report = report.filter(|report| !self.is_stale_report(cluster, report.generation));
-        match report.and_then(|report| report.problems.first()) {
-            Some(ObjectProblem { object: Some(object), message, .. }) => {
-                format!("{}: {object} {message}", status_name(status))
-            }
-            Some(problem) => format!("{}: {}", status_name(status), problem.message),
-            None => status_name(status),
-        }
+/// Adds a release unless it is the current one. Removing a bundle adds the empty release.
+pub(in crate::state::delivery) fn record_release(
+    bundle: &mut Bundle,
+    release: Digest,
+    commit: &str,
+    at_unix_millis: u64,
+) {
+    if bundle.past.release == release {
+        return;
     }
-
-    /// Adds a release unless it is the current one. Removing a bundle adds the empty release.
-    pub(in crate::state::delivery) fn record_release(&mut self, release: Digest, commit: &str, at_unix_millis: u64) {
-        if self.release == release {
-            return;
+    bundle.past.release = release;
+    bundle.past.releases.push_back(Release {
+        release,
+        commit: commit.into(),
+        variants: BTreeSet::new(),
+        clusters: BTreeMap::new(),
+        took_over: BTreeMap::new(),
+        at_unix_millis,
+    });
+    let is_rolling_back = bundle.is_rolling_back();
+    while bundle.past.releases.len() > limits::RELEASES_KEPT {
+        let Some(oldest) = bundle.past.releases.pop_front() else { return };
+        let is_kept = |variant: &Digest| bundle.past.releases.iter().any(|release| release.variants.contains(variant));
+        bundle.proofs.rejected.retain(|variant| !oldest.variants.contains(variant) || is_kept(variant));
+        // Carry transfers forward, so that the guard keeps holding a rollback's deletions however many commits
+        // follow.
+        for (variant, clusters) in oldest.took_over.into_iter().filter(|_| is_rolling_back) {
+            clusters.0.iter().for_each(|cluster| bundle.past.record_takeover(variant, cluster));
         }
-        self.release = release;
-        self.releases.push_back(Release {
-            release,
-            commit: commit.into(),
-            variants: BTreeSet::new(),
-            clusters: BTreeMap::new(),
-            took_over: BTreeMap::new(),
-            at_unix_millis,
-        });
-        let is_rolling_back = self.is_rolling_back();
-        while self.releases.len() > limits::RELEASES_KEPT {
-            let Some(oldest) = self.releases.pop_front() else { return };
-            let is_kept = |variant: &Digest| self.releases.iter().any(|release| release.variants.contains(variant));
-            self.rejected.retain(|variant| !oldest.variants.contains(variant) || is_kept(variant));
-            // Carry transfers forward, so that the guard keeps holding a rollback's deletions however many commits
-            // follow.
-            for (variant, clusters) in oldest.took_over.into_iter().filter(|_| is_rolling_back) {
-                clusters.0.iter().for_each(|cluster| self.record_takeover(variant, cluster));
-            }
-        }
-    }
-
-    /// Records that the bundle takes, or may have taken, objects over from another bundle in a cluster.
-    pub(in crate::state::delivery) fn record_takeover(&mut self, variant: Digest, cluster: u32) {
-        if let Some(newest) = self.releases.back_mut() {
-            newest.took_over.entry(variant).or_default().0.insert(cluster);
-        }
-    }
-
-    /// The variants with which the bundle took objects over in a cluster, within the retained releases.
-    pub(crate) fn took_over_with(&self, cluster: u32) -> impl Iterator<Item = Digest> {
-        let all = self.releases.iter().flat_map(|release| &release.took_over);
-        all.filter(move |(_, clusters)| clusters.contains(cluster)).map(|(variant, _)| *variant)
-    }
-
-    /// Records that a pair failed or was aborted in a cluster. Keeps the newest `RELEASES_KEPT` pairs per cluster.
-    pub(in crate::state::delivery) fn reject_in(&mut self, cluster: u32, pair: u32) {
-        self.rejected_in.insert((cluster, pair));
-        let pairs = || self.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
-        if pairs().count() > limits::RELEASES_KEPT
-            && let Some(oldest) = pairs().find(|(_, one)| *one != pair).copied()
-        {
-            self.rejected_in.remove(&oldest);
-        }
-    }
-
-    /// The first commit of the newest release that has this variant.
-    #[must_use]
-    pub(in crate::state::delivery) fn introducing_commit(&self, variant: &Digest) -> Option<&str> {
-        Some(&self.releases.iter().rev().find(|release| release.variants.contains(variant))?.commit)
     }
 }

@@ -12,10 +12,21 @@
 //! **Invariant:** nothing is withdrawn in a bundle that follows, unless it has failed too. Its goal from Git starts again when the other's rollback is
 //! over, and then waits for that bundle's fix wherever they exchange objects.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::Past;
+use crate::state::delivery::assignments::track_record::inherit_track_record;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
+use crate::state::delivery::rollouts::rollback::revision_of;
+use crate::state::delivery::rollouts::shared_commits::take_dependents_back;
+use crate::state::delivery::rollouts::supersede::as_failed;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::rollouts::withdrawal::lift_linked_withdrawals;
+use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::Guard;
 use proto_model::Digest;
@@ -42,13 +53,13 @@ pub struct PastTransfer {
     installed: Bits,
     other: String,
     /// The other bundle's previous assignments. It may have left Git since, so its settings are kept too.
-    other_pairs: Column<u32>,
+    other_pairs: Column<PairId>,
     other_guard: Guard,
     other_path: String,
 }
 
 impl PastTransfer {
-    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
         self.other_pairs.values()
     }
 }
@@ -59,159 +70,89 @@ impl Bundle {
     pub fn followed_rollback(&self) -> Option<&str> {
         self.turns()?.follows.as_deref()
     }
+}
 
-    /// The bundles that this one has exchanged objects with.
-    pub fn transfer_partners(&self) -> impl Iterator<Item = &str> {
-        self.past_transfers.iter().map(|transfer| transfer.other.as_str())
+/// Call it before either bundle is assigned its goal in `clusters`.
+fn record_transfer(bundle: &mut Bundle, other_name: &str, other: &Bundle, clusters: &RoaringBitmap) {
+    let Some(revision) = bundle.current_revision().map(|revision| revision.id) else { return };
+    let is_same = |transfer: &PastTransfer| transfer.revision == revision && transfer.other == other_name;
+    if !bundle.past.transfers.iter().any(is_same) {
+        let is_first = bundle.past.revisions.iter().next().is_some_and(|first| first.id == revision)
+            && bundle.assignments.pairs.is_empty();
+        let earlier =
+            other.last_completed_revision().or_else(|| other.past.revisions.iter().rev().nth(1)).filter(|_| is_first);
+        let targets = bundle.goals.in_force.keys().copied().collect();
+        let origin = earlier.and_then(|earlier| {
+            Arc::make_mut(&mut bundle.past.revisions).prepend_empty(&earlier.commit, earlier.release, targets)
+        });
+        bundle.past.transfers.push_back(PastTransfer {
+            revision,
+            origin,
+            clusters: Bits::default(),
+            installed: Bits::default(),
+            other: other_name.into(),
+            other_pairs: Column::new(),
+            other_guard: other.deletions.guard.clone(),
+            other_path: other.declaration.path.clone(),
+        });
+        bundle.past.transfers =
+            bundle.past.transfers.skip(bundle.past.transfers.len().saturating_sub(limits::RELEASES_KEPT));
     }
-
-    pub(in crate::state::delivery) fn was_installed_by_transfer(&self, cluster: u32) -> bool {
-        self.past_transfers.iter().any(|transfer| transfer.installed.contains(cluster))
-    }
-
-    pub(in crate::state::delivery) fn is_origin(&self, revision: &Digest) -> bool {
-        self.past_transfers.iter().any(|transfer| transfer.origin.as_ref() == Some(revision))
-    }
-
-    pub(in crate::state::delivery) fn revision_before_first_transfer(&self) -> Option<&Revision> {
-        self.past_transfers.iter().find_map(|transfer| self.revisions.get(transfer.origin.as_ref()?))
-    }
-
-    /// Call it before either bundle is assigned its goal in `clusters`.
-    fn record_transfer(&mut self, other_name: &str, other: &Self, clusters: &RoaringBitmap) {
-        let Some(revision) = self.current_revision().map(|revision| revision.id) else { return };
-        let is_same = |transfer: &PastTransfer| transfer.revision == revision && transfer.other == other_name;
-        if !self.past_transfers.iter().any(is_same) {
-            let is_first =
-                self.revisions.iter().next().is_some_and(|first| first.id == revision) && self.assigned.is_empty();
-            let earlier =
-                other.last_completed_revision().or_else(|| other.revisions.iter().rev().nth(1)).filter(|_| is_first);
-            let targets = self.goal.keys().copied().collect();
-            let origin = earlier.and_then(|earlier| {
-                Arc::make_mut(&mut self.revisions).prepend_empty(&earlier.commit, earlier.release, targets)
-            });
-            self.past_transfers.push_back(PastTransfer {
-                revision,
-                origin,
-                clusters: Bits::default(),
-                installed: Bits::default(),
-                other: other_name.into(),
-                other_pairs: Column::new(),
-                other_guard: other.guard.clone(),
-                other_path: other.path.clone(),
-            });
-            self.past_transfers =
-                self.past_transfers.skip(self.past_transfers.len().saturating_sub(limits::RELEASES_KEPT));
-        }
-        let Some(transfer) = self.past_transfers.iter_mut().find(|transfer| is_same(transfer)) else { return };
-        transfer.clusters.0 |= clusters;
-        transfer.installed.0.extend(clusters.iter().filter(|cluster| !self.assigned.contains_key(cluster)));
-        for cluster in clusters {
-            transfer.other_pairs.remove(&cluster);
-            transfer.other_pairs.extend(other.assigned.get(&cluster).map(|pair| (cluster, *pair)));
-        }
-    }
-
-    /// A rollback has moved the objects back in `clusters`.
-    fn undo_transfer(&mut self, other_name: &str, clusters: &RoaringBitmap) {
-        let mut remaining = clusters.clone();
-        for transfer in self.past_transfers.iter_mut().rev().filter(|transfer| transfer.other == other_name) {
-            let undone = &transfer.clusters.0 & &remaining;
-            transfer.clusters.0 -= &undone;
-            remaining -= undone;
-        }
+    let Some(transfer) = bundle.past.transfers.iter_mut().find(|transfer| is_same(transfer)) else { return };
+    transfer.clusters.0 |= clusters;
+    transfer.installed.0.extend(clusters.iter().filter(|cluster| !bundle.assignments.pairs.contains_key(cluster)));
+    for cluster in clusters {
+        transfer.other_pairs.remove(&cluster);
+        transfer.other_pairs.extend(other.assignments.pairs.get(&cluster).map(|pair| (cluster, *pair)));
     }
 }
 
-impl Delivery {
-    fn may_stop_following(&self, bundle: &Bundle) -> bool {
-        let Some(leader) = bundle.followed_rollback() else { return false };
-        let Some(leader) = self.bundles.get(leader) else { return true };
-        // A dependent has nothing to deploy until the fix, unless Git has changed it again.
-        if let Some(commit) = bundle.turns().and_then(|turns| turns.shared_commit.as_deref()) {
-            let is_changed = bundle.changes.last_commit() != Some(commit) && !bundle.is_held_back();
-            return !leader.has_stopped() || is_changed;
-        }
-        // A finished rollback stays as the last rollout if Git asks for what it has restored.
-        !leader.is_rolling_back() || leader.queued.is_none()
+fn may_stop_following(delivery: &Delivery, bundle: &Bundle) -> bool {
+    let Some(leader) = bundle.followed_rollback() else { return false };
+    let Some(leader) = delivery.bundles.get(leader) else { return true };
+    // A dependent has nothing to deploy until the fix, unless Git has changed it again.
+    if let Some(commit) = bundle.turns().and_then(|turns| turns.shared_commit.as_deref()) {
+        let is_changed = bundle.past.changes.last_commit() != Some(commit) && !bundle.is_held_back();
+        return !leader.has_stopped() || is_changed;
     }
+    // A finished rollback stays as the last rollout if Git asks for what it has restored.
+    !leader.is_rolling_back() || leader.goals.queued.is_none()
+}
 
-    /// A bundle that follows may have completed its side of the transfer. New clusters must get what it returns to.
-    fn restore_proof(&mut self, bundle: &mut Bundle, target: Digest) {
-        let completed = Vec::from_iter(bundle.revisions.completed().map(|revision| revision.id));
-        let Some(newer) = completed.iter().position(|id| *id == target).filter(|newer| *newer > 0) else { return };
-        completed.into_iter().take(newer).for_each(|id| bundle.unmark_completed(id));
-        let pairs = self.retained_pairs(bundle, GoalId::Revision(target));
-        bundle.proven = pairs.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
-    }
+/// A bundle that follows may have completed its side of the transfer. New clusters must get what it returns to.
+fn restore_proof(delivery: &mut Delivery, bundle: &mut Bundle, target: Digest) {
+    let completed = Vec::from_iter(bundle.past.revisions.completed().map(|revision| revision.id));
+    let Some(newer) = completed.iter().position(|id| *id == target).filter(|newer| *newer > 0) else { return };
+    completed.into_iter().take(newer).for_each(|id| bundle.past.unmark_completed(id));
+    let pairs = delivery.retained_pairs(bundle, GoalId::Revision(target));
+    bundle.proofs.proven = pairs.into_iter().map(|(cluster, pair)| (cluster, delivery.pairs.intern(pair))).collect();
+}
 
-    /// For each other bundle, the oldest transfer that a rollback crosses in each cluster.
-    fn crossed_transfers<'a>(&self, bundle: &'a Bundle) -> BTreeMap<&'a str, BTreeMap<u32, &'a PastTransfer>> {
-        let mut crossed: BTreeMap<&str, BTreeMap<u32, &PastTransfer>> = BTreeMap::new();
-        for transfer in &bundle.past_transfers {
-            let Some(position) = bundle.revisions.iter().position(|revision| revision.id == transfer.revision) else {
-                continue;
-            };
-            let crosses = |cluster: &u32| match self.goal(bundle, *cluster) {
-                _ if bundle.has_goal(*cluster) || bundle.is_spared_by_rollback(*cluster) => false,
-                Some(target) => {
-                    self.contents_of(bundle, *cluster).iter().skip(position).flatten().all(|(pair, _)| *pair != target)
-                }
-                None => transfer.installed.contains(*cluster),
-            };
-            for cluster in transfer.clusters.0.iter().filter(crosses) {
-                crossed.entry(&transfer.other).or_default().entry(cluster).or_insert(transfer);
+/// For each other bundle, the oldest transfer that a rollback crosses in each cluster.
+fn crossed_transfers<'a>(
+    delivery: &Delivery,
+    bundle: &'a Bundle,
+) -> BTreeMap<&'a str, BTreeMap<u32, &'a PastTransfer>> {
+    let mut crossed: BTreeMap<&str, BTreeMap<u32, &PastTransfer>> = BTreeMap::new();
+    for transfer in &bundle.past.transfers {
+        let Some(position) = bundle.past.revisions.iter().position(|revision| revision.id == transfer.revision) else {
+            continue;
+        };
+        let crosses = |cluster: &ClusterId| match delivery.goal(bundle, *cluster) {
+            _ if bundle.has_goal(*cluster) || bundle.is_spared_by_rollback(*cluster) => false,
+            Some(target) => {
+                delivery.contents_of(bundle, *cluster).iter().skip(position).flatten().all(|(pair, _)| *pair != target)
             }
+            None => transfer.installed.contains(*cluster),
+        };
+        for cluster in transfer.clusters.0.iter().filter(crosses) {
+            crossed.entry(&transfer.other).or_default().entry(cluster).or_insert(transfer);
         }
-        crossed
     }
+    crossed
 }
 
 impl DeliveryHandler<'_> {
-    /// Call it before an entry's moves. A rename with `replaces` and a change of stage keep their history by other means.
-    pub(in crate::state::delivery) fn record_past_transfers(&mut self, all: &[&BundleMoves]) {
-        let transfers =
-            all.iter().flat_map(|moves| moves.new_owners.iter().map(|(to, clusters)| (&moves.bundle, to, clusters)));
-        for (from, to, clusters) in transfers.filter(|_| self.header.supports(Feature::TrackRecords)) {
-            let Some((old, new)) = self.delivery.bundles.get(from).cloned().zip(self.delivery.bundles.get(to).cloned())
-            else {
-                continue;
-            };
-            let arriving = all.iter().find(|moves| moves.bundle == *to).map(|moves| &moves.clusters.0 & &clusters.0);
-            let clusters = arriving.unwrap_or_default() - &old.other_stages.0;
-            if clusters.is_empty() {
-                continue;
-            }
-            if self.delivery.renamed_from(&new).any(|(name, _)| name == from) {
-                let renamed = self.delivery.bundles.get_mut(to).map(Arc::make_mut);
-                renamed.into_iter().for_each(|renamed| renamed.inherit_track_record(&old, &clusters));
-                continue;
-            }
-            for (name, other_name, other) in [(from, to, &new), (to, from, &old)] {
-                let Some(bundle) = self.delivery.bundles.get_mut(name).map(Arc::make_mut) else { continue };
-                if old.is_rolling_back() || new.is_rolling_back() {
-                    bundle.undo_transfer(other_name, &clusters);
-                } else {
-                    bundle.record_transfer(other_name, other, &clusters);
-                }
-            }
-        }
-    }
-
-    pub(in crate::state::delivery) fn rename_in_past_transfers(&mut self, old: &str, new: &str) {
-        for (name, bundle) in &self.delivery.bundles.clone() {
-            if bundle.past_transfers.iter().any(|transfer| transfer.other == old) {
-                let mut bundle = Bundle::clone(bundle);
-                bundle
-                    .past_transfers
-                    .iter_mut()
-                    .filter(|transfer| transfer.other == old)
-                    .for_each(|transfer| new.clone_into(&mut transfer.other));
-                self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
-            }
-        }
-    }
-
     /// Makes bundles follow the rollbacks that have begun in an entry, and releases them from those that have ended.
     pub(in crate::state) fn link_rollbacks(&mut self) {
         let is_unlinked = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.is_unlinked);
@@ -221,74 +162,149 @@ impl DeliveryHandler<'_> {
             bundle.edit_turns(|turns| turns.is_unlinked = false);
             let leader = bundle.followed_rollback().unwrap_or(&name);
             for (other, transfers) in
-                self.delivery.crossed_transfers(&bundle).into_iter().filter(|(other, _)| *other != leader)
+                crossed_transfers(self.delivery, &bundle).into_iter().filter(|(other, _)| *other != leader)
             {
-                self.follow_rollback(other, &transfers, leader, &bundle, leader == name);
+                follow_rollback(self, other, &transfers, leader, &bundle, leader == name);
             }
-            self.take_dependents_back(&name, &bundle, leader);
+            take_dependents_back(self, &name, &bundle, leader);
             self.delivery.bundles.insert(name, Arc::new(bundle));
         }
-        self.lift_linked_withdrawals();
-        let released = self.delivery.bundles.iter().filter(|(_, bundle)| self.delivery.may_stop_following(bundle));
+        lift_linked_withdrawals(self);
+        let released = self.delivery.bundles.iter().filter(|(_, bundle)| may_stop_following(self.delivery, bundle));
         for (name, mut bundle) in Vec::from_iter(released.map(|(name, bundle)| (name.clone(), Bundle::clone(bundle)))) {
             bundle.edit_turns(|turns| turns.follows = None);
-            self.start_next_rollout(&mut bundle);
+            start_next_rollout(self, &mut bundle);
             self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
-            self.tidy_bundle(&name);
+            tidy_bundle(self, &name);
         }
     }
+}
 
-    /// A bundle that is in a rollback of its own stays in it. `is_direct`: `partner` is the leader itself.
-    fn follow_rollback(
-        &mut self,
-        name: &str,
-        transfers: &BTreeMap<u32, &PastTransfer>,
-        leader: &str,
-        partner: &Bundle,
-        is_direct: bool,
-    ) {
-        let mut bundle = self.delivery.bundle_or_new(name);
-        let is_free = !bundle.is_held_back() && bundle.followed_rollback().is_none()
-            || is_direct && bundle.followed_rollback() == Some(leader);
-        let Some(rollback) = partner.rollout.as_deref().filter(|_| is_free && !bundle.stale) else { return };
-        let mut goal = bundle.assigned.clone();
-        for (cluster, transfer) in transfers {
-            goal.remove(cluster);
-            if let Some(&pair) = transfer.other_pairs.get(cluster) {
-                let earlier = bundle.way_back(*cluster).filter(|_| bundle.track_record.has_failed(*cluster, pair));
-                goal.insert(*cluster, earlier.unwrap_or(pair));
-            }
-            if bundle.releases.is_empty() {
-                bundle.path.clone_from(&transfer.other_path);
-                bundle.guard = transfer.other_guard.clone();
-                bundle.goal_guard = transfer.other_guard.clone();
+/// Call it before an entry's moves. A rename with `replaces` and a change of stage keep their history by other means.
+pub(in crate::state::delivery) fn record_past_transfers(handler: &mut DeliveryHandler<'_>, all: &[&BundleMoves]) {
+    let transfers =
+        all.iter().flat_map(|moves| moves.new_owners.iter().map(|(to, clusters)| (&moves.bundle, to, clusters)));
+    for (from, to, clusters) in transfers {
+        let Some((old, new)) =
+            handler.delivery.bundles.get(from).cloned().zip(handler.delivery.bundles.get(to).cloned())
+        else {
+            continue;
+        };
+        let arriving = all.iter().find(|moves| moves.bundle == *to).map(|moves| &moves.clusters.0 & &clusters.0);
+        let clusters = arriving.unwrap_or_default() - &old.goals.other_stages.0;
+        if clusters.is_empty() {
+            continue;
+        }
+        if handler.delivery.renamed_from(&new).any(|(name, _)| name == from) {
+            let renamed = handler.delivery.bundles.get_mut(to).map(Arc::make_mut);
+            renamed.into_iter().for_each(|renamed| inherit_track_record(renamed, &old, &clusters));
+            continue;
+        }
+        for (name, other_name, other) in [(from, to, &new), (to, from, &old)] {
+            let Some(bundle) = handler.delivery.bundles.get_mut(name).map(Arc::make_mut) else { continue };
+            if old.is_rolling_back() || new.is_rolling_back() {
+                bundle.past.undo_transfer(other_name, &clusters);
+            } else {
+                record_transfer(bundle, other_name, other, &clusters);
             }
         }
-        self.begin_following(&mut bundle, goal, &RoaringBitmap::new(), leader, rollback);
-        self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+    }
+}
+
+pub(in crate::state::delivery) fn rename_in_past_transfers(handler: &mut DeliveryHandler<'_>, old: &str, new: &str) {
+    for (name, bundle) in &handler.delivery.bundles.clone() {
+        if bundle.past.transfers.iter().any(|transfer| transfer.other == old) {
+            let mut bundle = Bundle::clone(bundle);
+            bundle
+                .past
+                .transfers
+                .iter_mut()
+                .filter(|transfer| transfer.other == old)
+                .for_each(|transfer| new.clone_into(&mut transfer.other));
+            handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
+}
+
+/// A bundle that is in a rollback of its own stays in it. `is_direct`: `partner` is the leader itself.
+fn follow_rollback(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    transfers: &BTreeMap<u32, &PastTransfer>,
+    leader: &str,
+    partner: &Bundle,
+    is_direct: bool,
+) {
+    let mut bundle = handler.delivery.bundle_or_new(name);
+    let is_free = !bundle.is_held_back() && bundle.followed_rollback().is_none()
+        || is_direct && bundle.followed_rollback() == Some(leader);
+    let Some(rollback) = partner.rollout.as_deref().filter(|_| is_free && !bundle.goals.stale) else { return };
+    let mut goal = bundle.assignments.pairs.clone();
+    for (cluster, transfer) in transfers {
+        goal.remove(cluster);
+        if let Some(&pair) = transfer.other_pairs.get(cluster) {
+            let earlier = bundle.way_back(*cluster).filter(|_| bundle.proofs.track_record.has_failed(*cluster, pair));
+            goal.insert(*cluster, earlier.unwrap_or(pair));
+        }
+        if bundle.past.releases.is_empty() {
+            bundle.declaration.path.clone_from(&transfer.other_path);
+            bundle.deletions.guard = transfer.other_guard.clone();
+            bundle.goals.guard = transfer.other_guard.clone();
+        }
+    }
+    begin_following(handler, &mut bundle, goal, &RoaringBitmap::new(), leader, rollback);
+    handler.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+}
+
+pub(super) fn begin_following(
+    handler: &mut DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    goal: Column<PairId>,
+    stranded: &RoaringBitmap,
+    leader: &str,
+    rollback: &Rollout,
+) {
+    if let Some(failed) = bundle.rollout.as_deref().and_then(as_failed) {
+        let failed_goal = bundle.goals.in_force.clone();
+        reject(handler.delivery, bundle, &failed_goal, &failed);
+    }
+    // With the same waves, both bundles reach each cluster together.
+    let own = bundle.rollout.as_deref().cloned().unwrap_or_default();
+    let last = Rollout { policy: rollback.policy.clone(), ..own };
+    let revision = revision_of(handler.delivery, bundle, &goal);
+    revision.into_iter().for_each(|id| restore_proof(handler.delivery, bundle, id));
+    replace_goal_for_rollback(handler, bundle, &last, goal, revision, stranded);
+    if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
+        rollout.broken.0 |= &rollback.broken.0;
+        rollout.turns.edit(|turns| turns.follows = Some(leader.to_owned()));
+    }
+}
+
+impl Past {
+    /// The bundles that this one has exchanged objects with.
+    pub fn transfer_partners(&self) -> impl Iterator<Item = &str> {
+        self.transfers.iter().map(|transfer| transfer.other.as_str())
     }
 
-    pub(super) fn begin_following(
-        &mut self,
-        bundle: &mut Bundle,
-        goal: Column<u32>,
-        stranded: &RoaringBitmap,
-        leader: &str,
-        rollback: &Rollout,
-    ) {
-        if let Some(failed) = bundle.rollout.as_deref().and_then(Rollout::as_failed) {
-            let failed_goal = bundle.goal.clone();
-            self.delivery.reject(bundle, &failed_goal, &failed);
-        }
-        // With the same waves, both bundles reach each cluster together.
-        let own = bundle.rollout.as_deref().cloned().unwrap_or_default();
-        let last = Rollout { policy: rollback.policy.clone(), ..own };
-        let revision = self.delivery.revision_of(bundle, &goal);
-        revision.into_iter().for_each(|id| self.delivery.restore_proof(bundle, id));
-        self.replace_goal_for_rollback(bundle, &last, goal, revision, stranded);
-        if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
-            rollout.broken.0 |= &rollback.broken.0;
-            rollout.edit_turns(|turns| turns.follows = Some(leader.to_owned()));
+    pub(in crate::state::delivery) fn was_installed_by_transfer(&self, cluster: ClusterId) -> bool {
+        self.transfers.iter().any(|transfer| transfer.installed.contains(cluster))
+    }
+
+    pub(in crate::state::delivery) fn is_origin(&self, revision: &Digest) -> bool {
+        self.transfers.iter().any(|transfer| transfer.origin.as_ref() == Some(revision))
+    }
+
+    pub(in crate::state::delivery) fn revision_before_first_transfer(&self) -> Option<&Revision> {
+        self.transfers.iter().find_map(|transfer| self.revisions.get(transfer.origin.as_ref()?))
+    }
+
+    /// A rollback has moved the objects back in `clusters`.
+    pub(in crate::state::delivery) fn undo_transfer(&mut self, other_name: &str, clusters: &RoaringBitmap) {
+        let mut remaining = clusters.clone();
+        for transfer in self.transfers.iter_mut().rev().filter(|transfer| transfer.other == other_name) {
+            let undone = &transfer.clusters.0 & &remaining;
+            transfer.clusters.0 -= &undone;
+            remaining -= undone;
         }
     }
 }

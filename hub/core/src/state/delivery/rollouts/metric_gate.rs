@@ -3,6 +3,9 @@
 //! **Invariant:** a gated wave ends only after a good measurement at the end of its soak, or by an operator's decision.
 //! Time without data does not count towards the soak.
 
+use crate::state::delivery::assignments::track_record::record_failures;
+use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -43,55 +46,53 @@ pub struct GateResult {
     pub verdict: GateVerdict,
 }
 
-impl DeliveryHandler<'_> {
-    /// Ignores a result that arrives after its wave has ended or stopped.
-    pub(in crate::state) fn record_gate_result(&mut self, result: &GateResult) {
-        if let GateVerdict::Later(breach) = &result.verdict {
-            return self.record_later_result(result, breach.as_ref());
-        }
-        let Some(known) = self.delivery.bundles.get(&result.bundle) else { return };
-        let is_current = |rollout: &&Rollout| {
-            rollout.number == result.rollout
-                && rollout.current.as_ref() == Some(&result.group)
-                && !rollout.active_gates().is_empty()
-        };
-        let Some(mut rollout) = known.rollout.as_deref().filter(is_current).cloned() else { return };
-        let mut bundle = (**known).clone();
-        let now = self.header.clock_millis();
-        if let Some(GateVerdict::NoData { since_millis, .. }) = &rollout.gate {
-            rollout.soak_start += now.saturating_sub(rollout.soak_start.max(*since_millis));
-        }
-        rollout.gate = Some(match result.verdict.clone() {
-            GateVerdict::NoData { reason, .. } => GateVerdict::NoData { since_millis: now, reason },
-            other => other,
-        });
-        if let GateVerdict::Failed { reason } = &result.verdict {
-            // Failing the measured clusters makes retry, resume and rollback work as after any other failure.
-            let clusters = bundle.gated_clusters(&rollout, &rollout.members);
-            let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
-            rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.observed_status(cluster))));
-            let message = stored_text::failed_by_metric_gate(reason);
-            rollout.failed_messages.extend(clusters.iter().take(room).map(|cluster| (cluster, message.clone())));
-            bundle.record_failures(&clusters);
-            rollout.apply_step(&Step::Fail(Bits(clusters)), now);
-            rollout.apply_step(&Step::Stop(result.group.clone()), now);
-        }
-        let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
-        bundle.rollout = Some(Arc::new(rollout));
-        self.fail_other_parts(&result.bundle, &bundle, &failed);
-        self.start_next_rollout(&mut bundle);
-        self.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
+/// Ignores a result that arrives after its wave has ended or stopped.
+pub(in crate::state::delivery) fn record_gate_result(handler: &mut DeliveryHandler<'_>, result: &GateResult) {
+    if let GateVerdict::Later(breach) = &result.verdict {
+        return record_later_result(handler, result, breach.as_ref());
     }
+    let Some(known) = handler.delivery.bundles.get(&result.bundle) else { return };
+    let is_current = |rollout: &&Rollout| {
+        rollout.number == result.rollout
+            && rollout.current.as_ref() == Some(&result.group)
+            && !rollout.active_gates().is_empty()
+    };
+    let Some(mut rollout) = known.rollout.as_deref().filter(is_current).cloned() else { return };
+    let mut bundle = (**known).clone();
+    let now = handler.header.clock_millis();
+    if let Some(GateVerdict::NoData { since_millis, .. }) = &rollout.gate {
+        rollout.soak_start += now.saturating_sub(rollout.soak_start.max(*since_millis));
+    }
+    rollout.gate = Some(match result.verdict.clone() {
+        GateVerdict::NoData { reason, .. } => GateVerdict::NoData { since_millis: now, reason },
+        other => other,
+    });
+    if let GateVerdict::Failed { reason } = &result.verdict {
+        // Failing the measured clusters makes retry, resume and rollback work as after any other failure.
+        let clusters = bundle.gated_clusters(&rollout, &rollout.members);
+        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
+        rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.reports.observed_status(cluster))));
+        let message = stored_text::failed_by_metric_gate(reason);
+        rollout.failed_messages.extend(clusters.iter().take(room).map(|cluster| (cluster, message.clone())));
+        record_failures(&mut bundle, &clusters);
+        rollout.apply_step(&Step::Fail(Bits(clusters)), now);
+        rollout.apply_step(&Step::Stop(result.group.clone()), now);
+    }
+    let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
+    bundle.rollout = Some(Arc::new(rollout));
+    fail_other_parts(handler, &result.bundle, &bundle, &failed);
+    start_next_rollout(handler, &mut bundle);
+    handler.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
+}
 
-    fn record_later_result(&mut self, result: &GateResult, breach: Option<&GateBreach>) {
-        let mut bundle = self.delivery.bundle_or_new(&result.bundle);
-        let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.number == result.rollout) else { return };
-        for passed in Arc::make_mut(rollout).passed_gates.iter_mut().filter(|passed| passed.group == result.group) {
-            passed.breach = breach.cloned();
-        }
-        self.start_next_rollout(&mut bundle);
-        self.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
+fn record_later_result(handler: &mut DeliveryHandler<'_>, result: &GateResult, breach: Option<&GateBreach>) {
+    let mut bundle = handler.delivery.bundle_or_new(&result.bundle);
+    let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.number == result.rollout) else { return };
+    for passed in Arc::make_mut(rollout).passed_gates.iter_mut().filter(|passed| passed.group == result.group) {
+        passed.breach = breach.cloned();
     }
+    start_next_rollout(handler, &mut bundle);
+    handler.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
 }
 
 impl Bundle {
@@ -100,31 +101,31 @@ impl Bundle {
     #[must_use]
     pub(crate) fn gated_clusters(&self, rollout: &Rollout, members: &Bits) -> RoaringBitmap {
         let updated = ((&members.0 & &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
-        updated.iter().filter(|cluster| self.assigned.contains_key(cluster)).collect()
+        updated.iter().filter(|cluster| self.assignments.pairs.contains_key(cluster)).collect()
     }
+}
 
-    /// Applies Git's edits of existing gates to the current rollout. Unlike the rest of the policy they cannot wait for
-    /// the next one, because a mistyped query holds this one.
-    pub(in crate::state::delivery) fn update_metric_gates(&mut self) {
-        let Some(wanted) = self.wanted().2.cloned() else { return };
-        let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.policy.has_metric_gates()) else { return };
-        let rollout = Arc::make_mut(rollout);
-        let before = rollout.active_gates().to_vec();
-        for (index, wave) in rollout.policy.waves.iter_mut().enumerate().filter(|(_, wave)| !wave.metrics.is_empty()) {
-            let same = match wave.name {
-                Some(_) => wanted.waves.iter().find(|other| other.name == wave.name),
-                None => wanted.waves.get(index),
-            };
-            if let Some(same) = same {
-                wave.metrics.clone_from(&same.metrics);
-            }
+/// Applies Git's edits of existing gates to the current rollout. Unlike the rest of the policy they cannot wait for
+/// the next one, because a mistyped query holds this one.
+pub(in crate::state::delivery) fn update_metric_gates(bundle: &mut Bundle) {
+    let Some(wanted) = bundle.goals.wanted().2.cloned() else { return };
+    let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.policy.has_metric_gates()) else { return };
+    let rollout = Arc::make_mut(rollout);
+    let before = rollout.active_gates().to_vec();
+    for (index, wave) in rollout.policy.waves.iter_mut().enumerate().filter(|(_, wave)| !wave.metrics.is_empty()) {
+        let same = match wave.name {
+            Some(_) => wanted.waves.iter().find(|other| other.name == wave.name),
+            None => wanted.waves.get(index),
+        };
+        if let Some(same) = same {
+            wave.metrics.clone_from(&same.metrics);
         }
-        if wanted.prometheus.is_some() {
-            rollout.policy.prometheus.clone_from(&wanted.prometheus);
-        }
-        if rollout.active_gates() != before && matches!(rollout.gate, Some(GateVerdict::Passed { .. })) {
-            rollout.gate = None;
-        }
+    }
+    if wanted.prometheus.is_some() {
+        rollout.policy.prometheus.clone_from(&wanted.prometheus);
+    }
+    if rollout.active_gates() != before && matches!(rollout.gate, Some(GateVerdict::Passed { .. })) {
+        rollout.gate = None;
     }
 }
 

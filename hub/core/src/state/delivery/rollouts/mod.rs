@@ -4,7 +4,7 @@
 //! The spokes' `verdicts` run the `soaks`. If the wave fails, `rollback` restores the earlier content and `history` keeps
 //! the record. `actions` has the operator's commands. The planner chooses each step; these modules only store it.
 
-mod actions;
+pub(in crate::state::delivery) mod actions;
 pub(in crate::state) mod application;
 pub(in crate::state) mod approvals;
 pub(in crate::state) mod catch_ups;
@@ -12,13 +12,13 @@ mod deadlines;
 pub(in crate::state) mod history;
 pub(in crate::state) mod linked_rollback;
 pub(in crate::state) mod metric_gate;
-mod observers;
+pub(in crate::state::delivery) mod observers;
 pub(in crate::state) mod passed_gates;
-mod policies;
+pub(in crate::state::delivery) mod policies;
 pub(in crate::state) mod prepull;
 pub(in crate::state) mod relapses;
-mod revoked_approvals;
-mod rollback;
+pub(in crate::state::delivery) mod revoked_approvals;
+pub(in crate::state::delivery) mod rollback;
 pub(in crate::state) mod rollback_target;
 pub mod rollout;
 pub(in crate::state) mod shared_commits;

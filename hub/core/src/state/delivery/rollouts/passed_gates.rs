@@ -27,7 +27,7 @@ pub struct GateBreach {
 impl Rollout {
     /// Call it before the next group starts. Gates whose failure an operator has accepted are left out.
     pub(super) fn keep_measuring_current_group(&mut self) {
-        let has_passed = self.turns.is_some() && matches!(self.gate, Some(GateVerdict::Passed { .. }));
+        let has_passed = matches!(self.gate, Some(GateVerdict::Passed { .. }));
         if let Some(group) = self.current.clone().filter(|_| has_passed) {
             self.passed_gates.retain(|passed| passed.group != group);
             self.passed_gates.push(PassedGates { group, members: self.members.clone(), breach: None });
@@ -47,9 +47,7 @@ impl Rollout {
     }
 }
 
-impl Bundle {
-    /// A newer commit replaces such a rollout, because it may be the fix.
-    pub(in crate::state::delivery) fn awaits_passed_gate(&self) -> bool {
-        self.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running && rollout.lapsed_gate().is_some())
-    }
+/// A newer commit replaces such a rollout, because it may be the fix.
+pub(in crate::state::delivery) fn awaits_passed_gate(bundle: &Bundle) -> bool {
+    bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running && rollout.lapsed_gate().is_some())
 }

@@ -2,6 +2,8 @@
 //!
 //! **Invariant:** a record is about the cluster's current goal. It is dropped when that changes or is assigned.
 
+use crate::state::ClusterId;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::{Bits, Pair};
@@ -37,7 +39,7 @@ pub struct PrepullRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrepullUpdate {
-    pub cluster: u32,
+    pub cluster: ClusterId,
     pub rollout: u64,
     pub goal: Option<Pair>,
     /// `None` drops the record.
@@ -51,13 +53,13 @@ impl Prepulls {
     }
 
     #[must_use]
-    pub fn get(&self, cluster: u32) -> Option<PrepullRecord> {
+    pub fn get(&self, cluster: ClusterId) -> Option<PrepullRecord> {
         let progress = self.progress.get(&cluster)?.clone();
         Some(PrepullRecord { progress, is_ready: self.ready.contains(cluster), is_late: self.late.contains(cluster) })
     }
 
     #[must_use]
-    pub fn problem(&self, cluster: u32) -> Option<&Problem> {
+    pub fn problem(&self, cluster: ClusterId) -> Option<&Problem> {
         self.progress.get(&cluster)?.problem.as_ref()
     }
 
@@ -73,28 +75,30 @@ impl Prepulls {
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Ignores updates about another rollout or goal.
-    pub(in crate::state) fn record_prepulls(&mut self, name: &str, updates: &[PrepullUpdate]) {
-        let Some(known) = self.delivery.bundles.get(name) else { return };
-        let Some(mut rollout) = known.rollout.as_deref().cloned() else { return };
-        let mut bundle = (**known).clone();
-        for PrepullUpdate { cluster, rollout: number, goal, record } in updates {
-            if *number != rollout.number || *goal != self.delivery.goal(&bundle, *cluster) {
-                continue;
-            }
-            let prepulls = &mut rollout.prepulls;
-            prepulls.forget([*cluster]);
-            if let Some(record) = record.as_ref().filter(|_| !bundle.has_goal(*cluster)) {
-                prepulls.progress.insert(*cluster, record.progress.clone());
-                prepulls.ready.0.extend(record.is_ready.then_some(*cluster));
-                prepulls.late.0.extend(record.is_late.then_some(*cluster));
-            }
+/// Ignores updates about another rollout or goal.
+pub(in crate::state::delivery) fn record_prepulls(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    updates: &[PrepullUpdate],
+) {
+    let Some(known) = handler.delivery.bundles.get(name) else { return };
+    let Some(mut rollout) = known.rollout.as_deref().cloned() else { return };
+    let mut bundle = (**known).clone();
+    for PrepullUpdate { cluster, rollout: number, goal, record } in updates {
+        if *number != rollout.number || *goal != handler.delivery.goal(&bundle, *cluster) {
+            continue;
         }
-        bundle.rollout = Some(Arc::new(rollout));
-        self.start_next_rollout(&mut bundle);
-        self.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+        let prepulls = &mut rollout.prepulls;
+        prepulls.forget([*cluster]);
+        if let Some(record) = record.as_ref().filter(|_| !bundle.has_goal(*cluster)) {
+            prepulls.progress.insert(*cluster, record.progress.clone());
+            prepulls.ready.0.extend(record.is_ready.then_some(*cluster));
+            prepulls.late.0.extend(record.is_late.then_some(*cluster));
+        }
     }
+    bundle.rollout = Some(Arc::new(rollout));
+    start_next_rollout(handler, &mut bundle);
+    handler.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
 }
 
 impl Rollout {

@@ -4,6 +4,7 @@
 //! first deadline until it has stayed Healthy for its soak. The constants decide what is stored, so they cannot change
 //! within a level. Relapses are counted only for clusters without a [verdict](crate::state::Soaks).
 
+use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -38,14 +39,20 @@ struct Recovery {
 }
 
 impl Relapses {
-    pub(super) fn record_healthy(&mut self, cluster: u32, deadline_start: u64, soak_millis: u64, now_millis: u64) {
+    pub(super) fn record_healthy(
+        &mut self,
+        cluster: ClusterId,
+        deadline_start: u64,
+        soak_millis: u64,
+        now_millis: u64,
+    ) {
         let recovery = self.recovered.get_or_insert(cluster, Recovery { deadline_start, stable_at: 0, relapses: 0 });
         recovery.stable_at = now_millis + soak_millis.max(STABLE_MILLIS_MIN);
     }
 
     /// Returns the start of the deadline of a cluster that is no longer Healthy. `tolerated_start` is the start that
     /// would leave it enough time to recover.
-    pub(super) fn record_relapse(&mut self, cluster: u32, tolerated_start: u64, now_millis: u64) -> u64 {
+    pub(super) fn record_relapse(&mut self, cluster: ClusterId, tolerated_start: u64, now_millis: u64) -> u64 {
         self.forget_if_stable(cluster, now_millis);
         let Some(recovery) = self.recovered.get(&cluster).copied() else { return now_millis };
         let relapses = recovery.relapses.saturating_add(1);
@@ -58,7 +65,7 @@ impl Relapses {
     }
 
     /// Returns whether the cluster has been Healthy for long enough that its earlier trouble no longer counts.
-    pub(super) fn forget_if_stable(&mut self, cluster: u32, now_millis: u64) -> bool {
+    pub(super) fn forget_if_stable(&mut self, cluster: ClusterId, now_millis: u64) -> bool {
         let is_stable = self.recovered.get(&cluster).is_none_or(|recovery| now_millis >= recovery.stable_at);
         if is_stable {
             self.recovered.remove(&cluster);
@@ -67,7 +74,12 @@ impl Relapses {
         is_stable
     }
 
-    pub(in crate::state::delivery) fn record_crashing(&mut self, cluster: u32, is_crashing: bool, now_millis: u64) {
+    pub(in crate::state::delivery) fn record_crashing(
+        &mut self,
+        cluster: ClusterId,
+        is_crashing: bool,
+        now_millis: u64,
+    ) {
         if is_crashing {
             self.crashing.0.insert(cluster);
             self.crashing_since.get_or_insert(cluster, now_millis);
@@ -85,12 +97,12 @@ impl Relapses {
         }
     }
 
-    pub(super) fn has_crashed(&self, cluster: u32) -> bool {
+    pub(super) fn has_crashed(&self, cluster: ClusterId) -> bool {
         self.crashing_since.contains_key(&cluster)
     }
 
     /// `None` unless the cluster's last report says that it is crashing.
-    pub(super) fn crashing_since(&self, cluster: u32) -> Option<u64> {
+    pub(super) fn crashing_since(&self, cluster: ClusterId) -> Option<u64> {
         self.crashing_since.get(&cluster).copied().filter(|_| self.crashing.contains(cluster))
     }
 }

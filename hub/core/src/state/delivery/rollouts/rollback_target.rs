@@ -2,6 +2,9 @@
 //!
 //! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::legacy::releases::find_old_release;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -23,7 +26,7 @@ pub struct RollbackTarget {
     /// Empty if unknown.
     pub commit: String,
     /// The new goal, by cluster.
-    pub pairs: Vec<(u32, Pair)>,
+    pub pairs: Vec<(ClusterId, Pair)>,
     /// Clusters that keep what they have, because the target has nothing for them.
     pub stranded: RoaringBitmap,
     /// Clusters that keep what they have, because the target neither ran there nor passed their wave. Those with a newer
@@ -50,55 +53,62 @@ impl RollbackTarget {
     }
 }
 
-impl Delivery {
-    /// The clusters that would change to a pair which has failed there.
-    pub(in crate::state::delivery) fn failed_before(&self, bundle: &Bundle, pairs: &[(u32, Pair)]) -> RoaringBitmap {
-        let has_failed = |(cluster, pair): &&(u32, Pair)| {
-            // A site that has undone the pair by itself is still assigned it.
-            let is_change =
-                |number: &u32| bundle.assigned.get(cluster) != Some(number) || bundle.reverted.contains(*cluster);
-            let number = self.pairs.number(pair).filter(is_change);
-            number.is_some_and(|number| bundle.track_record.has_failed(*cluster, number))
+/// The clusters that would change to a pair which has failed there.
+pub(in crate::state::delivery) fn failed_before(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    pairs: &[(ClusterId, Pair)],
+) -> RoaringBitmap {
+    let has_failed = |(cluster, pair): &&(ClusterId, Pair)| {
+        // A site that has undone the pair by itself is still assigned it.
+        let is_change = |number: &PairId| {
+            bundle.assignments.pairs.get(cluster) != Some(number) || bundle.reports.reverted().contains(*cluster)
         };
-        pairs.iter().filter(has_failed).map(|(cluster, _)| *cluster).collect()
-    }
+        let number = delivery.pairs.number(pair).filter(is_change);
+        number.is_some_and(|number| bundle.proofs.track_record.has_failed(*cluster, number))
+    };
+    pairs.iter().filter(has_failed).map(|(cluster, _)| *cluster).collect()
+}
 
-    fn have_same_goal(&self, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
-        let pairs = |revision: &Revision| {
-            self.goal_at(bundle, &revision.id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair))
-        };
-        one.id == other.id || one.release == other.release && pairs(one).eq(pairs(other))
-    }
+fn have_same_goal(delivery: &Delivery, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
+    let pairs = |revision: &Revision| {
+        delivery.goal_at(bundle, &revision.id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair))
+    };
+    one.id == other.id || one.release == other.release && pairs(one).eq(pairs(other))
 }
 
 impl<'a> DeliveryView<'a> {
     pub(in crate::state) fn find_rollback_target(&self, bundle: &'a Bundle, text: &str) -> Result<Digest, String> {
         if bundle.rollout.is_none() {
-            return Err(bundle.without_rollout().into());
+            return Err(bundle.goals.without_rollout().into());
         }
         let typed = text.trim().to_ascii_lowercase();
-        let text = bundle.numbered_rollout(&typed)?.map_or_else(|| typed.clone(), |id| id.to_string());
+        let text = numbered_rollout(bundle, &typed)?.map_or_else(|| typed.clone(), |id| id.to_string());
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
         // The old name hands nothing over while it is pinned or busy.
         if let Some((old, _)) = self
             .delivery
             .renamed_from(bundle)
-            .find(|(_, old)| text.is_empty() && found.is_none() || old.queued.is_some())
+            .find(|(_, old)| text.is_empty() && found.is_none() || old.goals.queued.is_some())
         {
             return Err(format!(
                 "clusters still run this bundle as {old}; roll that back with `drover rollback {old}`"
             ));
         }
         let before_transfer =
-            || bundle.revision_before_first_transfer().filter(|origin| origin.commit.starts_with(&text));
+            || bundle.past.revision_before_first_transfer().filter(|origin| origin.commit.starts_with(&text));
         let Some(revision) = found.or_else(before_transfer) else {
-            if text.is_empty() && bundle.assigned.is_empty() && bundle.keeps_track_record() {
-                return Err(match bundle.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
-                    Some(old) => {
-                        format!("clusters still run its objects in {old}; roll that back with `drover rollback {old}`")
-                    }
-                    None => "no cluster has been assigned the bundle yet, so there is nothing to roll back".into(),
-                });
+            if text.is_empty() && bundle.assignments.pairs.is_empty() {
+                return Err(
+                    match bundle.proofs.withdrawal.as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
+                        Some(old) => {
+                            format!(
+                                "clusters still run its objects in {old}; roll that back with `drover rollback {old}`"
+                            )
+                        }
+                        None => "no cluster has been assigned the bundle yet, so there is nothing to roll back".into(),
+                    },
+                );
             }
             if text.is_empty() && bundle.may_be_rolled_back() {
                 return Err(
@@ -107,10 +117,10 @@ impl<'a> DeliveryView<'a> {
                         .into(),
                 );
             }
-            if text != typed && bundle.revisions.iter().any(|revision| revision.id.to_string() == text) {
+            if text != typed && bundle.past.revisions.iter().any(|revision| revision.id.to_string() == text) {
                 return Err(format!("rollout {typed} reached no cluster, or removed the bundle; name another one"));
             }
-            return self.delivery.find_old_release(bundle, &text);
+            return find_old_release(self.delivery, bundle, &text);
         };
         if !text.is_empty() && self.rollback_target(bundle, &revision.id).is_some_and(|target| target.reaches_none()) {
             return Err(format!(
@@ -122,27 +132,26 @@ impl<'a> DeliveryView<'a> {
     }
 
     fn previous_revision(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
-        let last = bundle.last_rollback_target();
+        let last = last_rollback_target(bundle);
         // From level 11, an automatic rollback can return to a revision that still lacks its approval.
         let is_repeated = |target: &&Revision| {
-            bundle.pinned.is_some()
-                || !bundle.keeps_track_record()
-                || bundle.revisions.completed().any(|completed| completed.id == target.id)
+            bundle.goals.pinned.is_some()
+                || bundle.past.revisions.completed().any(|completed| completed.id == target.id)
         };
         last.filter(is_repeated).or_else(|| self.rules().default_rollback(self, bundle)).or(last)
     }
 
     fn find_revision(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
-        let revisions = &bundle.revisions;
+        let revisions = &bundle.past.revisions;
         let matches = |digest: &Digest| digest.to_string().starts_with(text);
         // Leave out the removal of the bundle, and a goal that is only queued: no cluster has run it.
-        let rollouts = bundle.history.iter().map(|record| (record.revision, &record.commit, record.release));
+        let rollouts = bundle.past.rollouts.iter().map(|record| (record.revision, &record.commit, record.release));
         let rollouts: Vec<_> =
             rollouts.chain(bundle.rollout.iter().map(|one| (one.revision, &one.commit, one.release))).collect();
         // A later stage passes over commits that nobody approved.
         let has_started = |id: Option<Digest>| {
-            bundle.promoted_from().is_none()
-                || bundle.history.iter().any(|record| record.revision == id && record.moved > 0)
+            bundle.goals.promoted_from().is_none()
+                || bundle.past.rollouts.iter().any(|record| record.revision == id && record.moved > 0)
                 || bundle.rollout.iter().any(|one| one.revision == id && !one.moved.is_empty())
         };
         let has_run = |revision: &&Revision| {
@@ -172,7 +181,7 @@ impl<'a> DeliveryView<'a> {
         let same: Vec<&Revision> = candidates().filter(|revision| releases_of(*revision).next().is_some()).collect();
         let Some(newest) = same.first() else { return Ok(None) };
         let previous = self.previous_revision(bundle).filter(|previous| same.iter().any(|one| one.id == previous.id));
-        if previous.is_some() || same.iter().all(|other| self.delivery.have_same_goal(bundle, newest, other)) {
+        if previous.is_some() || same.iter().all(|other| have_same_goal(self.delivery, bundle, newest, other)) {
             return Ok(previous.or(Some(newest)));
         }
         let commits: Vec<String> = same.iter().map(|revision| format!("{:.8}", revision.commit)).collect();
@@ -189,53 +198,53 @@ impl<'a> DeliveryView<'a> {
 }
 
 impl Bundle {
-    /// The revision or release of the rollout that `drover history` lists under a number; `None` if `text` is a hash.
-    fn numbered_rollout(&self, text: &str) -> Result<Option<Digest>, String> {
-        let Some(number) = text.parse::<u64>().ok().filter(|number| number.to_string() == text) else {
-            return Ok(None);
-        };
-        let past = self.history.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
-        let current = self.rollout.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
-        let rollouts = Vec::from_iter(past.chain(current));
-        let Some(&(_, revision, release, commit)) = rollouts.iter().rfind(|(own, ..)| *own == number) else {
-            if text.len() < HASH_DIGITS_MIN {
-                return Err(format!("the history has no rollout {text}; `drover history` lists the rollouts"));
-            }
-            return Ok(None);
-        };
-        for (other, other_revision, other_release, other_commit) in rollouts {
-            let rival = if (other_revision, other_release) == (revision, release) {
-                continue;
-            } else if other == number {
-                format!("the number of a rollout under the bundle's former name, of commit {other_commit:.8}")
-            } else if other_commit.starts_with(text) {
-                format!("the start of commit {other_commit:.8}, of rollout {other}")
-            } else if other_release.to_string().starts_with(text) {
-                format!("the start of release {}, of rollout {other}", other_release.short())
-            } else {
-                continue;
-            };
-            return Err(format!(
-                "{text} is both rollout {text}, of commit {commit:.8}, and {rival}; name the commit or release instead"
-            ));
-        }
-        Ok(Some(revision.unwrap_or(release)))
-    }
-
-    /// While Git still asks for what a rollback has undone, the command repeats that rollback instead of going further back.
-    fn last_rollback_target(&self) -> Option<&Revision> {
-        let rollout = self.rollout.as_ref()?;
-        let current = rollout.revision.filter(|_| rollout.is_rollback).and_then(|id| self.revisions.get(&id));
-        let ended = self.history.back().filter(|last| last.is_rollback && rollout.state.is_refused());
-        current.or_else(|| self.revisions.get(&ended?.revision?))
-    }
-
     /// The clusters that a rollback may change: those that have or should have the bundle, and those that the current
     /// rollout removed it from. Where Git removed it earlier, the source may no longer be allowed to deploy.
     #[must_use]
     pub(crate) fn rollback_clusters(&self) -> RoaringBitmap {
         let updated = self.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
-        let all = self.wanted().0.keys().chain(self.assigned.keys()).chain(updated).copied();
-        all.filter(|cluster| !self.is_in_other_stage(*cluster)).collect()
+        let all = self.goals.wanted().0.keys().chain(self.assignments.pairs.keys()).chain(updated).copied();
+        all.filter(|cluster| !self.goals.is_in_other_stage(*cluster)).collect()
     }
+}
+
+/// The revision or release of the rollout that `drover history` lists under a number; `None` if `text` is a hash.
+fn numbered_rollout(bundle: &Bundle, text: &str) -> Result<Option<Digest>, String> {
+    let Some(number) = text.parse::<u64>().ok().filter(|number| number.to_string() == text) else {
+        return Ok(None);
+    };
+    let past = bundle.past.rollouts.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
+    let current = bundle.rollout.iter().map(|one| (one.number, one.revision, one.release, &one.commit));
+    let rollouts = Vec::from_iter(past.chain(current));
+    let Some(&(_, revision, release, commit)) = rollouts.iter().rfind(|(own, ..)| *own == number) else {
+        if text.len() < HASH_DIGITS_MIN {
+            return Err(format!("the history has no rollout {text}; `drover history` lists the rollouts"));
+        }
+        return Ok(None);
+    };
+    for (other, other_revision, other_release, other_commit) in rollouts {
+        let rival = if (other_revision, other_release) == (revision, release) {
+            continue;
+        } else if other == number {
+            format!("the number of a rollout under the bundle's former name, of commit {other_commit:.8}")
+        } else if other_commit.starts_with(text) {
+            format!("the start of commit {other_commit:.8}, of rollout {other}")
+        } else if other_release.to_string().starts_with(text) {
+            format!("the start of release {}, of rollout {other}", other_release.short())
+        } else {
+            continue;
+        };
+        return Err(format!(
+            "{text} is both rollout {text}, of commit {commit:.8}, and {rival}; name the commit or release instead"
+        ));
+    }
+    Ok(Some(revision.unwrap_or(release)))
+}
+
+/// While Git still asks for what a rollback has undone, the command repeats that rollback instead of going further back.
+fn last_rollback_target(bundle: &Bundle) -> Option<&Revision> {
+    let rollout = bundle.rollout.as_ref()?;
+    let current = rollout.revision.filter(|_| rollout.is_rollback).and_then(|id| bundle.past.revisions.get(&id));
+    let ended = bundle.past.rollouts.back().filter(|last| last.is_rollback && rollout.state.is_refused());
+    current.or_else(|| bundle.past.revisions.get(&ended?.revision?))
 }

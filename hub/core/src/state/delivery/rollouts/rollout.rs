@@ -9,6 +9,8 @@
 //! **Invariant:** soaks and deadlines use fleet time (milliseconds), which the leader writes into its entries and which
 //! stops while there is no leader. Wall-clock time only opens maintenance windows.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
@@ -24,7 +26,8 @@ use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
 use crate::state::{
-    Application, ApprovalScope, CatchUps, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Soaks, Turns,
+    Application, ApprovalScope, CatchUps, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Since, Soaks,
+    Turns,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -61,7 +64,7 @@ pub struct Rollout {
     pub is_rollback: bool,
     /// The interned pair that each updated cluster had before.
     #[serde(rename = "before")]
-    pub previous_pairs: Column<Option<u32>>,
+    pub previous_pairs: Column<Option<PairId>>,
     /// Clusters that have been assigned the goal.
     pub moved: Bits,
     /// Updated clusters that are not healthy, with the fleet time at which their deadline started.
@@ -114,24 +117,24 @@ pub struct Rollout {
     /// The id of the revision that it deploys. From level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
-    /// `None` below level 9, where each relapse starts a new deadline.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub relapses: Option<Relapses>,
+    /// From level 9.
+    #[serde(default, skip_serializing_if = "Since::is_absent")]
+    pub relapses: Since<Relapses>,
     /// From level 9.
     #[serde(default, skip_serializing_if = "Prepulls::is_empty")]
     pub prepulls: Prepulls,
-    /// `None` below level 10, where an approval gates only its own wave.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub approval_scope: Option<ApprovalScope>,
+    /// From level 10.
+    #[serde(default, skip_serializing_if = "Since::is_absent")]
+    pub approval_scope: Since<ApprovalScope>,
     /// From level 10.
     #[serde(default, skip_serializing_if = "Soaks::is_empty")]
     pub soaks: Soaks,
     /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there. From level 10.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub broken: Bits,
-    /// `None` below level 11.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub turns: Option<Turns>,
+    /// From level 11.
+    #[serde(default, skip_serializing_if = "Since::is_absent")]
+    pub turns: Since<Turns>,
     /// From level 11.
     #[serde(default, skip_serializing_if = "Application::is_empty")]
     pub application: Application,
@@ -240,19 +243,18 @@ impl Rollout {
         if !self.catch_ups.is_empty() {
             clusters.iter().for_each(|cluster| self.catch_ups.forget(cluster));
         }
-        if let Some(relapses) = &mut self.relapses {
-            clusters.iter().for_each(|cluster| relapses.record_crashing(cluster, false, now_millis));
-        }
+        self.relapses
+            .edit(|relapses| clusters.iter().for_each(|cluster| relapses.record_crashing(cluster, false, now_millis)));
         self.start_deadlines(clusters, now_millis);
     }
 
     pub(super) fn start_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.unhealthy.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
         self.soaks.restart_deadlines(clusters);
-        self.relapses.iter_mut().for_each(|relapses| relapses.restart(clusters, now_millis));
+        self.relapses.edit(|relapses| relapses.restart(clusters, now_millis));
     }
 
-    pub fn record_health(&mut self, cluster: u32, is_healthy: bool, now_millis: u64) {
+    pub fn record_health(&mut self, cluster: ClusterId, is_healthy: bool, now_millis: u64) {
         if !is_healthy {
             self.record_unhealthy(cluster, RELAPSE_MILLIS, now_millis);
         } else if self.moved.contains(cluster)
@@ -267,28 +269,24 @@ impl Rollout {
                 self.healthy_since.insert(cluster, since);
                 soak_millis = self.soak_end().saturating_sub(now_millis);
             }
-            if let Some(relapses) = &mut self.relapses {
-                relapses.record_healthy(cluster, deadline_start, soak_millis, now_millis);
-            }
+            self.relapses.edit(|relapses| relapses.record_healthy(cluster, deadline_start, soak_millis, now_millis));
         }
     }
 
     /// `recovery_millis` is the least time that a tolerated relapse gets before the cluster fails.
-    fn record_unhealthy(&mut self, cluster: u32, recovery_millis: u64, now_millis: u64) {
+    fn record_unhealthy(&mut self, cluster: ClusterId, recovery_millis: u64, now_millis: u64) {
         if !self.moved.contains(cluster) || self.unhealthy.contains_key(&cluster) {
             return;
         }
         let tolerated_start =
             now_millis.saturating_sub((self.policy.deadline.secs * 1_000).saturating_sub(recovery_millis));
-        let relapses = self.relapses.as_mut();
-        let start =
-            relapses.map_or(now_millis, |relapses| relapses.record_relapse(cluster, tolerated_start, now_millis));
-        self.unhealthy.insert(cluster, start);
+        let start = self.relapses.update(|relapses| relapses.record_relapse(cluster, tolerated_start, now_millis));
+        self.unhealthy.insert(cluster, start.unwrap_or(now_millis));
         self.healthy_since.remove(&cluster);
     }
 
     /// An outage may use a whole deadline.
-    fn record_outage(&mut self, cluster: u32, now_millis: u64) {
+    fn record_outage(&mut self, cluster: ClusterId, now_millis: u64) {
         if self.soaks.judged.contains(cluster) {
             self.interrupt(cluster, UNNOTICED_OUTAGE_MILLIS, now_millis);
         } else {
@@ -303,7 +301,7 @@ impl Rollout {
         self.soak_start = now_millis;
         self.healthy_since = self.healthy_since.keys().map(|cluster| (*cluster, now_millis)).collect();
         self.unhealthy = self.unhealthy.keys().map(|cluster| (*cluster, now_millis)).collect();
-        self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
+        self.relapses.edit(|relapses| relapses.restart(&self.moved.0, now_millis));
     }
 
     /// Returns to before the first wave. Clusters that have the goal keep it, and approvals stay.
@@ -319,7 +317,7 @@ impl Rollout {
         self.left.clear();
         self.passed_gates.clear();
         self.gate = None;
-        self.edit_turns(|turns| turns.first_idle_wave = None);
+        self.turns.edit(|turns| turns.first_idle_wave = None);
     }
 
     fn enter(&mut self, group: &WaveGroup, members: &Bits, now_millis: u64) {
@@ -337,7 +335,7 @@ impl Rollout {
         self.healthy_since.clear();
         self.gate = None;
         self.soaks.restart_soaks();
-        self.edit_turns(|turns| {
+        self.turns.edit(|turns| {
             turns.departed.0.clear();
             turns.awaited.0.clear();
         });
@@ -345,7 +343,7 @@ impl Rollout {
 
     fn set_members(&mut self, members: &Bits, now_millis: u64) {
         let left = &self.members.0 - &members.0;
-        self.edit_turns(|turns| turns.departed.0 = (&turns.departed.0 | left) - &members.0);
+        self.turns.edit(|turns| turns.departed.0 = (&turns.departed.0 | left) - &members.0);
         // A cluster that changes groups soaks as long as the others in its new group.
         let arrived = (&members.0 - &self.members.0) & &self.moved.0;
         if !arrived.is_empty() {
@@ -377,20 +375,20 @@ impl Rollout {
                 self.retried.0 -= &clusters.0;
             }
             Step::Disconnected(clusters) => self.soaks.disconnected.0 |= &clusters.0,
-            Step::Reverted(clusters) => self.edit_turns(|turns| turns.reverted = clusters.clone()),
-            Step::Await(clusters) => self.edit_turns(|turns| turns.awaited = clusters.clone()),
-            Step::MakeWay(postpones) => self.edit_turns(|turns| {
+            Step::Reverted(clusters) => self.turns.edit(|turns| turns.reverted = clusters.clone()),
+            Step::Await(clusters) => self.turns.edit(|turns| turns.awaited = clusters.clone()),
+            Step::MakeWay(postpones) => self.turns.edit(|turns| {
                 turns.makes_way = true;
                 turns.is_postponed |= postpones;
             }),
             Step::Findings(findings) => self.set_findings(findings, now_millis),
             Step::Overdue(clusters) => self.catch_ups.record_overdue(&clusters.0),
-            Step::UseWindow => self.edit_turns(|turns| turns.has_used_window = true),
+            Step::UseWindow => self.turns.edit(|turns| turns.has_used_window = true),
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,
             Step::Stop(group) => self.state = State::Failed(group.clone()),
             Step::WaiveApproval(is_waived) => {
-                self.approval_scope.iter_mut().for_each(|scope| scope.is_waived = *is_waived);
+                self.approval_scope.edit(|scope| scope.is_waived = *is_waived);
             }
             Step::End => {
                 self.record_use_of_approvals();
@@ -402,7 +400,7 @@ impl Rollout {
                 self.gate = None;
                 self.healthy_since.clear();
                 self.soaks.restart_deadlines(&self.moved.0);
-                self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
+                self.relapses.edit(|relapses| relapses.restart(&self.moved.0, now_millis));
             }
         }
     }
@@ -427,10 +425,10 @@ impl Rollout {
         let exempt = (&self.failed.0 | &self.skipped.0).into_iter();
         (self.unhealthy.len() - exempt.filter(|cluster| self.unhealthy.contains_key(cluster)).count()) as u64
     }
+}
 
-    /// Takes over the canaries of the rollout that this one replaces, as far as they have its goal.
-    pub(super) fn keep_canaries_of(&mut self, last: &Self) {
-        self.canaries.clone_from(&last.canaries);
-        self.canaries.values_mut().for_each(|canaries| canaries.0 &= &self.moved.0);
-    }
+/// Takes over the canaries of the rollout that this one replaces, as far as they have its goal.
+pub(in crate::state::delivery) fn keep_canaries_of(rollout: &mut Rollout, last: &Rollout) {
+    rollout.canaries.clone_from(&last.canaries);
+    rollout.canaries.values_mut().for_each(|canaries| canaries.0 &= &rollout.moved.0);
 }

@@ -10,6 +10,10 @@
 //!
 //! **Invariant:** following undoes no finished release of the dependent alone.
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::rollouts::linked_rollback::begin_following;
+use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,7 +38,7 @@ impl Bundle {
     #[must_use]
     pub fn has_stopped(&self) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| match rollout.state {
-            _ if rollout.is_rollback => self.queued.is_some(),
+            _ if rollout.is_rollback => self.goals.queued.is_some(),
             State::Failed(_) | State::Aborted(_) => true,
             State::Running | State::Paused(_) | State::Done => false,
         })
@@ -44,20 +48,25 @@ impl Bundle {
 impl DeliveryView<'_> {
     /// The clusters whose assignment is older than the bundle's change with this index.
     fn older_than(&self, bundle: &Bundle, index: usize) -> RoaringBitmap {
-        bundle
-            .commits
-            .clusters_where(|commit| bundle.changes.lacks(bundle.changes.index_at(self.sources, commit), index))
+        bundle.assignments.commits.clusters_where(|commit| {
+            bundle.past.changes.lacks(bundle.past.changes.index_at(self.sources, commit), index)
+        })
     }
 
     /// The index of the bundle's last change that a pair of this cluster has.
-    pub(in crate::state::delivery) fn index_of_pair(&self, bundle: &Bundle, cluster: u32, pair: u32) -> Option<usize> {
-        let commit = match bundle.assigned.get(&cluster) == Some(&pair) {
+    pub(in crate::state::delivery) fn index_of_pair(
+        &self,
+        bundle: &Bundle,
+        cluster: ClusterId,
+        pair: PairId,
+    ) -> Option<usize> {
+        let commit = match bundle.assignments.pairs.get(&cluster) == Some(&pair) {
             true => self.delivery.assigned_commit(bundle, cluster),
             false => {
                 self.delivery.commit_with(bundle, bundle.current_revision(), cluster, self.delivery.pairs.pair(pair)?)
             }
         };
-        Some(bundle.changes.index_at(self.sources, commit?))
+        Some(bundle.past.changes.index_at(self.sources, commit?))
     }
 
     /// Newest first, among the `updates` of the dependent.
@@ -68,19 +77,21 @@ impl DeliveryView<'_> {
         updates: &RoaringBitmap,
     ) -> Vec<MissingPart> {
         let Some(revision) = dependent.current_revision() else { return Vec::new() };
-        let goal = dependent.changes.index_at(self.sources, &revision.commit);
+        let goal = dependent.past.changes.index_at(self.sources, &revision.commit);
         // A new cluster can get the proven revision instead, so it lacks what that lacks.
-        let new = updates - dependent.commits.clusters();
-        let proven = dependent.revisions.completed().next();
-        let proven = proven.map_or(0, |proven| dependent.changes.index_at(self.sources, &proven.commit));
-        let latest = dependency.latest_goal();
-        let is_behind =
-            |cluster: &u32| latest.get(cluster).is_some_and(|pair| dependency.assigned.get(cluster) != Some(pair));
+        let new = updates - dependent.assignments.commits.clusters();
+        let proven = dependent.past.revisions.completed().next();
+        let proven = proven.map_or(0, |proven| dependent.past.changes.index_at(self.sources, &proven.commit));
+        let latest = dependency.goals.latest_goal();
+        let is_behind = |cluster: &ClusterId| {
+            latest.get(cluster).is_some_and(|pair| dependency.assignments.pairs.get(cluster) != Some(pair))
+        };
         let mut missing = Vec::new();
-        for shared in dependent.changes.ever_shared_with(&dependency.changes).rev().filter(|shared| shared.own <= goal)
+        for shared in
+            dependent.past.changes.ever_shared_with(&dependency.past.changes).rev().filter(|shared| shared.own <= goal)
         {
             let mut due = self.older_than(dependent, shared.own) & updates;
-            if dependent.changes.lacks(proven, shared.own) {
+            if dependent.past.changes.lacks(proven, shared.own) {
                 due |= &new;
             }
             if due.is_empty() {
@@ -88,10 +99,10 @@ impl DeliveryView<'_> {
             }
             let mut clusters = shared.within(due);
             if !shared.is_reverted_in_other {
-                let updated = dependency.commits.clusters() - self.older_than(dependency, shared.other);
+                let updated = dependency.assignments.commits.clusters() - self.older_than(dependency, shared.other);
                 let lacking: RoaringBitmap = (&clusters - &updated).into_iter().filter(is_behind).collect();
-                clusters = (clusters & updated & dependency.in_doubt()) | lacking;
-            } else if dependency.has_proven_head() {
+                clusters = (clusters & updated & in_doubt(dependency)) | lacking;
+            } else if has_proven_head(dependency) {
                 // Only the rollout of the revert has tested the dependent's part without the other.
                 continue;
             }
@@ -101,22 +112,22 @@ impl DeliveryView<'_> {
     }
 
     /// Whether two bundles try parts of the same commit in a cluster. Either may have a fix on top.
-    pub(in crate::state) fn is_one_change(&self, [one, other]: [&Bundle; 2], cluster: u32) -> bool {
+    pub(in crate::state) fn is_one_change(&self, [one, other]: [&Bundle; 2], cluster: ClusterId) -> bool {
         let commit = |bundle| self.delivery.assigned_commit(bundle, cluster);
         if commit(one).is_some() && commit(one) == commit(other) {
             return true;
         }
         let tried = |bundle: &Bundle| {
-            let last = self.index_of_pair(bundle, cluster, *bundle.assigned.get(&cluster)?)?;
+            let last = self.index_of_pair(bundle, cluster, *bundle.assignments.pairs.get(&cluster)?)?;
             let earlier = bundle.way_back(cluster).filter(|_| bundle.is_soaking());
             let first = earlier.and_then(|pair| self.index_of_pair(bundle, cluster, pair));
             Some((first.unwrap_or(last.saturating_sub(1)), last))
         };
         let is_new = |bundle: &Bundle, (before, last): (usize, usize), index: usize| {
-            bundle.changes.lacks(before, index) && index <= last
+            bundle.past.changes.lacks(before, index) && index <= last
         };
         tried(one).zip(tried(other)).is_some_and(|(own, others)| {
-            let mut shared = one.changes.shared_with(&other.changes).filter(|shared| shared.reaches(cluster));
+            let mut shared = one.past.changes.shared_with(&other.past.changes).filter(|shared| shared.reaches(cluster));
             shared.any(|shared| is_new(one, own, shared.own) && is_new(other, others, shared.other))
         })
     }
@@ -126,24 +137,24 @@ impl DeliveryView<'_> {
         &self,
         shared: &'a [SharedChange<'a>],
         [bundle, stopped]: [&Bundle; 2],
-        cluster: u32,
+        cluster: ClusterId,
     ) -> Option<&'a SharedChange<'a>> {
-        let restored = stopped.lasting_pairs().get(&cluster)?;
-        stopped.latest_goal().get(&cluster).filter(|latest| *latest != restored)?;
-        let own = self.index_of_pair(bundle, cluster, *bundle.lasting_pairs().get(&cluster)?)?;
+        let restored = lasting_pairs(stopped).get(&cluster)?;
+        stopped.goals.latest_goal().get(&cluster).filter(|latest| *latest != restored)?;
+        let own = self.index_of_pair(bundle, cluster, *lasting_pairs(bundle).get(&cluster)?)?;
         let other = self.index_of_pair(stopped, cluster, *restored)?;
-        shared
-            .iter()
-            .find(|shared| shared.reaches(cluster) && shared.own <= own && stopped.changes.lacks(other, shared.other))
+        shared.iter().find(|shared| {
+            shared.reaches(cluster) && shared.own <= own && stopped.past.changes.lacks(other, shared.other)
+        })
     }
 
     /// Such a commit, with one of its clusters.
     pub(in crate::state) fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<(String, u32)> {
-        let shared = Vec::from_iter(bundle.changes.shared_with(&stopped.changes));
+        let shared = Vec::from_iter(bundle.past.changes.shared_with(&stopped.past.changes));
         shared.first()?;
         let groups = |bundle: &Bundle| -> Vec<RoaringBitmap> {
-            let commits: BTreeSet<&String> = bundle.commits.values().collect();
-            commits.into_iter().map(|commit| bundle.commits.clusters_where(|own| own == commit)).collect()
+            let commits: BTreeSet<&String> = bundle.assignments.commits.values().collect();
+            commits.into_iter().map(|commit| bundle.assignments.commits.clusters_where(|own| own == commit)).collect()
         };
         let others = groups(stopped);
         // One cluster stands for all that have the same two commits.
@@ -154,77 +165,76 @@ impl DeliveryView<'_> {
     }
 }
 
-impl Bundle {
-    fn has_proven_head(&self) -> bool {
-        let awaits_promotion =
-            self.promoted_from().is_some() && self.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some());
-        !awaits_promotion && !self.is_soaking() && !self.has_stopped()
-    }
+fn has_proven_head(bundle: &Bundle) -> bool {
+    let awaits_promotion = bundle.goals.promoted_from().is_some()
+        && bundle.goals.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some());
+    !awaits_promotion && !bundle.is_soaking() && !bundle.has_stopped()
+}
 
-    /// The assignments, once a running rollback has ended.
-    pub(in crate::state::delivery) fn lasting_pairs(&self) -> &Column<u32> {
-        if self.is_rolling_back() { &self.goal } else { &self.assigned }
-    }
+/// The assignments, once a running rollback has ended.
+pub(in crate::state::delivery) fn lasting_pairs(bundle: &Bundle) -> &Column<PairId> {
+    if bundle.is_rolling_back() { &bundle.goals.in_force } else { &bundle.assignments.pairs }
+}
 
-    /// The clusters whose assignment fails or is being rolled back. Without waves, nothing else has tested it, so it must work.
-    fn in_doubt(&self) -> RoaringBitmap {
-        match &self.rollout {
-            None => self.commits.clusters() - self.passing_alone(),
-            Some(rollout) if rollout.is_rollback => self.goal.changed_keys(&self.assigned).collect(),
-            Some(_) => self.failing_alone() | self.apply_failed(),
-        }
+/// The clusters whose assignment fails or is being rolled back. Without waves, nothing else has tested it, so it must work.
+fn in_doubt(bundle: &Bundle) -> RoaringBitmap {
+    match &bundle.rollout {
+        None => bundle.assignments.commits.clusters() - bundle.reports.passing_alone(),
+        Some(rollout) if rollout.is_rollback => bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect(),
+        Some(_) => bundle.reports.failing_alone() | bundle.reports.apply_failed(),
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Makes the dependents of a bundle whose rollback has just begun give up their parts of the undone commits.
-    pub(super) fn take_dependents_back(&mut self, name: &str, partner: &Bundle, leader: &str) {
-        let Some(rollback) = partner.rollout.as_deref() else { return };
-        let is_automatic = self.delivery.bundles.get(leader).is_some_and(|leader| leader.pinned.is_none());
-        let dependents = self.delivery.links().dependents(name).into_iter();
-        let dependents = dependents.filter(|(other, bundle)| {
-            let stays = bundle.stale || bundle.pinned.is_some() || is_automatic && bundle.pauses_after_hook();
-            is_same_source(name, other) && *other != leader && !stays
-        });
-        for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone())))
+/// Makes the dependents of a bundle whose rollback has just begun give up their parts of the undone commits.
+pub(super) fn take_dependents_back(handler: &mut DeliveryHandler<'_>, name: &str, partner: &Bundle, leader: &str) {
+    let Some(rollback) = partner.rollout.as_deref() else { return };
+    let is_automatic = handler.delivery.bundles.get(leader).is_some_and(|leader| leader.goals.pinned.is_none());
+    let dependents = handler.delivery.links().dependents(name).into_iter();
+    let dependents = dependents.filter(|(other, bundle)| {
+        let stays = bundle.goals.stale || bundle.goals.pinned.is_some() || is_automatic && bundle.pauses_after_hook();
+        is_same_source(name, other) && *other != leader && !stays
+    });
+    for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone()))) {
+        if let Some(plan) =
+            handler.ask_rollback(&bundle, |rules, view| rules.dependent_rollback(view, &bundle, partner))
         {
-            if let Some(plan) =
-                self.ask_rollback(&bundle, |rules, view| rules.dependent_rollback(view, &bundle, partner))
-            {
-                let goal = plan.goal(self.delivery, &bundle);
-                self.begin_following(&mut bundle, goal, &plan.stranded, leader, rollback);
-                bundle.edit_turns(|turns| turns.shared_commit = plan.shared_commit);
-            }
-            if is_automatic {
-                bundle.link_withdrawal(name, partner);
-            }
-            self.delivery.bundles.insert(other, Arc::new(bundle));
+            let goal = plan.goal(handler.delivery, &bundle);
+            begin_following(handler, &mut bundle, goal, &plan.stranded, leader, rollback);
+            bundle.edit_turns(|turns| turns.shared_commit = plan.shared_commit);
         }
+        if is_automatic {
+            link_withdrawal(&mut bundle, name, partner);
+        }
+        handler.delivery.bundles.insert(other, Arc::new(bundle));
     }
+}
 
-    /// Fails the dependencies' parts of a commit where a dependent's part has just failed.
-    pub(in crate::state::delivery) fn fail_other_parts(&mut self, name: &str, bundle: &Bundle, failed: &RoaringBitmap) {
-        let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return };
-        let failed = own.without_exempt(&(failed & &own.moved.0 & &bundle.installed.0));
-        let mut changed = Vec::new();
-        for (other_name, other) in self.delivery.dependencies(bundle) {
-            let is_open = other.is_soaking() && is_same_source(name, other_name);
-            let Some(mut rollout) = other.rollout.as_deref().filter(|_| is_open).cloned() else { continue };
-            let open = rollout.without_exempt(&(&failed & &rollout.moved.0)) - &rollout.failed.0 - &rollout.skipped.0;
-            let clusters: RoaringBitmap =
-                open.into_iter().filter(|cluster| self.view().is_one_change([bundle, other], *cluster)).collect();
-            if clusters.is_empty() {
-                continue;
-            }
-            let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
-            let message =
-                |cluster: u32| (cluster, stored_text::failed_with_dependent(name, own.failed_messages.get(&cluster)));
-            rollout.failed_messages.extend(clusters.iter().take(room).map(message));
-            rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.observed_status(cluster))));
-            rollout.apply_step(&Step::Fail(Bits(clusters)), self.header.clock_millis());
-            changed
-                .push((other_name.to_owned(), Arc::new(Bundle { rollout: Some(Arc::new(rollout)), ..other.clone() })));
+/// Fails the dependencies' parts of a commit where a dependent's part has just failed.
+pub(in crate::state::delivery) fn fail_other_parts(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    bundle: &Bundle,
+    failed: &RoaringBitmap,
+) {
+    let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return };
+    let failed = own.without_exempt(&(failed & &own.moved.0 & &bundle.reports.installed().0));
+    let mut changed = Vec::new();
+    for (other_name, other) in handler.delivery.dependencies(bundle) {
+        let is_open = other.is_soaking() && is_same_source(name, other_name);
+        let Some(mut rollout) = other.rollout.as_deref().filter(|_| is_open).cloned() else { continue };
+        let open = rollout.without_exempt(&(&failed & &rollout.moved.0)) - &rollout.failed.0 - &rollout.skipped.0;
+        let clusters: RoaringBitmap =
+            open.into_iter().filter(|cluster| handler.view().is_one_change([bundle, other], *cluster)).collect();
+        if clusters.is_empty() {
+            continue;
         }
-        self.delivery.bundles.extend(changed);
+        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
+        let message =
+            |cluster: ClusterId| (cluster, stored_text::failed_with_dependent(name, own.failed_messages.get(&cluster)));
+        rollout.failed_messages.extend(clusters.iter().take(room).map(message));
+        rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.reports.observed_status(cluster))));
+        rollout.apply_step(&Step::Fail(Bits(clusters)), handler.header.clock_millis());
+        changed.push((other_name.to_owned(), Arc::new(Bundle { rollout: Some(Arc::new(rollout)), ..other.clone() })));
     }
+    handler.delivery.bundles.extend(changed);
 }

@@ -11,6 +11,7 @@
 //! | 10 | Passing | 20 | |
 //! | 13 | Failing | | 14, because it has not passed a soak since minute 9 |
 
+use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use proto_model::verdict::Verdict;
 use roaring::RoaringBitmap;
@@ -46,12 +47,12 @@ impl Soaks {
             && self.disconnected.is_empty()
     }
 
-    pub(super) fn is_interrupted(&self, cluster: u32) -> bool {
+    pub(super) fn is_interrupted(&self, cluster: ClusterId) -> bool {
         self.interrupted.contains_key(&cluster)
     }
 
     /// Returns the time that the cluster has soaked already.
-    pub(super) fn resume(&mut self, cluster: u32) -> u64 {
+    pub(super) fn resume(&mut self, cluster: ClusterId) -> u64 {
         self.interrupted.remove(&cluster).unwrap_or(0)
     }
 
@@ -75,15 +76,14 @@ impl Rollout {
     }
 
     /// Whether the release has failed in a cluster, and has not been stable there since.
-    pub(crate) fn has_been_failing(&self, cluster: u32) -> bool {
-        self.soaks.failing_since.contains_key(&cluster)
-            || self.relapses.as_ref().is_some_and(|relapses| relapses.has_crashed(cluster))
+    pub(crate) fn has_been_failing(&self, cluster: ClusterId) -> bool {
+        self.soaks.failing_since.contains_key(&cluster) || self.relapses.has_crashed(cluster)
     }
 
     /// Call it after each report of an updated cluster.
     pub(in crate::state::delivery) fn record_verdict(
         &mut self,
-        cluster: u32,
+        cluster: ClusterId,
         verdict: Option<Verdict>,
         is_passing: bool,
         now_millis: u64,
@@ -113,7 +113,7 @@ impl Rollout {
     }
 
     /// Pauses the soak of a cluster that was passing until `unnoticed_millis` ago, and gives it a whole deadline.
-    pub(super) fn interrupt(&mut self, cluster: u32, unnoticed_millis: u64, now_millis: u64) {
+    pub(super) fn interrupt(&mut self, cluster: ClusterId, unnoticed_millis: u64, now_millis: u64) {
         if !self.moved.contains(cluster) || self.unhealthy.contains_key(&cluster) {
             return;
         }
@@ -121,7 +121,7 @@ impl Rollout {
             self.healthy_since.remove(&cluster).map_or(0, |since| now_millis.saturating_sub(since + unnoticed_millis));
         self.soaks.interrupted.insert(cluster, soaked);
         self.unhealthy.insert(cluster, now_millis);
-        if self.relapses.as_mut().is_some_and(|relapses| relapses.forget_if_stable(cluster, now_millis)) {
+        if self.relapses.update(|relapses| relapses.forget_if_stable(cluster, now_millis)) == Some(true) {
             self.soaks.failing_since.remove(&cluster);
         }
     }

@@ -8,6 +8,7 @@
 //! | the first store gets 3, and 4 is pushed | 3 goes on, and the lab is *ahead* with 4 |
 //! | Git reverts 3 | the remaining stores are *reverted*, and 3 makes way |
 
+use crate::state::ClusterId;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -51,94 +52,79 @@ pub struct Turns {
 }
 
 impl Rollout {
-    pub(in crate::state::delivery) fn edit_turns(&mut self, edit: impl FnOnce(&mut Turns)) {
-        if let Some(turns) = &mut self.turns {
-            edit(turns);
-        }
-    }
-
     /// Whether someone has approved the rollout after the head took its change back.
     #[must_use]
     pub fn ignores_revert(&self) -> bool {
-        self.approval_scope.as_ref().is_some_and(|scope| scope.ignores_revert)
-            || self.turns.as_ref().is_some_and(|turns| turns.is_approved_at_head)
+        self.approval_scope.ignores_revert || self.turns.is_approved_at_head
     }
 
     #[must_use]
-    pub fn is_ahead(&self, cluster: u32) -> bool {
-        self.turns.as_ref().is_some_and(|turns| turns.ahead.contains(cluster))
+    pub fn is_ahead(&self, cluster: ClusterId) -> bool {
+        self.turns.ahead.contains(cluster)
     }
 
     #[must_use]
     pub fn has_clusters_ahead(&self) -> bool {
-        self.turns.as_ref().is_some_and(|turns| !turns.ahead.is_empty())
+        !self.turns.ahead.is_empty()
     }
 }
 
 impl Bundle {
-    /// `None` without a rollout, and below level 11.
+    /// `None` without a rollout.
     #[must_use]
     pub fn turns(&self) -> Option<&Turns> {
-        self.rollout.as_ref()?.turns.as_ref()
+        Some(&self.rollout.as_ref()?.turns)
     }
 
     pub(in crate::state::delivery) fn edit_turns(&mut self, edit: impl FnOnce(&mut Turns)) {
-        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.turns.is_some()) {
-            Arc::make_mut(rollout).edit_turns(edit);
+        if let Some(rollout) = self.rollout.as_mut() {
+            Arc::make_mut(rollout).turns.edit(edit);
         }
     }
+}
 
-    /// Whether the planner has found that the rollout must not keep a newer commit waiting.
-    pub(in crate::state::delivery) fn makes_way(&self) -> bool {
-        self.turns().is_some_and(|turns| turns.makes_way || !turns.awaited.is_empty())
-    }
+/// Whether the planner has found that the rollout must not keep a newer commit waiting.
+pub(in crate::state::delivery) fn makes_way(bundle: &Bundle) -> bool {
+    bundle.turns().is_some_and(|turns| turns.makes_way || !turns.awaited.is_empty())
+}
 
-    /// The value of [`Turns::dropped`] for the rollout that follows the current one.
-    pub(super) fn dropped_clusters(&self) -> Bits {
-        let changed = self.goal.changed_keys(&self.assigned);
-        let mut dropped = Bits(changed.filter(|cluster| !self.goal.contains_key(cluster)).collect());
-        if let Some(last) = self.rollout.as_ref().filter(|last| last.is_in_progress() && !last.is_rollback)
-            && let Some(turns) = &last.turns
-        {
-            dropped.0 -= (&last.members.0 | &turns.departed.0) - &turns.dropped.0;
-        }
-        dropped
+/// The value of [`Turns::dropped`] for the rollout that follows the current one.
+pub(in crate::state::delivery) fn dropped_clusters(bundle: &Bundle) -> Bits {
+    let changed = bundle.goals.in_force.changed_keys(&bundle.assignments.pairs);
+    let mut dropped = Bits(changed.filter(|cluster| !bundle.goals.in_force.contains_key(cluster)).collect());
+    if let Some(last) = bundle.rollout.as_ref().filter(|last| last.is_in_progress() && !last.is_rollback) {
+        dropped.0 -= (&last.members.0 | &last.turns.departed.0) - &last.turns.dropped.0;
     }
+    dropped
+}
 
-    /// The cluster no longer counts in this rollout. The next one waits for it.
-    pub(in crate::state::delivery) fn record_head_start(&mut self, cluster: u32) {
-        self.unproven.0.insert(cluster);
-        let is_ahead = !self.has_goal(cluster);
-        if let Some(rollout) = self.rollout.as_mut().map(Arc::make_mut) {
-            rollout.forget_assignment(cluster);
-            rollout.edit_turns(|turns| {
-                turns.ahead.0.remove(cluster);
-                turns.ahead.0.extend(is_ahead.then_some(cluster));
-            });
-        }
+/// The cluster no longer counts in this rollout. The next one waits for it.
+pub(in crate::state::delivery) fn record_head_start(bundle: &mut Bundle, cluster: ClusterId) {
+    bundle.proofs.unproven.0.insert(cluster);
+    let is_ahead = !bundle.has_goal(cluster);
+    if let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) {
+        rollout.forget_assignment(cluster);
+        rollout.turns.edit(|turns| {
+            turns.ahead.0.remove(cluster);
+            turns.ahead.0.extend(is_ahead.then_some(cluster));
+        });
     }
+}
 
-    /// `drover rollout skip` needs a name for the cluster, also after its removal from the fleet.
-    pub(in crate::state::delivery) fn name_removed_member(&mut self, cluster: u32, name: &str) {
-        let is_member = self.rollout.as_ref().is_some_and(|rollout| rollout.members.contains(cluster));
-        if is_member || self.turns().is_some_and(|turns| turns.departed.contains(cluster)) {
-            self.edit_turns(|turns| name.clone_into(&mut turns.removed_name));
-        }
+/// `drover rollout skip` needs a name for the cluster, also after its removal from the fleet.
+pub(in crate::state::delivery) fn name_removed_member(bundle: &mut Bundle, cluster: ClusterId, name: &str) {
+    let is_member = bundle.rollout.as_ref().is_some_and(|rollout| rollout.members.contains(cluster));
+    if is_member || bundle.turns().is_some_and(|turns| turns.departed.contains(cluster)) {
+        bundle.edit_turns(|turns| name.clone_into(&mut turns.removed_name));
     }
+}
 
-    /// Call it when the head changes the bundle. An approval covers only the reverts before it.
-    pub(in crate::state::delivery) fn expire_approval_at_head(&mut self) {
-        let Some(rollout) = self
-            .rollout
-            .as_mut()
-            .filter(|rollout| rollout.turns.as_ref().is_some_and(|turns| turns.is_approved_at_head))
-        else {
-            return;
-        };
-        let rollout = Arc::make_mut(rollout);
-        if let Some((scope, turns)) = rollout.approval_scope.as_mut().zip(rollout.turns.as_mut()) {
-            scope.ignores_revert |= !turns.reverted.is_empty();
-            turns.is_approved_at_head = false;
-        }
-    }
+/// Call it when the head changes the bundle. An approval covers only the reverts before it.
+pub(in crate::state::delivery) fn expire_approval_at_head(bundle: &mut Bundle) {
+    let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.turns.is_approved_at_head) else {
+        return;
+    };
+    let rollout = Arc::make_mut(rollout);
+    rollout.approval_scope.edit(|scope| scope.ignores_revert |= !rollout.turns.reverted.is_empty());
+    rollout.turns.edit(|turns| turns.is_approved_at_head = false);
 }

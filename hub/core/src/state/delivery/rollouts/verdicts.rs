@@ -3,11 +3,11 @@
 //! **Invariant:** rollouts, proofs and `drover wait` ask [`Bundle::is_passing`]. Dependencies and transfers need a cluster
 //! that is Healthy now, and ask [`Bundle::is_settled`].
 
-use hub_desired::feature::Feature;
+use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::Offline;
+use proto_model::Health;
 use proto_model::verdict::{ReleaseStatus, Verdict};
-use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +21,8 @@ const FIRST_FLAG: u16 = 5;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Verdicts {
-    pub(super) passing: Bits,
-    pending: Bits,
+    pub(in crate::state::delivery) passing: Bits,
+    pub(in crate::state::delivery) pending: Bits,
     pub failing: Bits,
     pub no_evidence: Bits,
     pub with_notes: Bits,
@@ -69,8 +69,7 @@ impl Verdicts {
         ]
     }
 
-    pub(crate) fn flags_of(status: &ReleaseStatus, level: u32) -> u16 {
-        let has_applications = level >= Feature::Applications.level();
+    pub(crate) fn flags_of(status: &ReleaseStatus) -> u16 {
         let is = |verdict| status.verdict == Some(verdict);
         to_flags([
             is(Verdict::Passing),
@@ -81,17 +80,17 @@ impl Verdicts {
             !status.idle_images.is_empty(),
             status.has_postponed_deletions,
             status.has_kept_objects,
-            has_applications && status.has_failed_hook,
-            has_applications && status.has_unreverted_hook,
-            has_applications && status.is_own_fault,
+            status.has_failed_hook,
+            status.has_unreverted_hook,
+            status.is_own_fault,
         ])
     }
 
-    pub(in crate::state::delivery) fn flags(&self, cluster: u32) -> u16 {
+    pub(in crate::state::delivery) fn flags(&self, cluster: ClusterId) -> u16 {
         to_flags(self.sets().map(|set| set.contains(cluster)))
     }
 
-    pub(in crate::state::delivery) fn record(&mut self, cluster: u32, flags: u16) {
+    pub(in crate::state::delivery) fn record(&mut self, cluster: ClusterId, flags: u16) {
         let Self {
             passing,
             pending,
@@ -133,7 +132,7 @@ impl Verdicts {
 
     /// `None` if the cluster's health decides.
     #[must_use]
-    pub fn of(&self, cluster: u32) -> Option<Verdict> {
+    pub fn of(&self, cluster: ClusterId) -> Option<Verdict> {
         let verdicts = [Verdict::Passing, Verdict::Pending, Verdict::Failing, Verdict::NoEvidence];
         verdicts.into_iter().zip(self.sets()).find(|(_, set)| set.contains(cluster)).map(|(verdict, _)| verdict)
     }
@@ -146,50 +145,20 @@ fn to_flags(values: [bool; 11]) -> u16 {
 impl Bundle {
     /// Whether the cluster has applied its assignment, and it works there, as do the bundles that its rollout watches.
     #[must_use]
-    pub fn is_passing(&self, cluster: u32) -> bool {
-        self.is_passing_alone(cluster) && self.finding(cluster).is_none()
-    }
-
-    /// Like [`Self::is_passing`], by the bundle's own verdict.
-    pub(crate) fn is_passing_alone(&self, cluster: u32) -> bool {
-        match self.verdicts.of(cluster) {
-            Some(Verdict::Passing) => !self.unconfirmed.contains_key(&cluster) && self.sync(cluster) == Sync::Applied,
-            Some(_) => false,
-            None => self.is_settled(cluster),
-        }
+    pub fn is_passing(&self, cluster: ClusterId) -> bool {
+        self.reports.is_passing_alone(cluster) && self.finding(cluster).is_none()
     }
 
     /// All clusters for which [`Self::is_passing`] is true.
     #[must_use]
     pub fn passing(&self) -> RoaringBitmap {
-        self.passing_alone() - self.with_effect(|_| true)
-    }
-
-    pub(crate) fn passing_alone(&self) -> RoaringBitmap {
-        let Verdicts { passing, pending, failing, no_evidence, .. } = &self.verdicts;
-        let by_health = &*self.with_health(Health::Healthy) - &pending.0 - &failing.0 - &no_evidence.0;
-        self.confirmed_with_sync(Sync::Applied) & (by_health | &passing.0)
+        self.reports.passing_alone() - self.with_effect(|_| true)
     }
 
     /// The clusters that report a failure of their assignment, or of a dependent that it has broken. They may yet pass.
     #[must_use]
     pub fn failing(&self) -> RoaringBitmap {
-        self.failing_alone() | self.with_effect(|effect| *effect == Effect::Breaks)
-    }
-
-    pub(crate) fn failing_alone(&self) -> RoaringBitmap {
-        let Verdicts { passing, pending, failing, no_evidence, .. } = &self.verdicts;
-        (&*self.with_health(Health::Degraded) - &passing.0 - &pending.0 - &no_evidence.0) | &failing.0
-    }
-
-    /// Whether the cluster is one of [`Self::failing`], and no other bundle is the likelier cause.
-    pub(in crate::state::delivery) fn is_failing(&self, cluster: u32) -> bool {
-        match (self.finding(cluster).map(|finding| &finding.effect), self.verdicts.of(cluster)) {
-            (Some(Effect::Breaks), _) => true,
-            (Some(Effect::DependencyDown | Effect::BrokenBy(_)), _) => false,
-            (_, Some(verdict)) => verdict == Verdict::Failing,
-            (_, None) => self.health(cluster) == Health::Degraded,
-        }
+        self.reports.failing_alone() | self.with_effect(|effect| *effect == Effect::Breaks)
     }
 
     /// Whether a failure in an updated cluster can still stop the release. Earlier waves count until the last has ended.
@@ -202,7 +171,7 @@ impl Bundle {
     #[must_use]
     pub fn without_evidence(&self) -> RoaringBitmap {
         let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
-        let updated = (&self.verdicts.no_evidence.0 & &rollout.moved.0) - &rollout.failed.0;
+        let updated = (&self.reports.verdicts().no_evidence.0 & &rollout.moved.0) - &rollout.failed.0;
         updated.into_iter().filter(|cluster| self.has_goal(*cluster)).collect()
     }
 
@@ -218,12 +187,10 @@ impl Bundle {
             rollout.is_in_progress() && !rollout.is_rollback && rollout.policy.offline != Offline::Fail
         };
         let Some(rollout) = self.rollout.as_deref().filter(is_patient) else { return RoaringBitmap::new() };
-        let had_no_fault = |cluster: &u32| match self.verdicts.of(*cluster) {
-            Some(Verdict::Pending) => {
-                rollout.soaks.is_interrupted(*cluster) || rollout.turns.is_some() && !rollout.has_been_failing(*cluster)
-            }
-            Some(_) => self.is_passing_alone(*cluster) && !self.is_failing(*cluster),
-            None => rollout.turns.is_some() && self.unconfirmed.contains_key(cluster) && gives_verdicts(*cluster),
+        let had_no_fault = |cluster: &ClusterId| match self.reports.verdicts().of(*cluster) {
+            Some(Verdict::Pending) => rollout.soaks.is_interrupted(*cluster) || !rollout.has_been_failing(*cluster),
+            Some(_) => self.reports.is_passing_alone(*cluster) && !is_failing(self, *cluster),
+            None => self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
         };
         ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(had_no_fault).collect()
     }
@@ -244,5 +211,15 @@ impl Bundle {
         // A wave with `take` has exchanged them for other clusters.
         let was_exchanged = (&rollout.moved.0 - &rollout.skipped.0).is_subset(&without);
         !updated.is_empty() && updated.is_subset(&without) || was_exchanged
+    }
+}
+
+/// Whether the cluster is one of [`Bundle::failing`], and no other bundle is the likelier cause.
+pub(in crate::state::delivery) fn is_failing(bundle: &Bundle, cluster: ClusterId) -> bool {
+    match (bundle.finding(cluster).map(|finding| &finding.effect), bundle.reports.verdicts().of(cluster)) {
+        (Some(Effect::Breaks), _) => true,
+        (Some(Effect::DependencyDown | Effect::BrokenBy(_)), _) => false,
+        (_, Some(verdict)) => verdict == Verdict::Failing,
+        (_, None) => bundle.reports.health(cluster) == Health::Degraded,
     }
 }

@@ -11,6 +11,14 @@
 //! | someone changes any object of the bundle | | a fix |
 //! | a fix for a dependency whose part of the commit failed with it | this module | a fix |
 
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::rollouts::actions::clear_rejected;
+use crate::state::delivery::rollouts::actions::has_rejected_content;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::supersede::as_failed;
+use crate::state::delivery::rollouts::supersede::new_rollout;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,7 +27,7 @@ use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
-use crate::state::rollout::{Attribution, Rollout, State};
+use crate::state::rollout::{Attribution, State};
 use crate::state::{Bundle, Column, Delivery, stored_text};
 
 /// It decides what is stored, so it cannot change within a level.
@@ -49,19 +57,19 @@ pub struct Withdrawal {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WithdrawnPair {
-    pub cluster: u32,
-    pub pair: u32,
+    pub cluster: ClusterId,
+    pub pair: PairId,
     /// The cluster's previous content.
-    pub earlier: Option<u32>,
+    pub earlier: Option<PairId>,
 }
 
 impl Withdrawal {
-    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &u32> {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
         self.samples.iter().flat_map(|sample| sample.earlier.iter().chain([&sample.pair]))
     }
 
     /// Each cluster's first sample, and a second one with its pair in `goal`.
-    fn samples_with(&self, goal: &Column<u32>) -> Vec<WithdrawnPair> {
+    fn samples_with(&self, goal: &Column<PairId>) -> Vec<WithdrawnPair> {
         let mut seen = BTreeSet::new();
         let first = Vec::from_iter(self.samples.iter().filter(|sample| seen.insert(sample.cluster)).cloned());
         let repeated = |sample: &WithdrawnPair| Some(WithdrawnPair { pair: *goal.get(&sample.cluster)?, ..*sample });
@@ -85,229 +93,257 @@ pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
 }
 
 impl Bundle {
-    /// Call it when the automatic rollback of a dependency has begun.
-    pub(super) fn link_withdrawal(&mut self, name: &str, dependency: &Self) {
-        let Some((own, other)) = self.withdrawal.as_ref().zip(dependency.withdrawal.as_ref()) else { return };
-        let mut shared = self.changes.shared_with(&dependency.changes);
-        let is_joint = shared.any(|shared| shared.commit == own.commit || shared.commit == other.commit);
-        drop(shared);
-        let has_failed = own.samples.iter().any(|sample| self.track_record.has_failed(sample.cluster, sample.pair));
-        if is_joint && has_failed && self.is_rolling_back() {
-            self.withdrawal = Some(Arc::new(Withdrawal { failed_with: Some(name.into()), ..Withdrawal::clone(own) }));
-        }
-    }
-
     /// Whether the withdrawn release is this bundle's own, has failed in a cluster, and gave no object to another bundle.
     pub(crate) fn has_failed_without_transfer(&self) -> bool {
-        self.past_transfers.is_empty()
-            && self.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
-            && self.rejected_in.iter().any(|(cluster, pair)| self.track_record.has_failed(*cluster, *pair))
+        self.past.transfers.is_empty()
+            && self.proofs.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
+            && self
+                .proofs
+                .rejected_in
+                .iter()
+                .any(|(cluster, pair)| self.proofs.track_record.has_failed(*cluster, *pair))
     }
 }
 
-impl Delivery {
-    /// `pairs` have just been rejected in their clusters.
-    pub(in crate::state::delivery) fn record_withdrawal(&self, bundle: &mut Bundle, pairs: &[(u32, u32)]) {
-        let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.turns.is_some() && !pairs.is_empty())
-        else {
-            return;
-        };
-        let mut kinds = BTreeSet::new();
-        let mut samples = Vec::new();
-        let mut earlier_commits = BTreeSet::new();
-        for &(cluster, pair) in pairs {
-            let assigned = bundle.assigned.get(&cluster).copied();
-            let kind =
-                (self.pairs.pair(pair).map(|pair| pair.variant), bundle.commits.get(cluster), assigned == Some(pair));
-            if samples.len() == SAMPLES_MAX || !kinds.insert(kind) {
-                continue;
-            }
-            let earlier = assigned.filter(|assigned| *assigned != pair).or_else(|| bundle.way_back(cluster));
-            let commit = self.pair_of(earlier).and_then(|earlier| self.commit_with(bundle, None, cluster, earlier));
-            earlier_commits.insert(commit.unwrap_or_default().to_owned());
-            samples.push(WithdrawnPair { cluster, pair, earlier });
+/// Call it when the automatic rollback of a dependency has begun.
+pub(super) fn link_withdrawal(bundle: &mut Bundle, name: &str, dependency: &Bundle) {
+    let Some((own, other)) = bundle.proofs.withdrawal.as_ref().zip(dependency.proofs.withdrawal.as_ref()) else {
+        return;
+    };
+    let mut shared = bundle.past.changes.shared_with(&dependency.past.changes);
+    let is_joint = shared.any(|shared| shared.commit == own.commit || shared.commit == other.commit);
+    drop(shared);
+    let has_failed =
+        own.samples.iter().any(|sample| bundle.proofs.track_record.has_failed(sample.cluster, sample.pair));
+    if is_joint && has_failed && bundle.is_rolling_back() {
+        bundle.proofs.withdrawal =
+            Some(Arc::new(Withdrawal { failed_with: Some(name.into()), ..Withdrawal::clone(own) }));
+    }
+}
+
+/// `pairs` have just been rejected in their clusters.
+pub(in crate::state::delivery) fn record_withdrawal(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    pairs: &[(ClusterId, PairId)],
+) {
+    let Some(rollout) = bundle.rollout.as_ref().filter(|_| !pairs.is_empty()) else {
+        return;
+    };
+    let mut kinds = BTreeSet::new();
+    let mut samples = Vec::new();
+    let mut earlier_commits = BTreeSet::new();
+    for &(cluster, pair) in pairs {
+        let assigned = bundle.assignments.pairs.get(&cluster).copied();
+        let kind = (
+            delivery.pairs.pair(pair).map(|pair| pair.variant),
+            bundle.assignments.commits.get(cluster),
+            assigned == Some(pair),
+        );
+        if samples.len() == SAMPLES_MAX || !kinds.insert(kind) {
+            continue;
         }
-        let commit = rollout.commit.clone();
-        bundle.withdrawal = Some(Arc::new(Withdrawal {
-            origin: None,
-            failed_with: None,
-            awaits_rendering: false,
-            clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
-            samples,
-            repeated_by: Some(commit.clone()),
-            commit,
-            earlier_commits,
-        }));
+        let earlier = assigned.filter(|assigned| *assigned != pair).or_else(|| bundle.way_back(cluster));
+        let commit = delivery.pair_of(earlier).and_then(|earlier| delivery.commit_with(bundle, None, cluster, earlier));
+        earlier_commits.insert(commit.unwrap_or_default().to_owned());
+        samples.push(WithdrawnPair { cluster, pair, earlier });
     }
+    let commit = rollout.commit.clone();
+    bundle.proofs.withdrawal = Some(Arc::new(Withdrawal {
+        origin: None,
+        failed_with: None,
+        awaits_rendering: false,
+        clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
+        samples,
+        repeated_by: Some(commit.clone()),
+        commit,
+        earlier_commits,
+    }));
+}
 
-    /// Records the withdrawn release that Git asks for, if that is an earlier one than the record describes.
-    pub(in crate::state::delivery) fn record_wanted_withdrawal(&self, bundle: &mut Bundle) {
-        let wanted = bundle.wanted().0;
-        let is_wanted = |(cluster, pair): &(u32, u32)| wanted.get(cluster) == Some(pair);
-        let is_recorded = bundle.withdrawal.as_ref().is_some_and(|withdrawal| {
-            withdrawal.origin.is_some()
-                || withdrawal.samples.iter().any(|sample| is_wanted(&(sample.cluster, sample.pair)))
-        });
-        if !is_recorded {
-            let pairs = Vec::from_iter(bundle.rejected_in.iter().copied().filter(is_wanted));
-            self.record_withdrawal(bundle, &pairs);
-        }
+/// Records the withdrawn release that Git asks for, if that is an earlier one than the record describes.
+pub(in crate::state::delivery) fn record_wanted_withdrawal(delivery: &Delivery, bundle: &mut Bundle) {
+    let wanted = bundle.goals.wanted().0;
+    let is_wanted = |(cluster, pair): &(ClusterId, PairId)| wanted.get(cluster) == Some(pair);
+    let is_recorded = bundle.proofs.withdrawal.as_ref().is_some_and(|withdrawal| {
+        withdrawal.origin.is_some() || withdrawal.samples.iter().any(|sample| is_wanted(&(sample.cluster, sample.pair)))
+    });
+    if !is_recorded {
+        let pairs = Vec::from_iter(bundle.proofs.rejected_in.iter().copied().filter(is_wanted));
+        record_withdrawal(delivery, bundle, &pairs);
     }
+}
 
-    /// Whether a goal is known to repeat the withdrawn release, although the pairs that will show it are pending.
-    pub(in crate::state::delivery) fn will_be_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
-        bundle
-            .withdrawal
-            .as_ref()
-            .is_some_and(|withdrawal| withdrawal.awaits_rendering && self.is_pending_in(withdrawal, goal))
+/// Whether a goal is known to repeat the withdrawn release, although the pairs that will show it are pending.
+pub(in crate::state::delivery) fn will_be_rejected(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    goal: &Column<PairId>,
+) -> bool {
+    bundle
+        .proofs
+        .withdrawal
+        .as_ref()
+        .is_some_and(|withdrawal| withdrawal.awaits_rendering && is_pending_in(delivery, withdrawal, goal))
+}
+
+fn is_pending_in(delivery: &Delivery, withdrawal: &Withdrawal, goal: &Column<PairId>) -> bool {
+    withdrawal.clusters.0.iter().any(|cluster| delivery.is_pending(goal.get(&cluster)))
+}
+
+/// If the goal `before` is withdrawn, so is `now`, which is another rendering of it.
+pub(super) fn keep_withdrawn(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    [before, now]: [&Column<PairId>; 2],
+    commit: &str,
+) {
+    if !delivery.is_rejected(bundle, before) {
+        return;
     }
-
-    fn is_pending_in(&self, withdrawal: &Withdrawal, goal: &Column<u32>) -> bool {
-        withdrawal.clusters.0.iter().any(|cluster| self.is_pending(goal.get(&cluster)))
+    let is_rejected = |(cluster, pair): &(ClusterId, PairId)| {
+        bundle.proofs.rejected_in.contains(&(*cluster, *pair))
+            || delivery.pairs.pair(*pair).is_some_and(|pair| bundle.proofs.rejected.contains(&pair.variant))
+    };
+    let pairs = Vec::from_iter(before.iter().map(|(cluster, pair)| (*cluster, *pair)).filter(is_rejected));
+    if bundle.proofs.withdrawal.is_none() {
+        record_withdrawal(delivery, bundle, &pairs);
     }
-
-    /// If the goal `before` is withdrawn, so is `now`, which is another rendering of it.
-    pub(super) fn keep_withdrawn(&self, bundle: &mut Bundle, [before, now]: [&Column<u32>; 2], commit: &str) {
-        if !self.is_rejected(bundle, before) {
-            return;
-        }
-        let is_rejected = |(cluster, pair): &(u32, u32)| {
-            bundle.rejected_in.contains(&(*cluster, *pair))
-                || self.pairs.pair(*pair).is_some_and(|pair| bundle.rejected.contains(&pair.variant))
-        };
-        let pairs = Vec::from_iter(before.iter().map(|(cluster, pair)| (*cluster, *pair)).filter(is_rejected));
-        if bundle.withdrawal.is_none() {
-            self.record_withdrawal(bundle, &pairs);
-        }
-        let Some(mut withdrawal) = bundle.withdrawal.as_deref().cloned() else { return };
-        if !pairs.is_empty() {
-            withdrawal.clusters = Bits(pairs.iter().map(|(cluster, _)| *cluster).collect());
-        }
-        self.repeat_withdrawal(bundle, &withdrawal, now, commit);
+    let Some(mut withdrawal) = bundle.proofs.withdrawal.as_deref().cloned() else { return };
+    if !pairs.is_empty() {
+        withdrawal.clusters = Bits(pairs.iter().map(|(cluster, _)| *cluster).collect());
     }
+    repeat_withdrawal(delivery, bundle, &withdrawal, now, commit);
+}
 
-    /// Records that a goal has the withdrawn release under other digests.
-    fn repeat_withdrawal(&self, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<u32>, commit: &str) {
-        self.reject_again(bundle, withdrawal, goal);
-        bundle.withdrawal = Some(Arc::new(Withdrawal {
-            repeated_by: Some(commit.to_owned()),
-            awaits_rendering: self.is_pending_in(withdrawal, goal),
-            samples: withdrawal.samples_with(goal),
-            ..withdrawal.clone()
-        }));
-    }
+/// Records that a goal has the withdrawn release under other digests.
+fn repeat_withdrawal(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    withdrawal: &Withdrawal,
+    goal: &Column<PairId>,
+    commit: &str,
+) {
+    reject_again(delivery, bundle, withdrawal, goal);
+    bundle.proofs.withdrawal = Some(Arc::new(Withdrawal {
+        repeated_by: Some(commit.to_owned()),
+        awaits_rendering: is_pending_in(delivery, withdrawal, goal),
+        samples: withdrawal.samples_with(goal),
+        ..withdrawal.clone()
+    }));
+}
 
-    /// Rejects a goal in the clusters of the withdrawal.
-    fn reject_again(&self, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<u32>) {
-        for cluster in &withdrawal.clusters.0 {
-            if let Some(pair) = goal.get(&cluster).filter(|pair| !self.is_withheld(Some(pair))) {
-                bundle.reject_in(cluster, *pair);
-            }
+/// Rejects a goal in the clusters of the withdrawal.
+fn reject_again(delivery: &Delivery, bundle: &mut Bundle, withdrawal: &Withdrawal, goal: &Column<PairId>) {
+    for cluster in &withdrawal.clusters.0 {
+        if let Some(pair) = goal.get(&cluster).filter(|pair| !delivery.is_withheld(Some(pair))) {
+            bundle.proofs.reject_in(cluster, *pair);
         }
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Starts a dependent's part of a commit again, once its dependency has a fix or was retried.
-    pub(super) fn lift_linked_withdrawals(&mut self) {
-        for (name, bundle) in &self.delivery.bundles.clone() {
-            let Some(withdrawal) = &bundle.withdrawal else { continue };
-            let dependency = withdrawal.failed_with.as_ref().and_then(|other| self.delivery.bundles.get(other));
-            if dependency.is_none_or(|dependency| dependency.has_stopped() || dependency.stale) {
-                continue;
+/// Starts a dependent's part of a commit again, once its dependency has a fix or was retried.
+pub(super) fn lift_linked_withdrawals(handler: &mut DeliveryHandler<'_>) {
+    for (name, bundle) in &handler.delivery.bundles.clone() {
+        let Some(withdrawal) = &bundle.proofs.withdrawal else { continue };
+        let dependency = withdrawal.failed_with.as_ref().and_then(|other| handler.delivery.bundles.get(other));
+        if dependency.is_none_or(|dependency| dependency.has_stopped() || dependency.goals.stale) {
+            continue;
+        }
+        let mut bundle = Bundle::clone(bundle);
+        bundle.proofs.withdrawal = Some(Arc::new(Withdrawal { failed_with: None, ..Withdrawal::clone(withdrawal) }));
+        if bundle.goals.pinned.is_none() && handler.delivery.is_rejected(&bundle, bundle.goals.wanted().0) {
+            clear_rejected(&mut bundle);
+            if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state.is_refused()) {
+                Arc::make_mut(rollout).state = State::Running;
             }
-            let mut bundle = Bundle::clone(bundle);
-            bundle.withdrawal = Some(Arc::new(Withdrawal { failed_with: None, ..Withdrawal::clone(withdrawal) }));
-            if bundle.pinned.is_none() && self.delivery.is_rejected(&bundle, bundle.wanted().0) {
-                bundle.clear_rejected();
-                if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| rollout.state.is_refused()) {
-                    Arc::make_mut(rollout).state = State::Running;
-                }
-                self.start_next_rollout(&mut bundle);
-            }
-            self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+            start_next_rollout(handler, &mut bundle);
         }
+        handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
     }
+}
 
-    /// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
-    pub(in crate::state::delivery) fn extend_withdrawal(&self, bundle: &mut Bundle, goal: &Column<u32>, commit: &str) {
-        let Some(withdrawal) = bundle.withdrawal.clone() else { return };
-        let Some(last) =
-            withdrawal.repeated_by.as_deref().filter(|last| *last != commit || withdrawal.awaits_rendering)
-        else {
-            return;
-        };
-        let changes = &bundle.changes;
-        let since = |after: &str, until: &str| changes.image_policies_between(self.sources, after, until);
-        let replaces_causes = || {
-            let updated = changes.all_image_policies_between(self.sources, &withdrawal.commit, commit);
-            let mut causes = withdrawal.earlier_commits.iter().map(|earlier| since(earlier, &withdrawal.commit));
-            causes.all(|causes| causes.is_some_and(|causes| !causes.is_empty() && causes.is_subset(&updated)))
-        };
-        let is_repeated = self.delivery.has_rejected_content(bundle, goal);
-        let is_other_update = last == commit
-            || !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
-        if is_other_update {
-            return self.delivery.repeat_withdrawal(bundle, &withdrawal, goal, commit);
-        }
-        let repeated_by = is_repeated.then(|| commit.to_owned());
-        bundle.withdrawal =
-            Some(Arc::new(Withdrawal { repeated_by, awaits_rendering: false, ..Withdrawal::clone(&withdrawal) }));
+/// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
+pub(in crate::state::delivery) fn extend_withdrawal(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    goal: &Column<PairId>,
+    commit: &str,
+) {
+    let Some(withdrawal) = bundle.proofs.withdrawal.clone() else { return };
+    let Some(last) = withdrawal.repeated_by.as_deref().filter(|last| *last != commit || withdrawal.awaits_rendering)
+    else {
+        return;
+    };
+    let changes = &bundle.past.changes;
+    let since = |after: &str, until: &str| changes.image_policies_between(handler.sources, after, until);
+    let replaces_causes = || {
+        let updated = changes.all_image_policies_between(handler.sources, &withdrawal.commit, commit);
+        let mut causes = withdrawal.earlier_commits.iter().map(|earlier| since(earlier, &withdrawal.commit));
+        causes.all(|causes| causes.is_some_and(|causes| !causes.is_empty() && causes.is_subset(&updated)))
+    };
+    let is_repeated = has_rejected_content(handler.delivery, bundle, goal);
+    let is_other_update = last == commit
+        || !is_repeated && since(last, commit).is_some_and(|updated| !updated.is_empty()) && !replaces_causes();
+    if is_other_update {
+        return repeat_withdrawal(handler.delivery, bundle, &withdrawal, goal, commit);
     }
+    let repeated_by = is_repeated.then(|| commit.to_owned());
+    bundle.proofs.withdrawal =
+        Some(Arc::new(Withdrawal { repeated_by, awaits_rendering: false, ..Withdrawal::clone(&withdrawal) }));
+}
 
-    /// Call it when a head is only another rendering of `before`. `candidate` is the new goal of a later stage.
-    pub(in crate::state::delivery) fn follow_rendering(
-        &mut self,
-        name: &str,
-        before: &Column<u32>,
-        candidate: Option<&Column<u32>>,
-        commit: &str,
-    ) {
-        let mut bundle = self.delivery.bundle_or_new(name);
-        let is_wanted = |cluster: u32| before.get(&cluster) == bundle.assigned.get(&cluster);
-        let failed = bundle.rollout.as_deref().and_then(Rollout::as_failed);
-        if let Some(failed) = failed.filter(|failed| candidate.is_none() || failed.failed.0.iter().any(is_wanted)) {
-            self.delivery.reject(&mut bundle, before, &failed);
-        }
-        let now = candidate.unwrap_or(&bundle.goal).clone();
-        self.delivery.keep_withdrawn(&mut bundle, [before, &now], commit);
-        self.delivery.bundles.insert(name.into(), Arc::new(bundle));
+/// Call it when a head is only another rendering of `before`. `candidate` is the new goal of a later stage.
+pub(in crate::state::delivery) fn follow_rendering(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    before: &Column<PairId>,
+    candidate: Option<&Column<PairId>>,
+    commit: &str,
+) {
+    let mut bundle = handler.delivery.bundle_or_new(name);
+    let is_wanted = |cluster: ClusterId| before.get(&cluster) == bundle.assignments.pairs.get(&cluster);
+    let failed = bundle.rollout.as_deref().and_then(as_failed);
+    if let Some(failed) = failed.filter(|failed| candidate.is_none() || failed.failed.0.iter().any(is_wanted)) {
+        reject(handler.delivery, &mut bundle, before, &failed);
     }
+    let now = candidate.unwrap_or(&bundle.goals.in_force).clone();
+    keep_withdrawn(handler.delivery, &mut bundle, [before, &now], commit);
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+}
 
-    pub(in crate::state::delivery) fn extend_withdrawal_to_queue(&self, bundle: &mut Bundle) {
-        if let Some(queued) = bundle.queued.clone() {
-            self.extend_withdrawal(bundle, &queued.goal, &queued.commit);
-        }
+pub(in crate::state::delivery) fn extend_withdrawal_to_queue(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    if let Some(queued) = bundle.goals.queued.clone() {
+        extend_withdrawal(handler, bundle, &queued.goal, &queued.commit);
     }
+}
 
-    /// Withdraws a bundle's goal, because it has the objects of the release that `origin` has withdrawn.
-    pub(in crate::state::delivery) fn inherit_withdrawal(&self, bundle: &mut Bundle, origin: &str) {
-        let Some(withdrawal) = self.delivery.bundles.get(origin).and_then(|origin| origin.withdrawal.clone()) else {
-            return;
-        };
-        let commit = bundle.current_revision().map(|revision| revision.commit.clone()).unwrap_or_default();
-        self.delivery.reject_again(bundle, &withdrawal, &bundle.goal.clone());
-        bundle.withdrawal = Some(withdrawal.moved_from(origin, &commit));
-        if bundle.rollout.is_none() {
-            let mut rollout = self.new_rollout(bundle, 1, Arc::unwrap_or_clone(single_wave()));
-            rollout.revision = bundle.current_revision().map(|revision| revision.id);
-            rollout.commit = commit;
-            // The bundle had no rollout, so its goal was recorded as completed at once.
-            rollout.revision.into_iter().for_each(|id| bundle.unmark_completed(id));
-            bundle.rollout = Some(Arc::new(rollout));
-        }
-        bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).state = refused());
+/// Withdraws a bundle's goal, because it has the objects of the release that `origin` has withdrawn.
+pub(in crate::state::delivery) fn inherit_withdrawal(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, origin: &str) {
+    let Some(withdrawal) = handler.delivery.bundles.get(origin).and_then(|origin| origin.proofs.withdrawal.clone())
+    else {
+        return;
+    };
+    let commit = bundle.current_revision().map(|revision| revision.commit.clone()).unwrap_or_default();
+    reject_again(handler.delivery, bundle, &withdrawal, &bundle.goals.in_force.clone());
+    bundle.proofs.withdrawal = Some(withdrawal.moved_from(origin, &commit));
+    if bundle.rollout.is_none() {
+        let mut rollout = new_rollout(handler, bundle, 1, Arc::unwrap_or_clone(single_wave()));
+        rollout.revision = bundle.current_revision().map(|revision| revision.id);
+        rollout.commit = commit;
+        // The bundle had no rollout, so its goal was recorded as completed at once.
+        rollout.revision.into_iter().for_each(|id| bundle.past.unmark_completed(id));
+        bundle.rollout = Some(Arc::new(rollout));
     }
+    bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).state = refused());
+}
 
-    /// After a retry, no bundle that the objects came through may withdraw them again.
-    pub(in crate::state::delivery) fn forget_origin_of(&mut self, withdrawal: Option<&Withdrawal>) {
-        let Some(origin) = withdrawal.and_then(|withdrawal| withdrawal.origin.as_ref()) else { return };
-        for (name, bundle) in &self.delivery.bundles.clone() {
-            if bundle.withdrawal.as_ref().is_some_and(|own| name == origin || own.origin.as_ref() == Some(origin)) {
-                self.delivery
-                    .bundles
-                    .insert(name.clone(), Arc::new(Bundle { withdrawal: None, ..Bundle::clone(bundle) }));
-            }
+/// After a retry, no bundle that the objects came through may withdraw them again.
+pub(in crate::state::delivery) fn forget_origin_of(handler: &mut DeliveryHandler<'_>, withdrawal: Option<&Withdrawal>) {
+    let Some(origin) = withdrawal.and_then(|withdrawal| withdrawal.origin.as_ref()) else { return };
+    for (name, bundle) in &handler.delivery.bundles.clone() {
+        if bundle.proofs.withdrawal.as_ref().is_some_and(|own| name == origin || own.origin.as_ref() == Some(origin)) {
+            handler.delivery.edit(name, |bundle| bundle.proofs.withdrawal = None);
         }
     }
 }

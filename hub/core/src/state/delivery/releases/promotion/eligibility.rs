@@ -2,6 +2,8 @@
 
 use super::{Candidate, Outcome};
 use crate::limits;
+use crate::state::delivery::releases::promotion::lapse::lapse_of;
+use crate::state::delivery::releases::promotion::proof::untried_clusters;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Delivery};
 
@@ -42,7 +44,7 @@ pub(super) struct Ancestor<'a> {
 impl Ancestor<'_> {
     /// The eligibility that follows from an unproven candidate; `None` if it awaits promotion itself.
     fn prospect(&self) -> Option<Eligibility> {
-        let (stage, number) = (self.bundle.stage.as_ref()?, self.candidate.number);
+        let (stage, number) = (self.bundle.goals.stage.as_ref()?, self.candidate.number);
         if stage.waiting().any(|waiting| waiting.number == number) {
             return None;
         }
@@ -59,9 +61,9 @@ impl Ancestor<'_> {
 
 impl Delivery {
     fn parent<'a>(&'a self, bundle: &'a Bundle, candidate: &Candidate) -> Option<Ancestor<'a>> {
-        let name = bundle.promoted_from()?;
+        let name = bundle.goals.promoted_from()?;
         let upstream: &Bundle = self.bundles.get(name)?;
-        Some(Ancestor { name, bundle: upstream, candidate: upstream.stage.as_ref()?.get(candidate.upstream?)? })
+        Some(Ancestor { name, bundle: upstream, candidate: upstream.goals.stage.as_ref()?.get(candidate.upstream?)? })
     }
 
     /// Nearest first. A hotfix owes nothing to the stages before it.
@@ -76,15 +78,10 @@ impl Delivery {
         std::iter::successors(self.parent(bundle, candidate), next).take(limits::STAGES_MAX)
     }
 
-    /// The earlier stage that rolled a candidate's commit back.
-    pub(super) fn rolled_back_in<'a>(&'a self, bundle: &'a Bundle, candidate: &'a Candidate) -> Option<&'a str> {
-        Some(self.ancestors(bundle, candidate).find(|ancestor| ancestor.candidate.outcome == Outcome::RolledBack)?.name)
-    }
-
     /// A candidate's eligibility, with the earlier stage that decides it.
     #[must_use]
     pub fn eligibility<'a>(&'a self, bundle: &'a Bundle, candidate: &'a Candidate) -> (Eligibility, &'a str) {
-        if let Some(name) = self.rolled_back_in(bundle, candidate) {
+        if let Some(name) = rolled_back_in(self, bundle, candidate) {
             return (Eligibility::RolledBack, name);
         }
         let mut last: Option<Ancestor<'a>> = None;
@@ -98,8 +95,8 @@ impl Delivery {
             last = Some(ancestor);
         }
         // An earlier stage was held at this commit.
-        let is_newest = bundle.stage.as_ref().is_some_and(|stage| stage.is_newest(candidate));
-        let held = last.map_or(bundle, |last| last.bundle).promoted_from().unwrap_or_default();
+        let is_newest = bundle.goals.stage.as_ref().is_some_and(|stage| stage.is_newest(candidate));
+        let held = last.map_or(bundle, |last| last.bundle).goals.promoted_from().unwrap_or_default();
         (if is_newest { Eligibility::Waiting } else { Eligibility::Skipped }, held)
     }
 
@@ -108,15 +105,15 @@ impl Delivery {
     pub fn describe_eligibility(&self, stage_name: &str, bundle: &Bundle, candidate: &Candidate) -> String {
         let (eligibility, name) = self.eligibility(bundle, candidate);
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
-        let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
-        let is_untried = self.bundles.get(name).is_some_and(|earlier| !earlier.untried_clusters().is_empty());
+        let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.goals.latest_goal().is_empty());
+        let is_untried = self.bundles.get(name).is_some_and(|earlier| !untried_clusters(earlier).is_empty());
         match eligibility {
-            Eligibility::Eligible if self.lapse_of(bundle, candidate).is_some() => {
+            Eligibility::Eligible if lapse_of(self, bundle, candidate).is_some() => {
                 format!("proven by {name}, but has failed there since, so it reaches no cluster")
             }
             Eligibility::Eligible
                 if !bundle.is_held_back()
-                    && bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) =>
+                    && bundle.goals.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) =>
             {
                 format!(
                     "proven by {name}, but made before this stage stopped; start it with `drover rollout approve \
@@ -139,13 +136,22 @@ impl Delivery {
         }
     }
 
-    pub(super) fn is_eligible(&self, bundle: &Bundle, candidate: &Candidate) -> bool {
-        self.eligibility(bundle, candidate).0 == Eligibility::Eligible
-    }
-
     /// The newest eligible candidate after the promoted one.
     #[must_use]
     pub fn next_candidate<'a>(&self, bundle: &'a Bundle) -> Option<&'a Candidate> {
-        bundle.stage.as_ref()?.waiting().rfind(|candidate| self.is_eligible(bundle, candidate))
+        bundle.goals.stage.as_ref()?.waiting().rfind(|candidate| is_eligible(self, bundle, candidate))
     }
+}
+
+/// The earlier stage that rolled a candidate's commit back.
+pub(super) fn rolled_back_in<'a>(
+    delivery: &'a Delivery,
+    bundle: &'a Bundle,
+    candidate: &'a Candidate,
+) -> Option<&'a str> {
+    Some(delivery.ancestors(bundle, candidate).find(|ancestor| ancestor.candidate.outcome == Outcome::RolledBack)?.name)
+}
+
+pub(in crate::state::delivery) fn is_eligible(delivery: &Delivery, bundle: &Bundle, candidate: &Candidate) -> bool {
+    delivery.eligibility(bundle, candidate).0 == Eligibility::Eligible
 }

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use proto_model::Health;
 use roaring::RoaringBitmap;
@@ -27,30 +26,7 @@ pub struct LapsedProof<'a> {
     pub can_recover: bool,
 }
 
-impl Bundle {
-    /// Whether this stage had proven its candidate, which now fails beyond the budget.
-    #[must_use]
-    pub fn has_lapsed(&self, candidate: &Candidate) -> bool {
-        let budget = self.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(self.goal.len() as u64));
-        candidate.outcome == Outcome::Proven && candidate.failed_later.0.len() > budget
-    }
-}
-
 impl Delivery {
-    pub(in crate::state::delivery) fn lapse_of<'a>(
-        &'a self,
-        bundle: &'a Bundle,
-        candidate: &'a Candidate,
-    ) -> Option<LapsedProof<'a>> {
-        let parent = self.ancestors(bundle, candidate).next()?;
-        let previous = parent.bundle;
-        previous.has_lapsed(parent.candidate).then(|| {
-            let current = previous.current_candidate();
-            let can_recover = current.is_some_and(|current| !current.failed_later.is_empty());
-            LapsedProof { stage: parent.name, can_recover }
-        })
-    }
-
     /// The lapse of the proof behind a stage's goal. A hotfix needs no proof, nor does a goal that the stage has proven itself.
     #[must_use]
     pub fn lapsed_proof<'a>(&'a self, bundle: &'a Bundle) -> Option<LapsedProof<'a>> {
@@ -58,7 +34,7 @@ impl Delivery {
         let current = bundle
             .current_candidate()
             .filter(|current| current.outcome != Outcome::Proven && current.hotfix.is_none())?;
-        self.lapse_of(bundle, current)
+        lapse_of(self, bundle, current)
     }
 
     /// Like [`Self::lapsed_proof`], if that holds any cluster.
@@ -66,57 +42,74 @@ impl Delivery {
     pub fn awaited_proof<'a>(&'a self, bundle: &'a Bundle) -> Option<LapsedProof<'a>> {
         let lapse = self.lapsed_proof(bundle)?;
         let rollout = bundle.rollout.as_ref()?;
-        let off_goal = bundle.goal.changed_keys(&bundle.assigned).collect();
+        let off_goal = bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect();
         (!rollout.without_exempt(&off_goal).is_subset(&rollout.skipped.0)).then_some(lapse)
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// The bundle's stage with the failures and recoveries of its proven candidates; `None` if there is nothing new.
-    pub(super) fn stage_with_later_failures(&self, name: &str, bundle: &Bundle) -> Option<Arc<Stage>> {
-        let stage = bundle.stage.as_deref().filter(|_| self.header.supports(Feature::LapsedProofs))?;
-        let failing = bundle.failing() | bundle.apply_failed() | broken_again(bundle);
-        let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
-        if troubled.is_empty() || self.delivery.bundles.values().all(|other| other.promoted_from() != Some(name)) {
-            return None;
-        }
-        let mut left_out = bundle.rollout.as_ref().map(|rollout| rollout.skipped.0.clone()).unwrap_or_default();
-        // A cluster that has missed no rollout runs every proven commit since the one that last changed it.
-        let mut by_commit: BTreeMap<&str, RoaringBitmap> = BTreeMap::new();
-        for cluster in troubled {
-            let is_observing = self.membership.by_number(cluster).is_none_or(|(_, known)| known.observing);
-            if is_observing || !bundle.goal.contains_key(&cluster) {
-                left_out.insert(cluster);
-            } else if (bundle.has_goal(cluster) || bundle.proven.get(&cluster) == bundle.assigned.get(&cluster))
-                && let Some(commit) = self.delivery.assigned_commit(bundle, cluster)
-            {
-                by_commit.entry(commit).or_default().insert(cluster);
-            }
-        }
-        let passing = bundle.passing();
-        let mut changed: Option<Stage> = None;
-        for (index, candidate) in
-            stage.candidates.iter().enumerate().filter(|(_, candidate)| candidate.outcome == Outcome::Proven)
-        {
-            let mut failed = candidate.failed_later.0.clone();
-            for (commit, clusters) in &by_commit {
-                if self.sources.commit_order(name, commit, candidate.commit()).is_le() {
-                    failed = (failed - (clusters & &passing)) | (clusters & &failing);
-                }
-            }
-            failed -= &left_out;
-            if failed != candidate.failed_later.0 {
-                changed.get_or_insert_with(|| stage.clone()).candidates.get_mut(index)?.failed_later = Bits(failed);
-            }
-        }
-        changed.map(Arc::new)
+pub(in crate::state::delivery) fn lapse_of<'a>(
+    delivery: &'a Delivery,
+    bundle: &'a Bundle,
+    candidate: &'a Candidate,
+) -> Option<LapsedProof<'a>> {
+    let parent = delivery.ancestors(bundle, candidate).next()?;
+    let previous = parent.bundle;
+    previous.goals.has_lapsed(parent.candidate).then(|| {
+        let current = previous.current_candidate();
+        let can_recover = current.is_some_and(|current| !current.failed_later.is_empty());
+        LapsedProof { stage: parent.name, can_recover }
+    })
+}
+
+/// The bundle's stage with the failures and recoveries of its proven candidates; `None` if there is nothing new.
+pub(in crate::state::delivery) fn stage_with_later_failures(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Arc<Stage>> {
+    let stage = bundle.goals.stage.as_deref()?;
+    let failing = bundle.failing() | bundle.reports.apply_failed() | broken_again(bundle);
+    let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
+    if troubled.is_empty() || handler.delivery.bundles.values().all(|other| other.goals.promoted_from() != Some(name)) {
+        return None;
     }
+    let mut left_out = bundle.rollout.as_ref().map(|rollout| rollout.skipped.0.clone()).unwrap_or_default();
+    // A cluster that has missed no rollout runs every proven commit since the one that last changed it.
+    let mut by_commit: BTreeMap<&str, RoaringBitmap> = BTreeMap::new();
+    for cluster in troubled {
+        let is_observing = handler.membership.by_number(cluster).is_none_or(|(_, known)| known.observing);
+        if is_observing || !bundle.goals.in_force.contains_key(&cluster) {
+            left_out.insert(cluster);
+        } else if (bundle.has_goal(cluster)
+            || bundle.proofs.proven.get(&cluster) == bundle.assignments.pairs.get(&cluster))
+            && let Some(commit) = handler.delivery.assigned_commit(bundle, cluster)
+        {
+            by_commit.entry(commit).or_default().insert(cluster);
+        }
+    }
+    let passing = bundle.passing();
+    let mut changed: Option<Stage> = None;
+    for (index, candidate) in
+        stage.candidates.iter().enumerate().filter(|(_, candidate)| candidate.outcome == Outcome::Proven)
+    {
+        let mut failed = candidate.failed_later.0.clone();
+        for (commit, clusters) in &by_commit {
+            if handler.sources.commit_order(name, commit, candidate.commit()).is_le() {
+                failed = (failed - (clusters & &passing)) | (clusters & &failing);
+            }
+        }
+        failed -= &left_out;
+        if failed != candidate.failed_later.0 {
+            changed.get_or_insert_with(|| stage.clone()).candidates.get_mut(index)?.failed_later = Bits(failed);
+        }
+    }
+    changed.map(Arc::new)
 }
 
 /// A fix that breaks like the release before it gets the verdict "no evidence". Once no cluster passes, those that proved it
 /// must be among these.
 fn broken_again(bundle: &Bundle) -> RoaringBitmap {
-    let broken = &bundle.verdicts.no_evidence.0 & &*bundle.with_health(Health::Degraded);
+    let broken = &bundle.reports.verdicts().no_evidence.0 & &*bundle.reports.with_health(Health::Degraded);
     if !broken.is_empty() && !bundle.is_soaking() && bundle.passing().is_empty() {
         broken
     } else {

@@ -1,5 +1,6 @@
 //! Reads and replaces the content of one cluster in all revisions.
 
+use crate::state::ClusterId;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
@@ -12,11 +13,11 @@ impl Delivery {
     pub(in crate::state::delivery) fn contents_of<'a>(
         &self,
         bundle: &'a Bundle,
-        cluster: u32,
+        cluster: ClusterId,
     ) -> Vec<Option<Content<'a>>> {
         let mut content = self.newest_content(bundle, cluster);
         let mut all = Vec::new();
-        for revision in bundle.revisions.iter().rev() {
+        for revision in bundle.past.revisions.iter().rev() {
             all.push(content);
             content = revision.undo.apply_to(cluster, content);
         }
@@ -29,7 +30,7 @@ impl Revisions {
     /// The inverse of [`Delivery::contents_of`]. The last content must be the cluster's goal from Git.
     pub(in crate::state::delivery::releases) fn set_contents(
         &mut self,
-        cluster: u32,
+        cluster: ClusterId,
         contents: &[Option<(Pair, &str)>],
     ) {
         let steps = contents.iter().zip(contents.iter().skip(1));

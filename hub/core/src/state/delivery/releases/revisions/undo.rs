@@ -1,5 +1,6 @@
 //! The difference that leads from one revision's goal back to the goal before it.
 
+use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::{Bits, Pair};
@@ -17,7 +18,7 @@ pub(crate) type Goal<'a> = BTreeMap<u32, Content<'a>>;
 /// Variants and variables are kept apart, because a commit seldom changes both, and variables often differ per cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Undo {
+pub(in crate::state::delivery) struct Undo {
     /// Clusters that the earlier goal lacks.
     pub(super) added: Bits,
     /// The earlier values where they differ. A cluster that only the earlier goal has is in both.
@@ -53,7 +54,7 @@ impl Undo {
     }
 
     /// Replaces the step of one cluster.
-    pub(super) fn set(&mut self, cluster: u32, earlier: Option<Content<'_>>, later: Option<Content<'_>>) {
+    pub(super) fn set(&mut self, cluster: ClusterId, earlier: Option<Content<'_>>, later: Option<Content<'_>>) {
         let own = RoaringBitmap::from([cluster]);
         self.added.0.remove(cluster);
         self.variants.remove(&own);
@@ -68,7 +69,7 @@ impl Undo {
         self.commits.is_empty()
     }
 
-    pub(super) fn apply_to<'a>(&'a self, cluster: u32, later: Option<Content<'a>>) -> Option<Content<'a>> {
+    pub(super) fn apply_to<'a>(&'a self, cluster: ClusterId, later: Option<Content<'a>>) -> Option<Content<'a>> {
         match self.commits.get(cluster) {
             _ if self.added.contains(cluster) => None,
             Some(commit) => Some((self.earlier_pair(cluster, later)?, commit)),
@@ -87,7 +88,7 @@ impl Undo {
     }
 
     /// `None` if a part is unknown, because the cluster was taken out of the goal when it left the fleet.
-    fn earlier_pair(&self, cluster: u32, later: Option<Content<'_>>) -> Option<Pair> {
+    fn earlier_pair(&self, cluster: ClusterId, later: Option<Content<'_>>) -> Option<Pair> {
         let later = later.map(|(pair, _)| pair);
         Some(Pair {
             variant: self.variants.get(cluster).copied().or(later.map(|pair| pair.variant))?,

@@ -1,5 +1,6 @@
 //! Visits the goals of all revisions, newest first. Each step costs only as much as its commit changed.
 
+use crate::state::ClusterId;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
@@ -16,9 +17,9 @@ pub(in crate::state::delivery) struct RevisionWalk<'a> {
 impl Delivery {
     /// It starts before the newest revision.
     pub(in crate::state::delivery) fn walk_revisions<'a>(&self, bundle: &'a Bundle) -> RevisionWalk<'a> {
-        let newest = |cluster: &u32| Some((*cluster, self.newest_content(bundle, *cluster)?));
-        let goal = bundle.wanted().0.keys().filter_map(newest).collect();
-        RevisionWalk { remaining: bundle.revisions.iter().collect(), current: None, goal }
+        let newest = |cluster: &ClusterId| Some((*cluster, self.newest_content(bundle, *cluster)?));
+        let goal = bundle.goals.wanted().0.keys().filter_map(newest).collect();
+        RevisionWalk { remaining: bundle.past.revisions.iter().collect(), current: None, goal }
     }
 }
 
@@ -38,16 +39,16 @@ impl<'a> RevisionWalk<'a> {
     }
 
     /// Whether the current revision targets a cluster. It may have had no content for it.
-    pub(in crate::state::delivery) fn has_cluster(&self, cluster: u32) -> bool {
+    pub(in crate::state::delivery) fn has_cluster(&self, cluster: ClusterId) -> bool {
         self.goal.contains_key(&cluster)
     }
 
-    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = (u32, Pair)> {
+    pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = (ClusterId, Pair)> {
         self.goal.iter().map(|(cluster, (pair, _))| (*cluster, *pair)).filter(|(_, pair)| !pair.is_withheld())
     }
 
     /// A cluster's content in the current revision.
-    pub(in crate::state::delivery) fn pair(&self, cluster: u32) -> Option<Pair> {
+    pub(in crate::state::delivery) fn pair(&self, cluster: ClusterId) -> Option<Pair> {
         self.goal.get(&cluster).map(|(pair, _)| *pair).filter(|pair| !pair.is_withheld())
     }
 }

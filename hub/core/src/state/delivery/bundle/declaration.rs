@@ -1,0 +1,53 @@
+//! The settings that Git's head declares for a bundle. They apply at once, also while a goal is queued.
+
+use crate::state::Overrides;
+use hub_desired::goal::SiteDependency;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Declaration {
+    /// The bundle's folder in its source.
+    pub(in crate::state::delivery) path: String,
+    /// Whether a catalog declares it.
+    pub(in crate::state::delivery) declared: bool,
+    /// As in Git, even while a goal is queued, so that removing one ends its waits at once.
+    pub(in crate::state::delivery) site_dependencies: Vec<SiteDependency>,
+    /// Whether a release was checked for each cluster's late values. Its pairs then say nothing about other clusters, so a
+    /// newcomer gets earlier content only from a backfill.
+    pub(in crate::state::delivery) has_late_checks: bool,
+    /// Its dependencies in the same cluster, as in Git.
+    pub(in crate::state::delivery) depends_on: Vec<String>,
+    /// Whether it has an explicit `replaceStuckPods: false`.
+    pub(in crate::state::delivery) keeps_stuck_pods: bool,
+    pub(in crate::state::delivery) overrides: Arc<Overrides>,
+}
+
+impl Declaration {
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub fn declared(&self) -> bool {
+        self.declared
+    }
+
+    pub fn site_dependencies(&self) -> &[SiteDependency] {
+        &self.site_dependencies
+    }
+
+    pub fn has_late_checks(&self) -> bool {
+        self.has_late_checks
+    }
+
+    pub fn depends_on(&self) -> &[String] {
+        &self.depends_on
+    }
+
+    pub fn keeps_stuck_pods(&self) -> bool {
+        self.keeps_stuck_pods
+    }
+
+    pub fn overrides(&self) -> &Arc<Overrides> {
+        &self.overrides
+    }
+}

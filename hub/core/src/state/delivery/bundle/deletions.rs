@@ -1,0 +1,95 @@
+//! The deletion guard's counts, holds and approvals.
+
+use crate::limits;
+use crate::state::ClusterId;
+use crate::state::PairId;
+use hub_desired::source::catalog::Guard;
+use imbl::OrdMap;
+use serde::Deserialize;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Deletions {
+    /// The deletion guard in force.
+    pub(in crate::state::delivery) guard: Guard,
+    /// Recent deletions per cluster, as (hour since 1970, object count).
+    pub(in crate::state::delivery) deleted: OrdMap<ClusterId, Vec<(u64, u64)>>,
+    /// Clusters from which the whole bundle was removed recently, with the hour since 1970.
+    pub(in crate::state::delivery) emptied: OrdMap<ClusterId, u64>,
+    /// Moves that the deletion guard holds.
+    pub(in crate::state::delivery) held: OrdMap<ClusterId, GuardHold>,
+    /// Deletions that an operator approved: the cluster and the goal that was reviewed (`None`: removal).
+    pub(in crate::state::delivery) approved: OrdMap<ClusterId, Option<PairId>>,
+}
+
+impl Deletions {
+    pub fn guard(&self) -> &Guard {
+        &self.guard
+    }
+
+    pub fn deleted(&self) -> &OrdMap<ClusterId, Vec<(u64, u64)>> {
+        &self.deleted
+    }
+
+    pub fn emptied(&self) -> &OrdMap<ClusterId, u64> {
+        &self.emptied
+    }
+
+    pub fn held(&self) -> &OrdMap<ClusterId, GuardHold> {
+        &self.held
+    }
+
+    pub fn approved(&self) -> &OrdMap<ClusterId, Option<PairId>> {
+        &self.approved
+    }
+
+    /// The number of objects deleted from a cluster within the guard's time window.
+    #[must_use]
+    pub(crate) fn recently_deleted(&self, cluster: ClusterId, now_unix_millis: u64) -> u64 {
+        let first = now_unix_millis / 3_600_000;
+        let first = first.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+        let list = self.deleted.get(&cluster).map(Vec::as_slice).unwrap_or_default();
+        list.iter().filter(|(hour, _)| *hour > first).map(|(_, count)| count).sum()
+    }
+
+    /// The number of clusters emptied within the guard's time window.
+    #[must_use]
+    pub(crate) fn recently_emptied(&self, now_unix_millis: u64) -> u64 {
+        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+        self.emptied.values().filter(|hour| **hour > first).count() as u64
+    }
+
+    pub(in crate::state::delivery) fn count_deleted(&mut self, cluster: ClusterId, count: u64, now_unix_millis: u64) {
+        let hour = now_unix_millis / 3_600_000;
+        let first = hour.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+        let mut list = self.deleted.get(&cluster).cloned().unwrap_or_default();
+        list.retain(|(at, _)| *at > first);
+        match list.last_mut() {
+            Some((at, sum)) if *at == hour => *sum += count,
+            _ => list.push((hour, count)),
+        }
+        self.deleted.insert(cluster, list);
+    }
+
+    /// Drops deletion counts that are older than the guard's time window.
+    pub(in crate::state::delivery) fn expire_deletion_counts(&mut self, now_unix_millis: u64) {
+        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+        let is_recent = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| *hour > first);
+        if !self.deleted.values().all(|list| is_recent(list)) {
+            let recent = self.deleted.iter().filter(|(_, list)| is_recent(list));
+            self.deleted = recent.map(|(cluster, list)| (*cluster, list.clone())).collect();
+        }
+        if !self.emptied.values().all(|hour| *hour > first) {
+            let recent = self.emptied.iter().filter(|(_, hour)| **hour > first);
+            self.emptied = recent.map(|(cluster, hour)| (*cluster, *hour)).collect();
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GuardHold {
+    /// The number of objects that would be deleted.
+    pub objects: u64,
+    pub since_unix_millis: u64,
+}

@@ -1,0 +1,111 @@
+//! A bundle's earlier releases, revisions and rollouts.
+
+use crate::state::ClusterId;
+use crate::state::GoalChanges;
+use crate::state::Grouped;
+use crate::state::PastTransfer;
+use crate::state::Release;
+use crate::state::RevertedChange;
+use crate::state::Revisions;
+use crate::state::RolloutRecord;
+use imbl::OrdMap;
+use imbl::Vector;
+use proto_model::Digest;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Past {
+    /// Earlier rollouts, newest last.
+    pub(in crate::state::delivery) rollouts: Vector<RolloutRecord>,
+    /// The latest release in Git.
+    pub(in crate::state::delivery) release: Digest,
+    /// Recent releases, newest last.
+    pub(in crate::state::delivery) releases: Vector<Release>,
+    pub(in crate::state::delivery) revisions: Arc<Revisions>,
+    /// The name and version of the chart that each variant was rendered from.
+    pub(in crate::state::delivery) charts: OrdMap<Digest, String>,
+    /// The commit with which Git last began to differ from each cluster's assignment.
+    pub(in crate::state::delivery) behind_since: Arc<Grouped<String>>,
+    /// Newest last.
+    pub(in crate::state::delivery) reverted_changes: Vector<RevertedChange>,
+    pub(in crate::state::delivery) changes: Arc<GoalChanges>,
+    /// Oldest first.
+    pub(in crate::state::delivery) transfers: Vector<PastTransfer>,
+}
+
+impl Past {
+    pub fn rollouts(&self) -> &Vector<RolloutRecord> {
+        &self.rollouts
+    }
+
+    pub fn release(&self) -> Digest {
+        self.release
+    }
+
+    pub fn releases(&self) -> &Vector<Release> {
+        &self.releases
+    }
+
+    pub fn revisions(&self) -> &Arc<Revisions> {
+        &self.revisions
+    }
+
+    pub fn charts(&self) -> &OrdMap<Digest, String> {
+        &self.charts
+    }
+
+    pub fn behind_since(&self) -> &Arc<Grouped<String>> {
+        &self.behind_since
+    }
+
+    pub fn reverted_changes(&self) -> &Vector<RevertedChange> {
+        &self.reverted_changes
+    }
+
+    pub fn changes(&self) -> &Arc<GoalChanges> {
+        &self.changes
+    }
+
+    pub fn transfers(&self) -> &Vector<PastTransfer> {
+        &self.transfers
+    }
+
+    /// The last commit that changed the goal from Git.
+    #[must_use]
+    pub fn last_commit(&self) -> Option<&str> {
+        let by_release = || self.releases.back().map(|release| &*release.commit);
+        self.revisions.newest().map(|newest| &*newest.commit).or_else(by_release)
+    }
+
+    /// Finds a release that the bundle can roll back to. If it is retained several times, for different clusters, the
+    /// newest wins.
+    #[must_use]
+    pub(crate) fn retained_release(&self, release: &Digest) -> Option<&Release> {
+        self.releases.iter().rev().find(|one| one.release == *release && !one.variants.is_empty())
+    }
+
+    /// Records that the bundle takes, or may have taken, objects over from another bundle in a cluster.
+    pub(in crate::state::delivery) fn record_takeover(&mut self, variant: Digest, cluster: ClusterId) {
+        if let Some(newest) = self.releases.back_mut() {
+            newest.took_over.entry(variant).or_default().0.insert(cluster);
+        }
+    }
+
+    /// The variants with which the bundle took objects over in a cluster, within the retained releases.
+    pub(crate) fn took_over_with(&self, cluster: ClusterId) -> impl Iterator<Item = Digest> {
+        let all = self.releases.iter().flat_map(|release| &release.took_over);
+        all.filter(move |(_, clusters)| clusters.contains(cluster)).map(|(variant, _)| *variant)
+    }
+
+    /// The first commit of the newest release that has this variant.
+    #[must_use]
+    pub(in crate::state::delivery) fn introducing_commit(&self, variant: &Digest) -> Option<&str> {
+        Some(&self.releases.iter().rev().find(|release| release.variants.contains(variant))?.commit)
+    }
+
+    /// Identifies the target of a rollback, which is a revision or a release.
+    pub(crate) fn release_and_commit(&self, to: &Digest) -> Option<(Digest, &str)> {
+        let revision = self.revisions.get(to).map(|revision| (revision.release, revision.commit.as_str()));
+        revision.or_else(|| Some((*to, self.retained_release(to)?.commit.as_str())))
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps each record only from the level that introduced it.
+
+use crate::state::ClusterId;
+use crate::state::PairId;
+use crate::state::delivery::assignments::cut_off_reverts;
+use crate::state::delivery::assignments::moves;
+use crate::state::delivery::assignments::track_record;
+use crate::state::delivery::legacy::proofs::has_ended_untried;
+use crate::state::delivery::releases::changes;
+use crate::state::delivery::releases::promotion::lapse;
+use crate::state::delivery::releases::promotion::proof;
+use crate::state::delivery::releases::promotion::relabel;
+use crate::state::delivery::releases::revisions;
+use crate::state::delivery::restores::evidence;
+use crate::state::delivery::rollouts::application;
+use crate::state::delivery::rollouts::linked_rollback;
+use crate::state::delivery::rollouts::observers;
+use crate::state::delivery::rollouts::policies;
+use crate::state::delivery::rollouts::withdrawal;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use proto_model::verdict::ReleaseStatus;
+use roaring::RoaringBitmap;
+
+use crate::state::command::{BundleMoves, Command};
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::Rollout;
+use crate::state::{Bundle, Cluster, Column, Delivery, Membership, Stage, Verdicts};
+
+/// The flags of a spoke's verdict that a level stores.
+pub(crate) fn verdict_flags(status: &ReleaseStatus, level: u32) -> u16 {
+    /// Level 11 added the three highest.
+    const FLAGS_OF_LEVEL_10: u16 = u16::MAX >> 3;
+    if level >= Feature::Applications.level() {
+        Verdicts::flags_of(status)
+    } else if level >= Feature::Verdicts.level() {
+        Verdicts::flags_of(status) & FLAGS_OF_LEVEL_10
+    } else {
+        0
+    }
+}
+
+pub(super) fn keeps_track_record(bundle: &Bundle) -> bool {
+    bundle.rollout.as_ref().is_some_and(|rollout| rollout.turns.is_stored())
+}
+
+/// No older level has this record.
+pub(in crate::state::delivery) fn record_relabels(_handler: &mut DeliveryHandler<'_>, _before: &Membership) {}
+
+pub(super) fn record_revision(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    before: Option<&Bundle>,
+    commit: &str,
+) {
+    if handler.header.supports(Feature::Revisions) {
+        revisions::record_revision(handler, bundle, before, commit);
+    }
+}
+
+pub(super) fn record_behind(handler: &mut DeliveryHandler<'_>, name: &str, before: Option<&Bundle>, commit: &str) {
+    if handler.header.supports(Feature::Guarantees) {
+        revisions::record_behind(handler, name, before, commit);
+    }
+}
+
+pub(super) fn record_change(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    goals: [&Column<PairId>; 2],
+    commit: &str,
+    image_policies: &BTreeSet<String>,
+) {
+    if handler.header.supports(Feature::TrackRecords) {
+        changes::record_change(handler, name, bundle, goals, commit, image_policies);
+    }
+}
+
+pub(super) fn record_other_stages(handler: &mut DeliveryHandler<'_>, names: &[String]) -> Vec<String> {
+    if handler.header.supports(Feature::Guarantees) { relabel::record_other_stages(handler, names) } else { Vec::new() }
+}
+
+pub(super) fn stage_with_later_failures(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Arc<Stage>> {
+    if handler.header.supports(Feature::LapsedProofs) {
+        lapse::stage_with_later_failures(handler, name, bundle)
+    } else {
+        None
+    }
+}
+
+pub(super) fn record_baselines(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    known: &Bundle,
+    rollout: &mut Arc<Rollout>,
+    clusters: &RoaringBitmap,
+) {
+    if rollout.turns.is_stored() {
+        application::record_baselines(handler, name, known, rollout, clusters);
+    }
+}
+
+pub(super) fn record_possible_owners(handler: &mut DeliveryHandler<'_>, commands: &[Command]) {
+    if handler.header.supports(Feature::ApprovedTransfers) {
+        moves::record_possible_owners(handler, commands);
+    }
+}
+
+pub(super) fn record_past_transfers(handler: &mut DeliveryHandler<'_>, all: &[&BundleMoves]) {
+    if handler.header.supports(Feature::TrackRecords) {
+        linked_rollback::record_past_transfers(handler, all);
+    }
+}
+
+pub(super) fn follow_added_approvals(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    earlier: Option<&RolloutPolicySpec>,
+) {
+    if handler.header.supports(Feature::TrackRecords) {
+        policies::follow_added_approvals(handler, bundle, earlier);
+    }
+}
+
+pub(super) fn record_withdrawal(delivery: &Delivery, bundle: &mut Bundle, pairs: &[(ClusterId, PairId)]) {
+    if keeps_track_record(bundle) {
+        withdrawal::record_withdrawal(delivery, bundle, pairs);
+    }
+}
+
+pub(super) fn record_wanted_withdrawal(delivery: &Delivery, bundle: &mut Bundle) {
+    if keeps_track_record(bundle) {
+        withdrawal::record_wanted_withdrawal(delivery, bundle);
+    }
+}
+
+pub(super) fn record_failures(bundle: &mut Bundle, clusters: &RoaringBitmap) {
+    if keeps_track_record(bundle) {
+        track_record::record_failures(bundle, clusters);
+    }
+}
+
+pub(super) fn identify_adopted(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    if handler.header.supports(Feature::Guarantees) {
+        evidence::identify_adopted(handler, bundle);
+    }
+}
+
+pub(super) fn suspect_rollbacks(handler: &mut DeliveryHandler<'_>, cluster: &Cluster, forgotten_changes: u64) {
+    if handler.header.supports(Feature::Guarantees) {
+        evidence::suspect_rollbacks(handler, cluster, forgotten_changes);
+    }
+}
+
+pub(super) fn forget_missing(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, cluster: ClusterId) {
+    if handler.header.supports(Feature::Guarantees) {
+        evidence::forget_missing(bundle, cluster);
+    }
+}
+
+pub(super) fn suspect_round_trip(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    cluster: ClusterId,
+    forgotten_changes: u64,
+) {
+    if keeps_track_record(bundle) {
+        evidence::suspect_round_trip(handler, name, bundle, cluster, forgotten_changes);
+    }
+}
+
+pub(super) fn has_only_observed(handler: &DeliveryHandler<'_>, bundle: &Bundle, cluster: ClusterId) -> bool {
+    keeps_track_record(bundle) && observers::has_only_observed(handler, bundle, cluster)
+}
+
+pub(super) fn untried_clusters(bundle: &Bundle) -> RoaringBitmap {
+    if keeps_track_record(bundle) && has_ended_untried(bundle) {
+        proof::untried_clusters(bundle)
+    } else {
+        RoaringBitmap::new()
+    }
+}
+
+pub(super) fn has_confirmed_backup(view: &DeliveryView<'_>, bundle: &Bundle) -> bool {
+    view.header.supports(Feature::TrackRecords) && view.has_confirmed_backup(bundle)
+}
+
+pub(super) fn grant_revert(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, cluster: ClusterId, generation: u64) {
+    if handler.header.supports(Feature::CutOffReverts) {
+        cut_off_reverts::grant_revert(handler, bundle, cluster, generation);
+    }
+}
