@@ -34,27 +34,25 @@ mod withdrawn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::source::catalog::Guard;
-use roaring::RoaringBitmap;
-
-use crate::limits;
-use crate::planner::guard::{Facts, RemovalCache};
-
-use crate::state::Fleet;
-use crate::state::rollout::Rollout;
 use bundle_plan::{BundlePlan, changes_state};
 use cluster_index::ClusterIndex;
 use decision::{AdmittedMoves, Reason};
-use holds::Subject;
-
 pub use handover::{PendingTransfers, awaits_first_install, connected, is_step_back, pending_transfers};
+use holds::Subject;
+use hub_desired::source::catalog::Guard;
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use revert_comparison::{RevertComparison, without_generated_hash};
+use roaring::RoaringBitmap;
 pub use rollout_gate::check_rollback;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
 pub use wave_progress::WaveProgress;
 pub(crate) use withdrawn::has_moved_objects;
+
+use crate::limits;
+use crate::planner::guard::{Facts, RemovalCache};
+use crate::state::Fleet;
+use crate::state::rollout::Rollout;
 
 /// The planner's output for one revision of `Fleet`.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -12,12 +12,12 @@ mod clusters;
 mod force_push;
 pub mod live_fields;
 
-use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::desired::OverrideDigest;
-use hub_desired::desired::{DeployedBundles, GoalCache, Goals};
+pub use clusters::cluster_facts;
+pub use force_push::add_removed_commits;
+use hub_desired::desired::{DeployedBundles, GoalCache, Goals, OverrideDigest};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
 use hub_desired::sorted::aligned;
@@ -26,12 +26,9 @@ use hub_desired::source::catalog::{Catalog, Guard};
 use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
-pub use clusters::cluster_facts;
-pub use force_push::add_removed_commits;
-
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
 use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Fleet, PairId};
 
 type Labels = BTreeMap<String, String>;
 

@@ -43,14 +43,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::Facts;
-use hub_core::state::{Bundle, Cluster, Fleet, Source};
-use hub_desired::goal::Pair;
-use hub_desired::source::catalog::DefectReason;
-use proto_model::ansible::Backend;
-use proto_model::{Digest, Report};
-
 pub use cluster::{ClusterAssessment, ConnectionState};
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use commit_scope::commit_status_within;
@@ -58,11 +50,18 @@ pub use deployment::{Deployment, Problem, Severity};
 pub use failing::{Failing, FailureAction, Outlook, failing_within, fleet_time};
 pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+use hub_core::planner::PlannerInputs;
+use hub_core::planner::guard::Facts;
+use hub_core::state::{Bundle, Cluster, Fleet, Source};
+use hub_desired::goal::Pair;
+use hub_desired::source::catalog::DefectReason;
 pub use lapse::lapse_warning;
 pub use live_fields::{LiveField, ReceivedFields};
 pub use message::Message;
 pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use problem::cause_of_status;
+use proto_model::ansible::Backend;
+use proto_model::{Digest, Report};
 pub use review::{
     action_warning, approval_warning, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
 };

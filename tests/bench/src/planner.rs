@@ -98,6 +98,9 @@ struct PlannerBench {
     maintenance: Arc<Maintenance>,
     /// Milliseconds since the start.
     now: u64,
+    /// The time spent applying entries, and their encoded size.
+    applying: Duration,
+    log_bytes: usize,
 }
 
 /// An eight-hour window each night, spread over all time zones.
@@ -138,13 +141,15 @@ impl PlannerBench {
             liveness: Connectivity::default(),
             maintenance: Arc::default(),
             now: 0,
+            applying: Duration::ZERO,
+            log_bytes: 0,
         };
         bench.join(clusters)?;
         bench.maintenance = Arc::new(nightly_windows(&bench.all()));
         bench.publish("before", before, None);
         bench.settle()?;
         for name in (0..bundles).map(bundle) {
-            let assigned = bench.fleet.bundles().get(&name).map_or(0, |bundle| bundle.assigned.len());
+            let assigned = bench.fleet.bundles().get(&name).map_or(0, |bundle| bundle.assigned().len());
             ensure!(assigned == clusters, "{name} is assigned to {assigned} of {clusters} clusters");
             bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
@@ -209,7 +214,10 @@ impl PlannerBench {
             elapsed += start.elapsed();
             let Some(next) = next else { return Ok(elapsed) };
             ensure!(next.invalid_moves.is_empty(), "invalid plan: {:?}", next.invalid_moves);
+            let start = Instant::now();
             self.fleet.apply(&next.entry).map_err(|refused| anyhow::anyhow!("refused: {refused}"))?;
+            self.applying += start.elapsed();
+            self.log_bytes += next.entry.encode().len();
         }
     }
 

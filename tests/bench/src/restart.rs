@@ -125,7 +125,7 @@ fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     let log = standalone.hub.fleet.hub_dir().join("raft");
     let stored = hub_raft::read(&log, FleetMachine::new(Fleet::new("none"))).context("the log cannot be read")?;
     let fleet = stored.machine.into_fleet();
-    let complete = fleet.bundles().values().filter(|one| one.is_at_goal() && one.assigned.len() == size.clusters());
+    let complete = fleet.bundles().values().filter(|one| one.is_at_goal() && one.assigned().len() == size.clusters());
     let complete = complete.count();
     ensure!(complete == size.bundles(), "{complete} of {} bundles are assigned to every cluster", size.bundles());
     let start = Instant::now();

@@ -234,7 +234,7 @@ async fn stored(fleet: &Fleet) -> Result<Json> {
 
 fn goals(state: &State) -> Json {
     let pairs = |bundle: &hub_core::state::Bundle| -> Json {
-        bundle.goal.keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
+        bundle.goal().keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
     };
     state.bundles().iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use ciborium::Value;
 use hub_core::publish;
-use hub_core::state::SessionId;
 use hub_core::state::backfill::{Backfill, GoalId, Newcomer};
 use hub_core::state::command::{
     BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
@@ -18,7 +17,7 @@ use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
 use hub_core::state::rollout::Rollout;
-use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict, PrepullRecord, PrepullUpdate};
+use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict, PrepullRecord, PrepullUpdate, SessionId};
 use hub_desired::goal::{Bits, Pair, SiteDependency};
 use hub_desired::source::catalog::spec::EventType;
 use hub_desired::waves::WaveGroup;
@@ -104,7 +103,7 @@ fn prepull_commands() -> Result<Log> {
     let policy = serde_json::from_value(serde_json::json!({"waves": [{"prepull": true}]}))?;
     let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
     let goal = Pair { variant: Digest::of(b"fixture"), variables: Digest::default() };
-    bundle.goal.insert(0, fleet.edit_for_test().pairs.intern(goal));
+    bundle.edit_for_test().goal.insert(0, fleet.edit_for_test().pairs.intern(goal));
     bundle.rollout = Some(Arc::new(Rollout::new(1, Digest::default(), Digest::default(), policy)));
     fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
     fleet.edit_for_test().level = hub_core::state::LEVEL;
@@ -137,8 +136,8 @@ fn metric_gate_commands() -> Result<Log> {
     let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
     let pair =
         fleet.edit_for_test().pairs.intern(Pair { variant: Digest::of(b"fixture"), variables: Digest::default() });
-    bundle.goal.insert(0, pair);
-    bundle.assigned.insert(0, pair);
+    bundle.edit_for_test().goal.insert(0, pair);
+    bundle.edit_for_test().assigned.insert(0, pair);
     bundle.rollout = Some(Arc::new(rollout));
     fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
     fleet.edit_for_test().level = hub_core::state::LEVEL;

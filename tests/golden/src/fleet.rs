@@ -301,7 +301,7 @@ impl SimulatedFleet {
             }
             for (name, bundle) in self.fleet.bundles() {
                 let assigned = self.fleet.assigned(bundle, known.number);
-                if assigned.is_none() && !bundle.removing.contains(known.number) {
+                if assigned.is_none() && !bundle.assignments.removing().contains(known.number) {
                     continue;
                 }
                 let key = (cluster.clone(), name.clone());

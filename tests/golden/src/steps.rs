@@ -140,7 +140,7 @@ impl SimulatedFleet {
             "expedite" => RolloutAction::Expedite,
             "unpin" => RolloutAction::Unpin,
             "rollback" => {
-                let release = bundle.releases.iter().rev().find(|release| release.commit == argument);
+                let release = bundle.past.releases().iter().rev().find(|release| release.commit == argument);
                 RolloutAction::RollBack { to: release.with_context(|| format!("no release of {argument}"))?.release }
             }
             _ => bail!("unknown step"),

@@ -79,8 +79,7 @@ exemptions! {
         ForgottenWithdrawal,
         /// Any later `retry --cluster`, `resume`, `expedite`, `hotfix`, `approve --commit` or `rollback --to`, also for another commit
         OverrideOfAnotherCommit,
-        /// A replaced cluster gets what its predecessor ran
-        ReplacementGetsWithdrawn,
+
         /// The clusters or their labels have changed between a commit and its revert
         RevertAfterRelabel,
     }
@@ -99,8 +98,6 @@ exemptions! {
         EmptyAfterRestore,
         /// Several people have to approve, and the hub has no record that they did
         EmptyWithoutApprovers,
-        /// The folder was renamed without `replaces`, and its first rollout has not finished
-        EmptyAfterFolderRename,
     }
     "`maxConcurrent`" {
         /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot

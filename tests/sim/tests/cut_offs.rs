@@ -106,8 +106,8 @@ fn canary_undoes_a_cut_off_through_restarts_and_stops_the_wave() {
         let bundle = &world.fleet().unwrap().bundles()[BUNDLE];
         let rollout = bundle.rollout.as_ref().unwrap();
         let is_stopped = match seed % 2 {
-            0 => matches!(rollout.state, State::Failed(_)) && bundle.reverted.0.len() == 1,
-            _ => bundle.unrestored.is_empty() && bundle.verdicts.with_kept_objects.0.len() == 1,
+            0 => matches!(rollout.state, State::Failed(_)) && bundle.reports.reverted().0.len() == 1,
+            _ => bundle.assignments.unrestored().is_empty() && bundle.reports.verdicts().with_kept_objects.0.len() == 1,
         };
         assert!(is_stopped, "seed {seed}: {rollout:?}");
     }

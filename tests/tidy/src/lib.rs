@@ -3,6 +3,7 @@
 //! Each rule is a function that returns violations, with its own unit test. `tests/` runs all rules on the checkout.
 
 pub mod cycles;
+pub mod delivery;
 pub mod edges;
 pub mod features;
 pub mod links;

@@ -2,15 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_desired::goal::Pair;
-use proto_model::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::May;
 use hub_desired::source::catalog::{self, Cache, Parsed};
 use hub_desired::source::tree::{File, Mode, Snapshot};
+use proto_model::Digest;
 
 use super::*;
 use crate::state::command::{AccessAction, Entry, OperatorAction, OperatorRequest};

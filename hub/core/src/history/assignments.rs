@@ -1,6 +1,5 @@
 //! Groups a bundle's assignments by commit. Below level 9 the state does not record that commit, so it is inferred.
 
-use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::feature::Feature;
@@ -10,7 +9,7 @@ use proto_model::Digest;
 
 use super::{Assigned, source_of};
 use crate::state::rollout::State;
-use crate::state::{Bundle, Column, Fleet};
+use crate::state::{Bundle, Column, Fleet, PairId};
 
 /// The assignments that differ between two states of a bundle. `fleet` is the later state.
 pub(super) fn changes(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Option<&Bundle>) -> Vec<Assigned> {

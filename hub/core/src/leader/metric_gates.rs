@@ -12,7 +12,6 @@ use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
 use hub_desired::waves::WaveGroup;
 use proto_model::report::truncate_message;
-
 pub use response::{Measurement, Series, parse_response};
 
 use crate::state::rollout::Rollout;

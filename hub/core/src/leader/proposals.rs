@@ -21,15 +21,6 @@ use hub_desired::source::catalog::Guard;
 use imbl::ordmap::DiffItem;
 use proto_model::{ProblemReason, Report};
 
-use crate::limits;
-use crate::planner::guard::{self, Facts, RemovalCache};
-use crate::planner::{self, PlannerIndex, PlannerInputs};
-use crate::state::command::{
-    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
-};
-use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, stored_text};
-
 use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
@@ -40,6 +31,14 @@ use crate::leader::proposals::report_queue::ReportQueue;
 use crate::leader::proposals::turns::Turns;
 use crate::leader::suspension_expiry::SuspensionTimers;
 use crate::leader::wall_clock::{Reading, Trust, is_log_ahead};
+use crate::limits;
+use crate::planner::guard::{self, Facts, RemovalCache};
+use crate::planner::{self, PlannerIndex, PlannerInputs};
+use crate::state::command::{
+    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
+};
+use crate::state::rollout::{State, Step};
+use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, stored_text};
 
 #[derive(Debug, Default)]
 pub struct ProposalQueue {

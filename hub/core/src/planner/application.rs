@@ -18,18 +18,17 @@
 
 mod suspects;
 
-use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
 use proto_model::Health;
 use proto_model::verdict::APPLICATION_RULES;
 use roaring::RoaringBitmap;
+use suspects::{Blame, Suspects};
 
 use super::decision::{Holds, Reason};
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Effect, Finding, Fleet, Links, is_same_source};
-use suspects::{Blame, Suspects};
+use crate::state::{Bundle, ClusterId, Effect, Finding, Fleet, Links, is_same_source};
 
 /// Replaces the holds that follow from findings.
 pub(super) fn set_holds(holds: &mut Holds, rollout: &Rollout) {

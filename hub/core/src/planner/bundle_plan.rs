@@ -1,6 +1,5 @@
 //! The working state of one bundle during planning, and its conversion into moves.
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,11 +17,10 @@ use super::holds::Decision;
 use super::index::BundleIndex;
 use super::slots::Slots;
 use super::succession::HeadStart;
-
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::state::command::BundleMoves;
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, Finding, Fleet};
+use crate::state::{Bundle, ClusterId, Finding, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
 /// bundles whose waves or windows never coincide would wait for each other forever.

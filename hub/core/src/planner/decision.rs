@@ -19,14 +19,13 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
 use roaring::RoaringBitmap;
 
-use crate::state::Bundle;
 use crate::state::command::BundleMoves;
+use crate::state::{Bundle, ClusterId};
 
 /// A way in which a cluster gets an assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,9 +35,9 @@ pub enum Route {
     Rollback,
     /// The goal of a bundle without waves.
     AtOnce,
-    /// The proven revision, for a cluster that does not have the bundle.
+    /// The newest good revision, for a cluster that does not have the bundle.
     FirstInstall,
-    /// The proven revision, for a cluster that missed it.
+    /// The same, for a cluster that missed it.
     CatchUp,
     /// The goal, together with a bundle that this one exchanges objects with.
     Transfer,
@@ -179,12 +178,12 @@ decision_table! {
     Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
     /// The spoke runs with `--observe`, and the release is still being tried in other clusters
     Unproven: Defers, Runs, [FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval];
-    /// The target of the rollback failed in the cluster, or cut it off
-    FailedHere: LeavesOut, Runs, [ClusterRemoval];
+    /// The target of the rollback failed in the cluster or cut it off, or the goal cut it off before it was replaced
+    FailedHere: LeavesOut, Runs, [FirstInstall, ClusterRemoval];
     /// The cluster already runs a queued commit
     Ahead: LeavesOut, Runs, [Handover, Relabel, ClusterRemoval, HeadStart];
     /// An operator skipped the cluster
-    Skipped: LeavesOut, Runs, [FirstInstall, Handover, Relabel, ClusterRemoval, Observe];
+    Skipped: LeavesOut, Runs, [FirstInstall, Handover, Relabel, ClusterRemoval, Observe, HeadStart];
     /// The release is withdrawn: it was aborted or rolled back, or repeats one that was or that failed
     Withdrawn: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// The rollout has exceeded its failure budget, or a rollback was aborted

@@ -8,7 +8,6 @@
 //! **Invariant:** a wave waits for a cluster here only while the dependency's own rollout would wait for it.
 //! Otherwise one store that is offline would stop the dependent bundle in the whole fleet.
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::SiteDependency;
@@ -19,7 +18,7 @@ use super::decision::{Holds, Reason};
 use super::guard::{Facts, RemovalCache};
 use super::holds::{Subject, own_holds, suspended_at_hub};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Fleet, is_same_source};
+use crate::state::{Bundle, ClusterId, Fleet, is_same_source};
 
 /// The clusters that wait for one dependency.
 #[derive(Debug)]

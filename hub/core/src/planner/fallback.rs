@@ -1,12 +1,10 @@
-//! Assigns the last proven release to clusters that are still waiting for their wave, if they are new or missed that
-//! release.
+//! Plans the first installations and catch-ups of clusters that are still waiting for their wave. `decisions` in the state
+//! chooses their content.
 //!
 //! A fallback move deletes nothing that the guard counts and takes no objects from other bundles, except from
 //! the stage that a relabelled cluster has left. If it would, the cluster waits for the goal instead. So it does if the
 //! release has failed somewhere and is healthy nowhere.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +24,7 @@ use super::succession::RevertFinder;
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet, PairId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fallback {
@@ -48,19 +46,22 @@ pub(super) fn plan_fallback(
 ) -> Fallback {
     let bundle = plan.bundle;
     // The goal of a restored stage reaches nobody, even if its rollout had ended.
-    let is_unfinished = |rollout: &&Rollout| {
+    let is_unfinished = |rollout: &Rollout| {
         bundle.goals.stale()
             || rollout.is_in_progress() && !rollout.is_rollback
             || matches!(rollout.state, State::Aborted(_))
     };
-    let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Fallback::default() };
-    if bundle.proofs.proven().is_empty() {
+    let Some(rollout) = bundle.rollout.as_deref() else { return Fallback::default() };
+    if bundle.proofs.proven().is_empty() && bundle.past.rollouts().is_empty() && bundle.past.transfers().is_empty() {
         return Fallback::default();
     }
     // No dependency holds a cluster that is to lose the bundle, so it must not catch up either.
     let behind = &plan.members.off_goal & &bundle.proofs.missed().0 & &plan.members.targeted;
     let mut waiting = (&plan.members.off_goal - &plan.members.deployed) | behind;
-    if waiting.is_empty() {
+    if !is_unfinished(rollout) {
+        waiting &= bundle.proofs.track_record().reverted_on(bundle.goal());
+    }
+    if waiting.is_empty() || rollout.is_rollback && !is_unfinished(rollout) {
         return Fallback::default();
     }
     waiting -= plan.moving().clusters();
@@ -71,11 +72,13 @@ pub(super) fn plan_fallback(
     let mut fallback = Fallback::default();
     let new =
         plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.assignments.removing().0));
-    let installs = fleet.delivery().first_installs(bundle, new.clusters()).into_iter().filter(|(cluster, pair)| {
-        let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
-        fallback.awaits_other_bundle |= !is_free;
-        is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
-    });
+    let installs = fleet.targets_outside_wave(bundle, plan.members.groups(), new.clusters()).into_iter().filter(
+        |(cluster, pair)| {
+            let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
+            fallback.awaits_other_bundle |= !is_free;
+            is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
+        },
+    );
     let installs: BTreeMap<ClusterId, Pair> = installs.collect();
     for cluster in &with_slots(plan, rollout, slots, installs.keys().copied().collect()) {
         let Some(pair) = installs.get(&cluster) else { continue };
@@ -104,7 +107,7 @@ fn with_slots(plan: &BundlePlan<'_>, rollout: &Rollout, slots: &mut Slots, waiti
     let mut starting = &waiting & plan.holds.of(Reason::Observing);
     let applying = waiting - &starting;
     for group in plan.members.groups().iter().filter(|(_, members)| !members.is_disjoint(&applying)) {
-        starting |= slots.take(&rollout.policy, group, &applying);
+        starting |= slots.take(Route::CatchUp, &rollout.policy, group, &applying);
     }
     starting.into_iter().take(limits::FALLBACKS_PER_ENTRY_MAX).collect()
 }
@@ -171,7 +174,7 @@ fn is_free_to_install(
     })
 }
 
-/// Fallbacks for clusters that were offline during the last completed rollout and have reconnected.
+/// Fallbacks for clusters that were offline during an earlier rollout and have reconnected.
 fn for_reconnected_clusters(
     fleet: &Fleet,
     (facts, hub): (&dyn Facts, &Guard),
@@ -184,6 +187,11 @@ fn for_reconnected_clusters(
         return BTreeMap::new();
     }
     let groups = plan.members.groups();
+    let targets = fleet.targets_outside_wave(bundle, groups, reconnected);
+    // The guard compares pairs by their ids, which older content may lack.
+    let fleet = &fleet.with_pairs(targets.values().copied());
+    let mut goal = bundle.goal().clone();
+    goal.extend(targets.iter().filter_map(|(cluster, pair)| Some((*cluster, fleet.pairs().number(pair)?))));
     let mut eligible = Vec::new();
     let mut reverts = RevertFinder::default();
     for (group, members) in groups {
@@ -196,18 +204,21 @@ fn for_reconnected_clusters(
         if rollout.prepulls_in(group) {
             continue;
         }
-        let is_wanted =
-            |cluster: &ClusterId| !reverts.is_taken_back(fleet, facts, bundle, bundle.proofs.proven(), *cluster);
+        let is_wanted = |cluster: &ClusterId| {
+            // An observer would otherwise apply its older assignment, which a force-push may have removed.
+            let is_observing = plan.holds.has(Reason::Observing, *cluster);
+            targets.contains_key(cluster)
+                && (is_observing || !reverts.is_taken_back(fleet, facts, bundle, &goal, *cluster))
+        };
         eligible.extend((members & reconnected).iter().filter(is_wanted).take(limits::FALLBACKS_PER_ENTRY_MAX));
     }
-    let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());
-    let all_removals = guard::RemovalCache::new(fleet, facts).for_clusters(plan.name, &with_proven, eligible);
+
+    let all_removals =
+        guard::RemovalCache::new(fleet, facts).for_clusters(plan.name, &bundle.with_goal(goal), eligible);
     let harmless =
         all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, bundle.deletions.guard()]));
     let moves = harmless.filter_map(|(cluster, removals)| {
-        let pair = fleet
-            .pair_of(bundle.proofs.proven().get(&cluster).copied())
-            .filter(|pair| can_run(fleet, facts, cluster, pair))?;
+        let pair = targets.get(&cluster).copied().filter(|pair| can_run(fleet, facts, cluster, pair))?;
         let is_free = owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
         is_free.then(|| (cluster, (pair, removals.permit(hub))))
     });

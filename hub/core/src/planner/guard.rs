@@ -9,20 +9,17 @@ mod queued_transfers;
 mod removal_cache;
 mod sparing;
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
 use hub_desired::source::catalog::Guard;
+pub(crate) use possible_transfer::possible_transfers;
+pub use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer};
 use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report};
-
-pub(crate) use possible_transfer::possible_transfers;
-pub use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer};
 pub use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
 pub(crate) use removal_cache::have_new_owners;
@@ -30,7 +27,7 @@ pub(super) use sparing::{spare_in_rollback, still_kept};
 
 use crate::limits;
 use crate::state::command::BundleMoves;
-use crate::state::{Bundle, Cluster, Fleet};
+use crate::state::{Bundle, Cluster, ClusterId, Fleet, PairId};
 pub use crate::state::{held, held_digest};
 
 /// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
@@ -150,14 +147,6 @@ pub fn missing_backend(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, var
 #[must_use]
 pub fn is_approved(bundle: &Bundle, cluster: ClusterId) -> bool {
     bundle.deletions.approved().get(&cluster).is_some_and(|goal| *goal == bundle.goal().get(&cluster).copied())
-}
-
-/// A copy of the bundle in which the goal of these clusters is the last proven release.
-pub(super) fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
-    let mut goal = bundle.goal().clone();
-    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proofs.proven().get(&cluster)?)));
-    goal.extend(proven);
-    bundle.with_goal(goal)
 }
 
 /// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
@@ -315,20 +304,25 @@ fn validate_bundle(
     }
     let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis());
     held.extend(possible_transfers(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
-    let held = held.into_iter().chain(unsafe_fallbacks(hub, cache, moves, bundle));
+    let held = held.into_iter().chain(unsafe_fallbacks(fleet, cache.facts(), hub, moves, bundle));
     errors.extend(held.map(|cluster| InvalidMove::Guarded { bundle: name(), cluster }));
     errors
 }
 
 /// Clusters whose fallback move would delete guarded objects or has the wrong permit.
-fn unsafe_fallbacks(hub: &Guard, cache: &mut RemovalCache<'_>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
+fn unsafe_fallbacks(fleet: &Fleet, facts: &dyn Facts, hub: &Guard, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
     let joins = moves.fallbacks.iter().flat_map(|(_, clusters)| &clusters.0);
     let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned().contains_key(cluster)).collect();
     if returning.is_empty() {
         return Vec::new();
     }
-    let proven = with_proven_goal(bundle, returning.iter().copied());
-    let all_removals = cache.for_clusters(&moves.bundle, &proven, returning.iter().copied());
+    let fleet = &fleet.with_pairs(moves.fallbacks.iter().map(|(pair, _)| *pair));
+    let mut goal = bundle.goal().clone();
+    for (pair, clusters) in &moves.fallbacks {
+        goal.extend(clusters.0.iter().filter_map(|cluster| Some((cluster, fleet.pairs().number(pair)?))));
+    }
+    let all_removals =
+        RemovalCache::new(fleet, facts).for_clusters(&moves.bundle, &bundle.with_goal(goal), returning.iter().copied());
     let is_fine = |cluster: &ClusterId| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
         let removals =

@@ -9,14 +9,13 @@
 //!
 //! Plans are named by their index. A *link* is the pair (previous owner, new owner), here (`shop`, `infra`).
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bundle_plan::{BundlePlan, Pull};
 use super::decision::Reason;
 use super::guard::{Facts, RemovalCache};
 use crate::limits;
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
 type OutgoingTransfer = (usize, u32);
@@ -139,7 +138,11 @@ fn link_new_clusters(plans: &[BundlePlan<'_>], links: &mut BTreeMap<u32, Vec<(us
 
 /// Whether the new owner's goal could keep a cluster from installing what the previous owner's peers run.
 pub fn awaits_first_install(old: &Bundle, new: &Bundle, cluster: ClusterId) -> bool {
-    !old.assigned().contains_key(&cluster) && old.starts_with_proven(cluster) && new.starts_with_proven(cluster)
+    // The commit that its peers run may not have the new owner at all, as in a split.
+    let is_first_release = new.proofs.proven().is_empty() && new.is_soaking();
+    !old.assigned().contains_key(&cluster)
+        && old.starts_with_proven(cluster)
+        && (is_first_release || new.starts_with_proven(cluster))
 }
 
 fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, usize)>>) {

@@ -3,7 +3,6 @@
 //! These are the reasons that do not depend on a rollout's position; `rollout::add_gates` adds those. The planner also
 //! compares the bundles' moves, which gives it the guard's holds and the other side of each transfer.
 
-use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use super::cluster_index::ClusterIndex;
@@ -12,7 +11,7 @@ use super::dependencies::{self, DependencyWait};
 use super::guard::{Claim, Facts, QueuedTransfers};
 use super::index::BundleIndex;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// One bundle, with the indexes of all its clusters or of those in question.
 #[derive(Clone, Copy)]
@@ -81,6 +80,7 @@ impl Subject<'_> {
         }
         if let Some(rollout) = &bundle.rollout {
             hold(Reason::Skipped, &rollout.skipped.0);
+            hold(Reason::FailedHere, &bundle.proofs.track_record().reverted_on(bundle.goal()));
             if rollout.is_rollback {
                 hold(Reason::FailedHere, &bundle.proofs.track_record().failed_on(bundle.goal()));
             } else if matches!(rollout.state, State::Aborted(_)) {

@@ -6,7 +6,6 @@
 //! **Invariant:** a plan made with this index equals one made with an empty index. The simulation checks this whenever
 //! nothing is left to plan.
 
-use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,7 +22,7 @@ use super::succession::RevertFinder;
 use super::wave_index::TakeChoice;
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Column, Fleet};
+use crate::state::{Bundle, Column, Fleet, PairId};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {

@@ -1,7 +1,6 @@
 //! The planner's unreplicated inputs: spoke connectivity, the time and maintenance windows. Window schedules are
 //! evaluated at most once a minute.
 
-use crate::state::ClusterId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
@@ -12,8 +11,8 @@ use hub_desired::waves::{GroupMembers, WaveMembers, by_wave};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Fleet;
 use crate::state::rollout::Rollout;
+use crate::state::{ClusterId, Fleet};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PlannerInputs {

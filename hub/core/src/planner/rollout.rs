@@ -5,22 +5,21 @@ mod gates;
 #[cfg(test)]
 mod tests;
 
-use crate::state::ClusterId;
 use std::borrow::Cow;
 use std::ops::Bound;
 
+pub use gates::{GateInputs, add_gates, is_suspected};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
 use hub_desired::source::catalog::{Amount, DurationSpec};
 use hub_desired::waves::{GroupMembers, WaveGroup, at_least_one};
 use roaring::RoaringBitmap;
 
-pub use gates::{GateInputs, add_gates, is_suspected};
-
 use super::Connectivity;
 use super::decision::{Holds, Reason};
 use super::slots::Slots;
 use crate::limits;
+use crate::state::ClusterId;
 use crate::state::rollout::{Rollout, State, Step};
 
 /// The current condition of one bundle's clusters, as sets of cluster numbers.
@@ -107,7 +106,7 @@ pub fn evaluate(rollout: &Rollout, inputs: &RolloutInputs<'_>) -> Evaluation {
     let mut start = admitted.clusters() & &now.broken.0;
     let paced = admitted.clusters() - &start;
     for group in groups.iter().filter(|(_, members)| !members.is_disjoint(&paced)) {
-        start |= slots.take(&now.policy, group, &paced);
+        start |= slots.take(holds.goal_route(), &now.policy, group, &paced);
     }
     steps.extend(step_if_any((&start & holds.without_deadline()) - &now.blocked.0, Step::Blocked));
     Evaluation { steps, start, busy_slots, slots, holds, again_at_millis: evaluator.next_timer() }

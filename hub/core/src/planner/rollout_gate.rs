@@ -1,6 +1,5 @@
 //! Connects a bundle's plan to its rollout, which decides whose turn it is.
 
-use crate::state::ClusterId;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,7 @@ use super::{application, succession};
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
 use crate::state::rollout::{Rollout, Step};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// A rollout that has passed more clusters is beyond its canaries, and reading all their variables would be costly.
 const VALUE_WITNESSES_MAX: u64 = 100;

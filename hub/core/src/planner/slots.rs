@@ -8,6 +8,7 @@ use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::waves::WaveGroup;
 use roaring::RoaringBitmap;
 
+use super::decision::Route;
 use super::rollout;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,6 +26,7 @@ impl Slots {
     /// Gives a slot to as many `waiting` members of a group as its limit allows, and returns those.
     pub(super) fn take(
         &mut self,
+        route: Route,
         policy: &RolloutPolicySpec,
         (group, members): (&WaveGroup, &RoaringBitmap),
         waiting: &RoaringBitmap,
@@ -32,7 +34,9 @@ impl Slots {
         let limit = rollout::slots(policy, group, members.len());
         let updating = match policy.waves.get(group.wave as usize) {
             // A new cluster can take the place of a canary that is still updating.
-            Some(wave) if wave.max_concurrent == Amount::Percent(100) && wave.take.is_some() => {
+            Some(wave)
+                if wave.max_concurrent == Amount::Percent(100) && wave.take.is_some() && route == Route::Wave =>
+            {
                 self.updating.difference_len(&(&self.catching_up - members))
             }
             Some(wave) if wave.max_concurrent == Amount::Percent(100) => self.updating.intersection_len(members),

@@ -9,8 +9,6 @@
 //!
 //! **Invariant:** a store loses at most one window to newer commits, however many arrive.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
@@ -27,7 +25,7 @@ use super::inputs::PlannerInputs;
 use super::{RevertComparison, fallback};
 use crate::limits;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, Column, Fleet};
+use crate::state::{Bundle, ClusterId, Column, Fleet, PairId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct HeadStart {
@@ -197,16 +195,19 @@ fn head_start(
     let next = bundle.with_goal(queued.goal.clone());
     let is_due = |cluster: &ClusterId| {
         let has_returned = rollout.is_ahead(*cluster) && bundle.has_goal(*cluster);
+        // A skip lasts until the cluster has other content.
+        let is_skipped = rollout.skipped.contains(*cluster) && next.goal().get(cluster) == bundle.goal().get(cluster);
         next.assigned().contains_key(cluster)
             && next.goal().contains_key(cluster)
             && !next.has_goal(*cluster)
             && !has_returned
+            && !is_skipped
     };
     let due: RoaringBitmap = members.iter().filter(is_due).collect();
     let mut holds = own_holds(fleet, facts, plan.name, &next, &due);
     holds.add(Reason::Offline, &due & &inputs.connectivity.disconnected);
     let admitted = holds.admit(Route::HeadStart, &due);
-    let with_slot = plan.slots.clone().take(policy, (group, members), admitted.clusters());
+    let with_slot = plan.slots.clone().take(Route::HeadStart, policy, (group, members), admitted.clusters());
     let mut permits = Vec::new();
     let mut starting = RoaringBitmap::new();
     for (cluster, removals) in RemovalCache::new(fleet, facts).for_clusters(

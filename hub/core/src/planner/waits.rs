@@ -1,12 +1,11 @@
 //! The reasons to wait that lie outside one bundle's decision table: the goal from Git is not in force yet, or the other
 //! side of a transfer has not moved.
 
-use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use super::guard::{self, Facts, RemovalCache};
 use super::handover::{PendingTransfers, connected, is_step_back};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// Why a bundle's queued goal does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +119,12 @@ pub fn slots_kept_for<'a>(
     let rollout = rollout_of(name).filter(|rollout| !rollout.deferred.contains(cluster))?;
     let free = usize::try_from(slots.checked_sub(rollout.busy_slots())?).ok()?;
     let is_busy = |other: &&str| *other != name && rollout_of(other).is_some_and(|other| other.in_flight() > 0);
-    let is_due = |earlier: ClusterId| members.contains(earlier) && !rollout.deferred.contains(earlier);
-    let earlier = transfers.range(..cluster).filter(|(earlier, _)| is_due(**earlier));
+    let is_due = |earlier: ClusterId| {
+        (members.contains(earlier) || rollout.members.contains(earlier)) && !rollout.deferred.contains(earlier)
+    };
+    // A first installation gets only the slots that the current wave leaves, in whichever wave it is.
+    let is_new = !fleet.bundles().get(name)?.assigned().contains_key(&cluster);
+    let earlier =
+        transfers.range(..if is_new { ClusterId::MAX } else { cluster }).filter(|(earlier, _)| is_due(**earlier));
     earlier.filter_map(|(_, links)| connected(links, name).into_iter().find(is_busy)).nth(free.checked_sub(1)?)
 }

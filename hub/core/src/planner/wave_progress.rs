@@ -1,14 +1,13 @@
 //! The progress of a rollout's current wave, read from the steps that the planner has stored.
 
-use crate::state::ClusterId;
 use std::ops::RangeInclusive;
 
 use hub_desired::source::catalog::spec::Approval;
 use roaring::RoaringBitmap;
 
 use super::rollout::is_tried;
-use crate::state::Bundle;
 use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, ClusterId};
 
 #[derive(Clone, Copy)]
 pub struct WaveProgress<'a> {

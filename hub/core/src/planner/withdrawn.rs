@@ -8,14 +8,13 @@
 //! | the ConfigMap to `settings` | nothing | `web` stays withdrawn |
 //! | either | either | a fix, because the cluster would run something else |
 
-use crate::state::PairId;
 use hub_desired::desired::Contents;
 
 use super::bundle_plan::BundlePlan;
 use super::decision::Reason;
 use super::guard::Facts;
 use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet, WithdrawnPair};
+use crate::state::{Bundle, Fleet, PairId, WithdrawnPair};
 
 /// A withdrawn release in one cluster, whose bundle no longer has the same objects there.
 pub(super) struct MovedRelease<'a> {

@@ -19,8 +19,8 @@ pub fn add_removed_commits(publish: &mut Publish, fleet: &Fleet, commits: &[Stri
     {
         return;
     }
-    let revisions = fleet.bundles().values().flat_map(|bundle| bundle.past.revisions().completed());
-    let completed = BTreeSet::from_iter(revisions.map(|revision| &revision.commit));
-    let removed = commits.iter().rev().filter(|commit| completed.contains(commit));
+    let revisions = fleet.bundles().values().flat_map(|bundle| bundle.past.revisions().iter());
+    let retained = BTreeSet::from_iter(revisions.map(|revision| &revision.commit));
+    let removed = commits.iter().rev().filter(|commit| retained.contains(commit));
     publish.push.removed = removed.take(REMOVED_COMMITS_MAX).cloned().collect();
 }

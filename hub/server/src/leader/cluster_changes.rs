@@ -104,10 +104,9 @@ mod tests {
     #[test]
     fn joins_share_a_publish_and_other_changes_do_not_wait() {
         let (mut fleet, mut changes, start) = (Fleet::new("h"), ClusterChanges::default(), Instant::now());
-        let mut bundle = Bundle::new();
-        for cluster in 0..10_000 {
-            bundle.goal.insert(cluster, 0);
-        }
+        let pair = hub_desired::goal::Pair { variant: <_>::default(), variables: <_>::default() };
+        let pair = fleet.edit_for_test().pairs.intern(pair);
+        let bundle = Bundle::new().with_goal((0..10_000).map(|cluster| (cluster, pair)).collect());
         fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
         let at = |millis| start + Duration::from_millis(millis);
 

@@ -80,8 +80,10 @@ fn held_edits(fleet: &Fleet, stored: &Defects) -> BTreeSet<String> {
     let mut edited = BTreeSet::new();
     for defect in &stored.defects {
         let Some(name) = &defect.bundle else { continue };
-        let last_change =
-            fleet.bundles().get(name).and_then(|bundle| bundle.changes.last_commit().or(bundle.last_commit()));
+        let last_change = fleet
+            .bundles()
+            .get(name)
+            .and_then(|bundle| bundle.past.changes().last_commit().or(bundle.past.last_commit()));
         // A restart can make any bundle render again, so earlier commits say nothing about the cause.
         let commits = if defect.reason == Some(DefectReason::Rendering) { last_push } else { &stored.commits };
         if commits.iter().take_while(|note| Some(&*note.id) != last_change).any(|note| note.bundles.contains(name)) {

@@ -27,7 +27,7 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
     let commit = publish.commit.clone();
     let Ok(Some(stored)) = spawn_blocking(move || bodies.defects(&digest)).await else { return };
     if let Some(base) = base {
-        let last_change = |name: &str| fleet.bundles().get(name)?.changes.last_commit();
+        let last_change = |name: &str| fleet.bundles().get(name)?.past.changes().last_commit();
         let policies = |name: &str| image_policies(&stored.commits, name, last_change(name), &base.commit, &commit);
         for command in commands.iter_mut() {
             set_image_policies(command.bundle_heads_mut(), policies, &commit);

@@ -55,7 +55,7 @@ impl LatestVariants {
         let bundles =
             [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles().get(name));
         let pairs = bundles.flat_map(|bundle| {
-            let columns = [bundle.latest_goal(), bundle.wanted().0, &bundle.assigned];
+            let columns = [bundle.goals.latest_goal(), bundle.goals.wanted().0, bundle.assigned()];
             let pairs = columns.into_iter().filter_map(move |column| fleet.pair_of(column.get(&number?).copied()));
             // A withheld goal has taken the place of one that may have values which the running variant lacks.
             let displaced = number.and_then(|number| fleet.delivery().goal_before_withheld(bundle, number));
@@ -112,7 +112,7 @@ fn transferred(input: &RenderInput, instance: &Instance, fleet: &Fleet, bodies: 
 
     let is_sibling = |name: &str| name != input.bundle && name.split('/').next() == input.bundle.split('/').next();
     let siblings = || fleet.bundles().iter().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
-    let columns = siblings().map(|bundle| &bundle.assigned).chain(siblings().map(|bundle| bundle.latest_goal()));
+    let columns = siblings().map(|bundle| bundle.assigned()).chain(siblings().map(|bundle| bundle.goals.latest_goal()));
     let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&cluster.number).copied()));
     let mut found = Vec::new();
     for pair in pairs.filter(|pair| !pair.is_withheld() && !fleet.lost().contains_key(pair)) {

@@ -136,7 +136,8 @@ pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Resul
     };
     let mut matches = fleet.bundles().iter().filter(|(full, bundle)| {
         let is_named = *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
-        is_named && (fleet.assigned(bundle, known.number).is_some() || bundle.removing.contains(known.number))
+        is_named
+            && (fleet.assigned(bundle, known.number).is_some() || bundle.assignments.removing().contains(known.number))
     });
     match (matches.next(), matches.next()) {
         (Some((only, _)), None) => Ok(only.clone()),

@@ -23,12 +23,17 @@ mod stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub(crate) use caller::{QueryError, SpokeCaller, deployed_bundle};
 use hub_desired::source::catalog::Admissions;
 use hub_listener::Origin;
 use imbl::ordmap::DiffItem;
+pub(crate) use log_relay::{LogRelay, LogStream};
+use outgoing::{Batch, Outgoing};
 use parking_lot::RwLock;
+pub(crate) use prepull::Prepuller;
 use proto_model::delta::Refusal;
 use proto_wire::sync::SpokeMessage;
+pub(crate) use registry::SpokeRegistry;
 use tonic::Streaming;
 
 use crate::identity::{Identity, Peer};
@@ -41,13 +46,6 @@ use crate::runtime::{StopSignal, spawn};
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, FleetState, LogReader};
 use crate::tls::SpokeBacklog;
-
-use outgoing::{Batch, Outgoing};
-
-pub(crate) use caller::{QueryError, SpokeCaller, deployed_bundle};
-pub(crate) use log_relay::{LogRelay, LogStream};
-pub(crate) use prepull::Prepuller;
-pub(crate) use registry::SpokeRegistry;
 
 /// A rollback's streams queue behind those that are woken at once.
 const WAKES_PER_TURN: usize = 128;
@@ -149,7 +147,7 @@ impl SpokeServer {
                 if let DiffItem::Update { old: (_, old), new: (_, new) } = change
                     && new.is_rolling_back()
                 {
-                    let first = old.assigned.changed_keys(&new.assigned).take(WAKES_PER_TURN);
+                    let first = old.assigned().changed_keys(new.assigned()).take(WAKES_PER_TURN);
                     first
                         .filter_map(|number| now.fleet().names().get(&number))
                         .for_each(|name| self.registry.wake(name));

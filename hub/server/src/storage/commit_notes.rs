@@ -77,12 +77,21 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
     let mut used = Vec::new();
     for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| name.starts_with(&prefix)) {
         let mut commits = Vec::new();
-        commits.extend(bundle.releases.iter().map(|release| &release.commit));
-        commits.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
-        commits.extend(bundle.history.iter().map(|record| &record.commit));
+        commits.extend(bundle.past.releases().iter().map(|release| &release.commit));
+        commits.extend(
+            bundle
+                .past
+                .revisions()
+                .iter()
+                .map(|revision| &revision.commit)
+                .chain(bundle.assignments.commits().values()),
+        );
+        commits.extend(bundle.past.rollouts().iter().map(|record| &record.commit));
         commits.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
-        commits.extend(bundle.stage.iter().flat_map(|stage| &stage.candidates).filter_map(|one| one.commits.first()));
-        commits.extend(bundle.queued.iter().map(|queued| &queued.commit));
+        commits.extend(
+            bundle.goals.stage().iter().flat_map(|stage| &stage.candidates).filter_map(|one| one.commits.first()),
+        );
+        commits.extend(bundle.goals.queued().iter().map(|queued| &queued.commit));
         commits.sort_unstable();
         commits.dedup();
         used.push((name.as_str(), commits));

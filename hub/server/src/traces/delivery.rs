@@ -1,8 +1,7 @@
 //! Follows one commit's change to one bundle until the affected clusters have acknowledged it.
 
-use hub_core::state::PairId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Column, Fleet};
+use hub_core::state::{Bundle, ClusterId, Column, Fleet, PairId};
 use hub_views::status::{Connection, StatusSource};
 use imbl::ordmap::DiffItem;
 
@@ -26,7 +25,7 @@ pub(super) struct Delivery {
     pub(super) clusters: usize,
     pub(super) acknowledged: usize,
     /// The other clusters, each with its new pair, or `None` if the bundle is removed from it.
-    pending: Vec<(u32, Option<u32>)>,
+    pending: Vec<(u32, Option<PairId>)>,
     /// A rollback from before the commit, which says nothing about it.
     earlier_rollback: Option<u64>,
 }
@@ -53,14 +52,14 @@ impl Delivery {
         let bundle = fleet.bundles().get(&self.bundle).map_or(&removed, |bundle| &**bundle);
         let connection = |cluster: u32| spokes.connection_of(fleet.names().get(&cluster)?);
         self.pending.retain(|(cluster, pair)| {
-            if bundle.assigned.get(cluster) != pair.as_ref() {
-                return bundle.goal.get(cluster) == pair.as_ref()
+            if bundle.assigned().get(cluster) != pair.as_ref() {
+                return bundle.goal().get(cluster) == pair.as_ref()
                     || goal_from_git(bundle).get(cluster) == pair.as_ref();
             }
             let is_stored =
                 |generation: &u64| connection(*cluster).is_some_and(|one| one.acked_generation >= *generation);
             // An assignment is confirmed by a report, which comes after the acknowledgement.
-            let is_acknowledged = bundle.unconfirmed.get(cluster).is_none_or(is_stored);
+            let is_acknowledged = bundle.reports.unconfirmed().get(cluster).is_none_or(is_stored);
             self.acknowledged += usize::from(is_acknowledged);
             !is_acknowledged
         });
@@ -72,7 +71,7 @@ impl Delivery {
             Some(Outcome::Superseded)
         } else {
             let is_connected =
-                |(cluster, _): &(u32, Option<u32>)| connection(*cluster).is_some_and(|one| one.connected);
+                |(cluster, _): &(ClusterId, Option<PairId>)| connection(*cluster).is_some_and(|one| one.connected);
             (!self.pending.iter().any(is_connected)).then_some(Outcome::Incomplete)
         }
     }
@@ -85,7 +84,7 @@ impl Delivery {
 }
 
 fn goal_from_git(bundle: &Bundle) -> &Column<PairId> {
-    bundle.queued.as_ref().map_or(&bundle.goal, |queued| &queued.goal)
+    bundle.goals.queued().as_ref().map_or(bundle.goal(), |queued| &queued.goal)
 }
 
 fn rollback_number(bundle: &Bundle) -> Option<u64> {

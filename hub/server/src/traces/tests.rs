@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet, Head, Source};
+use hub_core::state::{Bundle, Fleet, Head, PairId, Source, StoredBundle};
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::waves::WaveGroup;
 use hub_views::status::Connection;
@@ -26,12 +26,13 @@ impl Spokes for Acked {
 
 /// A bundle whose goal is `pair` in clusters 0 and 1, and that has assigned it to the first `assigned` of them.
 fn bundle(pair: u32, assigned: u32) -> Bundle {
-    Bundle {
+    let pair: PairId = serde_json::from_value(pair.into()).unwrap();
+    Bundle::from(StoredBundle {
         goal: (0..2_u32).map(|cluster| (cluster, pair)).collect(),
         assigned: (0..assigned).map(|cluster| (cluster, pair)).collect(),
         unconfirmed: (0..assigned).map(|cluster| (cluster, GENERATION)).collect(),
-        ..Bundle::new()
-    }
+        ..Bundle::new().into()
+    })
 }
 
 fn state(commit: &str, bundles: impl IntoIterator<Item = Bundle>) -> FleetState {

@@ -5,7 +5,6 @@
 mod content;
 mod merged;
 
-use hub_core::state::PairId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,16 +12,15 @@ use std::sync::Arc;
 use hub_core::planner::without_generated_hash;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
 use hub_desired::goal::Pair;
 use proto_model::hook::{Event, Hook, Timing};
 use proto_model::printable::truncate;
 use proto_model::{Digest, Identity, Variables, Variant, decrypted, difference};
 use serde_json::Value as Json;
 
-pub use self::merged::compare_together;
-
 use self::content::{Content, Form, concerns_pods};
+pub use self::merged::compare_together;
 use crate::limits;
 
 /// Unchanged bytes that are kept before the first difference of a long value.

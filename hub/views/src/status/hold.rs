@@ -389,6 +389,11 @@ fn of_unproven(decision: &Decision, cluster: u32) -> Option<Hold> {
 
 fn failed_here_message(target: &ClusterBundle<'_>) -> String {
     let ClusterBundle { name, cluster, .. } = target;
+    if !target.bundle.is_rolling_back() {
+        return format!(
+            "this release cut the cluster off before it was replaced, so it gets an earlier one; push a fix, or try it again with `drover rollout retry {name} --cluster {cluster}`"
+        );
+    }
     format!(
         "the release that the rollback restores has failed in this cluster or cut it off, so the cluster keeps what it \
          runs; `drover rollout retry {name} --cluster {cluster}` gives it that release anyway"

@@ -1,13 +1,12 @@
 //! Selects the content and the commits that a preview compares, and finds releases that a cluster is waiting for.
 
-use hub_core::state::PairId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::planner::{WaveProgress, wave_groups};
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
 use hub_desired::waves::{WaveGroup, by_wave, wave_label};
 use proto_model::Digest;
 use roaring::RoaringBitmap;

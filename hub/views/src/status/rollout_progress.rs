@@ -1,9 +1,8 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
-use hub_core::state::PairId;
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Column, Fleet, stored_text};
+use hub_core::state::{Bundle, Column, Fleet, PairId, stored_text};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
 use proto_model::plural::counted;

@@ -2,7 +2,6 @@
 
 use hub_core::planner::guard;
 use hub_core::state::{Bundle, Fleet};
-use hub_desired::goal::Bits;
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 

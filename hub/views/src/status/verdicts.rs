@@ -5,9 +5,8 @@ use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, Turns};
 use roaring::RoaringBitmap;
 
-use super::Message;
-use super::StatusSource;
 use super::rollout_stop::with_more;
+use super::{Message, StatusSource};
 
 /// Why a cluster cannot try its release, with the way out in that cluster.
 pub(super) fn no_evidence(report: Option<&proto_model::Report>) -> String {

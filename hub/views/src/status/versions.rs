@@ -16,9 +16,8 @@ use std::sync::Arc;
 
 use hub_core::bodies::Bodies;
 use hub_core::state::Fleet;
-use roaring::RoaringBitmap;
-
 pub use pattern::ImagePattern;
+use roaring::RoaringBitmap;
 use table::VersionTable;
 
 use crate::limits;

@@ -52,16 +52,17 @@ impl StatusSource for PlannerBench {
 struct Costs {
     planning: Duration,
     applying: Duration,
+    log_bytes: usize,
     index: Duration,
     views: Duration,
 }
 
 impl Costs {
     fn add_round(&mut self, bench: &mut PlannerBench, index: &mut StatusIndex) -> Result<()> {
-        let start = Instant::now();
-        let planning = bench.tick()?;
-        self.planning += planning;
-        self.applying += start.elapsed().saturating_sub(planning);
+        let (applying, log_bytes) = (bench.applying, bench.log_bytes);
+        self.planning += bench.tick()?;
+        self.applying += bench.applying.saturating_sub(applying);
+        self.log_bytes += bench.log_bytes - log_bytes;
 
         let start = Instant::now();
         index.update(&bench.fleet, bench, &ReplicaChanges::default());
@@ -155,6 +156,7 @@ pub(crate) fn run() -> Result<()> {
         ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),
         ("planning", millis(costs.planning)),
         ("applying the log", millis(costs.applying)),
+        ("log entries", format!("{} bytes", costs.log_bytes)),
         ("status index", millis(costs.index)),
         ("explain and describe, once per round", millis(costs.views)),
     ]);

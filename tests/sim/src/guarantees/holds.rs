@@ -21,6 +21,9 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
         "pinned" => past.was_pinned(bundle, past.now),
         "paused" => rollout.state == "paused" && past.was_ordered(bundle, 0, |verb| verb == Verb::Pause),
         "skipped" => past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)),
+        "failed" if row.message.contains("before it was replaced") => {
+            past.runs_in(cluster, bundle.app).any(|run| run.revision.cuts_off(cluster))
+        }
         "failed" if row.message.contains("caught up") => is_behind && has_failing_peer(past, row),
         "failed" => (rollout.state == "failed" || rollout.is_rollback) && may_have_stopped(past, bundle),
         "aborted" => rollout.state == "aborted" && may_have_stopped(past, bundle),

@@ -106,7 +106,6 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
                 || past.exempts(Exemption::EmptyWithoutApprovers, lacks_people(past, bundle, since))
                 // The site has undone the installation itself.
                 || past.runs_in(cluster, *app).next_back().is_some_and(|run| past.was_cut_off(cluster, run.until))
-                || past.exempts(Exemption::EmptyAfterFolderRename, past.head.tree.is_folder_renamed && past.is_in_first_rollout(bundle))
                 || past.exempts(Exemption::EmptyAfterSkip, past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)))
                 || !dependencies(past, cluster, *app).into_iter().all(is_ready)
             {

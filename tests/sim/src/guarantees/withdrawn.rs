@@ -88,16 +88,11 @@ fn is_overridden(past: &Past, bundle: Bundle, push: &Push, from: u64) -> bool {
     is_asked_for || past.exempts(Exemption::OverrideOfAnotherCommit, past.was_ordered(bundle, from, overrides))
 }
 
-/// Whether the cluster only returns to a revision: in a rollback, or after it was replaced.
+/// Whether the cluster only returns to a revision, or keeps it.
 fn is_return(past: &Past, delivery: &Delivery) -> bool {
-    let last = past.runs_in(delivery.cluster, delivery.bundle.app).next_back();
     delivery.undoes.is_some()
         || !delivery.is_new && past.was_pinned(delivery.bundle, past.now)
-        || last.is_some_and(|run| {
-            let is_replaced = past.current(delivery.cluster, delivery.bundle.app).is_none();
-            run.revision == delivery.revision
-                && (!is_replaced || past.exempts(Exemption::ReplacementGetsWithdrawn, true))
-        })
+        || past.current(delivery.cluster, delivery.bundle.app).is_some_and(|run| run.revision == delivery.revision)
 }
 
 /// Whether a commit had passed all waves of the bundle. Late clusters then get what their peers run.

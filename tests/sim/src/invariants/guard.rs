@@ -6,10 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::limits;
-use hub_core::publish;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
 use hub_core::state::{Cluster, Fleet};
+use hub_core::{limits, publish};
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Guard;
 use proto_model::Identity;
@@ -264,6 +263,12 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
             }
             // The hub takes a withdrawn release away from an observer, which has no objects of it.
             if super::pacing::observers(after).contains(*cluster) && !bundle.reports.installed().contains(*cluster) {
+                continue;
+            }
+            // A replacement gets no entry for a withdrawn release, and a spoke deletes nothing without one.
+            let incarnation = |fleet: &Fleet| fleet.by_number(*cluster).map(|(_, known)| known.incarnation);
+            let is_removed = after.bundles().get(name).is_none_or(|now| now.assignments.removing().contains(*cluster));
+            if incarnation(before) != incarnation(after) && !is_removed {
                 continue;
             }
             let was = before.assigned(bundle, *cluster);

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::state::PairId;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::{Bundle, Fleet, PairId};
 use hub_desired::source::catalog::spec::OnFailure;
 use roaring::RoaringBitmap;
 

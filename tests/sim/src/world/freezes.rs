@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use hub_core::state::StoredBundle;
 use hub_core::state::command::{FreezeAction, OperatorAction};
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::{Bundle, Fleet, StoredBundle};
 use hub_desired::source::catalog::spec::FreezeSpec;
 
 use super::World;

@@ -3,11 +3,10 @@
 //! The candidates are the bundle's own assignment and those of the bundles that watch it. The suspects are the oldest release
 //! whose wave has not ended there, and every change after it. If all those waves have ended, any unfinished rollout counts.
 
-use crate::state::ClusterId;
 use roaring::RoaringBitmap;
 
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Fleet, Named, is_same_source};
+use crate::state::{Bundle, ClusterId, Fleet, Named, is_same_source};
 
 /// The answer for one release.
 pub(super) enum Blame<'a> {

@@ -6,7 +6,6 @@
 //! A defect in one bundle can therefore hold deletions in others of its source. Never deleting on partial input matters
 //! more than isolating defects.
 
-use crate::state::ClusterId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use proto_model::Identity;
 use roaring::RoaringBitmap;
 
 use super::{Facts, identities, is_approved};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// The reason why an object that would be deleted may still be wanted.
 #[derive(Clone, Copy, Debug, PartialEq)]

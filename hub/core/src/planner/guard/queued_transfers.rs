@@ -5,8 +5,6 @@
 //! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
 //! active waits until the other's is too. So it does while the previous owner's goal is not rendered or checked yet.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +14,7 @@ use roaring::RoaringBitmap;
 
 use super::possible_transfer::gap_of;
 use super::{Facts, identities};
-use crate::state::{Bundle, Column, Fleet};
+use crate::state::{Bundle, ClusterId, Column, Fleet, PairId};
 
 /// Interned pairs, by cluster number.
 type Pairs = Column<PairId>;

@@ -3,8 +3,6 @@
 //! An object that another bundle's goal declares in the same cluster is transferred, not deleted. For each cluster,
 //! only bundles whose goals declare a removed object are examined.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -14,7 +12,7 @@ use proto_model::{Digest, Identity};
 
 use super::{Facts, identities};
 use crate::limits;
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet, PairId};
 
 /// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
 /// results.

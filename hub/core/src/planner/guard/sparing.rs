@@ -3,7 +3,6 @@
 //! Release 2 adds a claim and crashes. The rollback restores the Deployment at once, and its permit keeps the claim. Each
 //! later permit keeps it too, until a release declares it again or an operator approves its deletion.
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use super::{
     Facts, PossibleTransfer, find_possible_transfer, fleet_allowance, fleet_recently_deleted, guarded, identities,
     is_approved,
 };
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 /// Spares the protected objects or, if the guard would hold the others too, all.
 pub(crate) fn spare_in_rollback(

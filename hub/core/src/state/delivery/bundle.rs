@@ -9,16 +9,7 @@ mod proofs;
 mod reports;
 mod stored;
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::assignments::track_record::record_last_good;
-use crate::state::delivery::rollouts::catch_ups::end_catch_up;
-use crate::state::delivery::rollouts::rollback::update_unrestored;
 use std::sync::Arc;
-
-use proto_model::Permit;
-use roaring::RoaringBitmap;
-use serde::{Deserialize, Serialize};
 
 pub use assignments::Assignments;
 pub use declaration::Declaration;
@@ -26,12 +17,18 @@ pub use deletions::{Deletions, GuardHold};
 pub use goals::Goals;
 pub use past::Past;
 pub use proofs::Proofs;
+use proto_model::Permit;
 pub use reports::Reports;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
 pub use stored::StoredBundle;
 
 use crate::state::command::Observed;
+use crate::state::delivery::assignments::track_record::record_last_good;
+use crate::state::delivery::rollouts::catch_ups::end_catch_up;
+use crate::state::delivery::rollouts::rollback::update_unrestored;
 use crate::state::rollout::Rollout;
-use crate::state::{Column, Effect};
+use crate::state::{ClusterId, Column, Effect, PairId};
 
 /// Only `delivery` can change a part. Others read it through its methods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,12 @@
 //! Finds the pairs and variants that are still in use, and drops the others.
 
-use crate::state::PairIds;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_model::Digest;
 
 use super::{Delivery, DeliveryHandler, DeliveryView};
-use crate::state::ChangedContent;
+use crate::state::{ChangedContent, PairIds};
 
 impl Delivery {
     /// The variable tables that only a rollback, or the status of an earlier commit, needs.

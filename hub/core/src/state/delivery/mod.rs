@@ -9,19 +9,20 @@
 //! | `Observe`: `canary` fails | `assignments` | 2, 2 | 2, 1 | runs the deadline |
 //! | `Move` that stops the wave | `rollouts` | 1, 1 | 2, 1 | is a rollback, with `onFailure: rollback` |
 //!
-//! `decisions` has the rules by which the leader chooses the next goal. `restores` handles what a restored hub or cluster has
-//! forgotten, and `legacy` what only older fleet levels need.
+//! `decisions` has the rules by which the leader chooses the next goal, and `restores` handles what a restored hub or cluster has
+//! forgotten. All of that is written for the newest fleet level. Below it, `operations` passes a command to `legacy` instead.
 //!
 //! These folders are **one owner**, because they change the same [`Bundle`] in one step: a new goal starts a rollout, and
 //! a rollback replaces the goal. No other part can change a stored bundle.
 //!
-//! A method belongs to the first of these types that has what it needs:
+//! A function takes the first of these that has what it needs. It is a method if other parts of the hub call it.
 //!
 //! | type | reads | changes |
 //! |---|---|---|
+//! | a part of a bundle, such as `Reports` | that part | that part |
 //! | [`Bundle`] | one bundle | that bundle |
-//! | [`Delivery`] | all bundles, and the pairs behind their numbers | a copy of a bundle that it is given |
-//! | `DeliveryView` | the other parts too, to answer a question | nothing |
+//! | [`Delivery`] | all bundles, and the pairs behind their ids | a copy of a bundle that it is given |
+//! | `DeliveryView` | the other parts of the state too, to answer a question | nothing |
 //! | `DeliveryHandler` | the other parts too, to apply a command | this part |
 
 pub(super) mod assignments;
@@ -35,25 +36,22 @@ pub(super) mod releases;
 mod restores;
 pub(super) mod rollouts;
 
-use crate::state::Deletions;
-use crate::state::delivery::bundle::adopt_guard;
-use crate::state::delivery::bundle::drop_stale_approvals;
-use crate::state::delivery::releases::relabels::tidy_relabels;
-use crate::state::delivery::rollouts::policies::replace_outdated_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use imbl::OrdMap;
-use proto_model::Digest;
-
 pub(crate) use legacy::records::verdict_flags;
 pub use legacy::since::Since;
+use proto_model::Digest;
 
+use crate::state::delivery::bundle::{adopt_guard, drop_stale_approvals};
+use crate::state::delivery::releases::relabels::tidy_relabels;
+use crate::state::delivery::rollouts::policies::replace_outdated_rollout;
 use crate::state::header::Header;
 use crate::state::recovery::RecoveryState;
 use crate::state::sources::Sources;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{Bundle, HubHolds, Interner, Membership};
+use crate::state::{Bundle, Deletions, HubHolds, Interner, Membership};
 
 /// The bundles, and the pairs that they refer to by number.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,7 +2,6 @@
 //!
 //! The handler's other methods are the same at every level.
 
-use crate::state::ClusterId;
 use std::collections::BTreeSet;
 
 use hub_desired::goal::Pair;
@@ -13,7 +12,7 @@ use crate::state::backfill::Backfill;
 use crate::state::command::{BundleMoves, Command, Observations, Publish, ResyncedCluster, RolloutAction};
 use crate::state::rollout::Attribution;
 use crate::state::sources::staging::AcceptedPublish;
-use crate::state::{Cluster, GateResult, Membership, PrepullUpdate, Refused};
+use crate::state::{Cluster, ClusterId, GateResult, Membership, PrepullUpdate, Refused};
 
 macro_rules! operations {
     ($($name:ident($($parameter:ident: $kind:ty),*) $(-> $result:ty)? = $($current:ident)::+, $($old:ident)::+;)+) => {
@@ -31,6 +30,8 @@ operations! {
     withdraw_from_cluster(cluster: &Cluster, deletes_objects: bool, moved: &mut BTreeSet<u32>)
         = assignments::cluster_changes, legacy::moves;
     forget_cluster(number: u32, name: &str)
+        = assignments::cluster_changes, legacy::moves;
+    replace_cluster(cluster: &Cluster)
         = assignments::cluster_changes, legacy::moves;
     prepare_transfers(commands: &[Command])
         = assignments::moves, legacy::moves;

@@ -137,7 +137,7 @@ impl Fleet {
     /// Frees the name for another cluster: a new incarnation enrolls with a new key and receives all assignments again.
     fn replace_cluster(&mut self, name: &str, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
         let cluster = self.membership_handler().begin_incarnation(name)?;
-        self.delivery_handler().reset_replaced_cluster(&cluster);
+        self.delivery_handler().replace_cluster(&cluster);
         moved.insert(cluster.number);
         Ok(results::cluster_replaced(name, cluster.incarnation))
     }

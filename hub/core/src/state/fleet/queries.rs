@@ -2,13 +2,13 @@
 //!
 //! Ask the others of their part, as in `fleet.delivery().is_rejected(bundle, goal)`.
 
-use crate::state::PairId;
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
+use hub_desired::waves::GroupMembers;
 use proto_model::delta::Strays;
 use proto_model::{Digest, Fence};
 use roaring::RoaringBitmap;
@@ -18,8 +18,8 @@ use crate::state::backfill::BackfillRequest;
 use crate::state::command::{RestoreFinding, RolloutAction};
 use crate::state::rollout::Rollout;
 use crate::state::{
-    Bundle, Cluster, Deployed, HeldDeletion, MissingPart, Refused, RollbackTarget, RolloutRecord, Source, Suspension,
-    Suspensions,
+    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Refused, RollbackTarget, RolloutRecord,
+    Source, Suspension, Suspensions,
 };
 
 impl Fleet {
@@ -98,7 +98,7 @@ impl Fleet {
     /// The updated clusters among `offline` that have reported nothing against the release.
     #[must_use]
     pub fn interrupted(&self, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
-        bundle.interrupted(offline, |cluster| {
+        bundle.interrupted(offline, self.supports(Feature::TrackRecords), |cluster| {
             self.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= Feature::Verdicts.apply_rules())
         })
     }
@@ -137,6 +137,16 @@ impl Fleet {
     /// The new clusters of a restored stage that can get what their peers run, although it has promoted nothing yet.
     pub(crate) fn newcomers_before_promotion(&self, bundle: &Bundle) -> RoaringBitmap {
         self.delivery_view().newcomers_before_promotion(bundle)
+    }
+
+    /// What clusters get while the running rollout has not reached their wave.
+    pub(crate) fn targets_outside_wave(
+        &self,
+        bundle: &Bundle,
+        groups: &GroupMembers,
+        clusters: &RoaringBitmap,
+    ) -> BTreeMap<ClusterId, Pair> {
+        self.delivery_view().targets_outside_wave(bundle, groups, clusters)
     }
 
     /// A request stays as long as a commit has no content for one of its newcomers.

@@ -1,10 +1,10 @@
 //! Tests of hub recovery from an older state.
 
+use command::{ResyncedBundle, ResyncedCluster};
 use hub_desired::feature::Feature;
 use proto_model::Permit;
 
 use super::*;
-use command::{ResyncedBundle, ResyncedCluster};
 
 fn resync(hub: &Hub, cluster: &str, held: Vec<ResyncedBundle>, gone: &[&str]) -> ResyncedCluster {
     let session = hub.fleet.clusters()[cluster].session;

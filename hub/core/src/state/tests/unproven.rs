@@ -1,9 +1,10 @@
 //! Tests of unproven content: it is never a rollback target or fallback, and failures are remembered up to a limit.
 
+use command::RolloutAction;
+
 use super::rollout::RolloutFixture;
 use super::*;
 use crate::state::rollout::State;
-use command::RolloutAction;
 
 const ROLLBACK: &str = r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#;
 

@@ -234,7 +234,8 @@ impl Commands {
             }
             OperatorAction::Rollout { bundle, action: RolloutAction::Expedite, .. } => {
                 let known = self.log.state().fleet().bundles().get(bundle).cloned();
-                let is_frozen = known.is_some_and(|one| one.frozen.clusters.0.iter().any(|at| one.awaits_thaw(at)));
+                let is_frozen =
+                    known.is_some_and(|one| one.assignments.frozen().clusters.0.iter().any(|at| one.awaits_thaw(at)));
                 if is_frozen { ". Frozen clusters still wait, unless an admin adds --through-freeze" } else { "" }
                     .into()
             }

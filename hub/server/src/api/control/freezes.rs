@@ -96,11 +96,11 @@ fn expedite(
 ) -> Result<FreezeAction, Status> {
     let known = fleet.bundles().get(&bundle).ok_or_else(|| unknown_bundle(&bundle))?;
     let current = known.rollout.as_ref().map(|rollout| rollout.commit.as_str());
-    let current = current.or(known.last_commit()).unwrap_or_default();
+    let current = current.or(known.past.last_commit()).unwrap_or_default();
     if !current.starts_with(&commit) {
         let is_next = fleet.delivery().next_candidate(known).is_some_and(|next| next.has_commit(&commit))
-            || known.queued.as_ref().is_some_and(|queued| queued.commit.starts_with(&commit));
-        let next = match is_next && known.pinned.is_none() {
+            || known.goals.queued().as_ref().is_some_and(|queued| queued.commit.starts_with(&commit));
+        let next = match is_next && known.goals.pinned().is_none() {
             true => format!("start the newer commit with `drover rollout supersede {bundle}` first"),
             false => format!("review it with `drover rollout diff {bundle}`"),
         };

@@ -31,7 +31,7 @@ pub(super) fn action(
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;
     if known.rollout.is_none() && !matches!(wanted, Wanted::RollBack | Wanted::Unpin | Wanted::Unspecified) {
-        return Err(no_rollout(&bundle, known.promoted_from()));
+        return Err(no_rollout(&bundle, known.goals.promoted_from()));
     }
     let cluster_named = || match cluster.is_empty() {
         true => Err(invalid_field("cluster", "cluster is required")),

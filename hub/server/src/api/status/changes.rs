@@ -1,11 +1,10 @@
 //! Serves queries about what a rollout changes, and about the commits behind it.
 
-use hub_core::state::PairId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::access::Coverage;
-use hub_core::state::{Bundle, Column, Fleet, RollbackTarget};
+use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_views::status::coverage::Review;
@@ -165,7 +164,8 @@ fn rollout_changes(
             transitions.extend(more);
         }
     }
-    let event = if is_rollback && !bundle.rolls_back_with_upgrade_hooks() { Event::Rollback } else { Event::Upgrade };
+    let event =
+        if is_rollback && !bundle.goals.rolls_back_with_upgrade_hooks() { Event::Rollback } else { Event::Upgrade };
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
     let found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
     let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
@@ -182,7 +182,7 @@ fn rollout_changes(
         commit_range,
         title: log.title(&name, commit),
         is_rollback,
-        has_queued: bundle.queued.is_some(),
+        has_queued: bundle.goals.queued().is_some(),
         notes: notes(caller, status, &name, bundle, subject),
         unreached_clusters: unreached.clusters.into_iter().map(unreached_cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
@@ -222,7 +222,7 @@ fn subject<'a>(
             Err(invalid_field("approve_wave", "approve_wave applies only to the current rollout"))
         }
         (Some(target), false, None) => Ok(Subject::Rollback(target)),
-        (None, true, None) if bundle.queued.is_some() => Ok(Subject::Queued),
+        (None, true, None) if bundle.goals.queued().is_some() => Ok(Subject::Queued),
         (None, true, None) => Err(Status::failed_precondition(format!(
             "{name}: no release is queued; `drover rollout diff {name}` shows the current one"
         ))),

@@ -104,7 +104,7 @@ pub(super) fn select(
     let summaries = status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
         let covered = visible.as_ref().map(|visible| visible.clusters_of(name));
         let is_target = |cluster: &u32| {
-            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.wanted().0.contains_key(cluster)
+            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.goals.wanted().0.contains_key(cluster)
         };
         (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
     });

@@ -88,3 +88,22 @@ fn newcomer_does_not_get_the_earlier_content_of_a_peer_from_another_group() {
         assert_eq!(assigned(hub.apply(command)), Some(pair("own")));
     }
 }
+
+#[test]
+fn newcomer_gets_an_unfinished_release_only_if_that_has_passed_its_wave() {
+    for (tier, expected) in [("shop", "own2/c"), ("centre", "own1/c")] {
+        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        hub.overrides.insert("c", "");
+        hub.label("a", "tier", "shop").label("b", "tier", "centre").label("c", "tier", tier);
+        hub.waves("", "", "").commit(1, "one").settle();
+        let wave = |tier: &str| format!(r#"{{"name": "{tier}", "selector": {{"matchLabels": {{"tier": "{tier}"}}}}"#);
+        hub.policy = format!(r#"{{"waves": [{}}}, {}{APPROVAL}}}]}}"#, wave("shop"), wave("centre"));
+        hub.commit(2, "two").settle().commit(3, "three").act(RolloutAction::Pause);
+        hub.overrides.insert("c", "own3/c");
+        hub.publish(4).act(RolloutAction::Abort);
+        assert_eq!(assigned(&hub), None, "it waits for the backfill");
+        let request = hub.fleet.backfill_requests("main").remove(0);
+        hub.apply(request.commands(|goal, _| Some(pair(&format!("own{:.1}/c", goal.commit)))).remove(0));
+        assert_eq!(assigned(&hub), Some(pair(expected)), "{tier}");
+    }
+}

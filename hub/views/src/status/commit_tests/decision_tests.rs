@@ -330,3 +330,46 @@ fn switching_off_any_row_fails_its_scenario() {
         assert!(check_row(*reason).is_err(), "{reason:?} makes no difference");
     }
 }
+
+#[test]
+fn a_skipped_canary_gets_the_next_commit_while_the_stores_wait_for_their_window() {
+    let mut hub = Hub::new();
+    hub.waves("", &format!("{WINDOW}{APPROVAL}"), "").commit(2, "two").healthy("a");
+    hub.act(RolloutAction::Skip { cluster: "a".into() }).act(RolloutAction::Approve { wave: 1 });
+    assert!(hub.commit(3, "three").assigns(["three", "one", "one"]));
+}
+
+#[test]
+fn a_finished_removal_needs_no_approval_in_a_cluster_that_changes_waves() {
+    let mut hub = Hub::new();
+    let gated = r#"{"name": "gated", "selector": {"matchLabels": {"tier": "gated"}}, "approval": "required"}"#;
+    hub.policy = format!(
+        r#"{{"waves": [{{"selector": {{"matchExpressions": [{{"key": "tier", "operator": "DoesNotExist"}}]}}}}, {gated}]}}"#
+    );
+    hub.commit(2, "two").settle().offline(&["c"]).bundles.clear();
+    let approve_deletions = |hub: &mut Hub| {
+        let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
+        hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown });
+    };
+    approve_deletions(hub.publish(3));
+    for cluster in ["a", "b"] {
+        hub.healthy(cluster);
+    }
+    assert!(hub.assigns(["", "", "two"]));
+    assert_eq!(hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().state, hub_core::state::rollout::State::Done);
+    assert!(hub.label("c", "tier", "gated").offline(&[]).assigns([""; 3]));
+}
+
+#[test]
+fn a_first_installation_names_the_slot_that_a_transfer_keeps() {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    let first = r#""selector": {"matchExpressions": [{"key": "name", "operator": "In", "values": ["a", "b"]}]}"#;
+    hub.policy = format!(r#"{{"waves": [{{{first}, "maxConcurrent": 1}}, {{"maxConcurrent": 1}}]}}"#);
+    hub.commit(1, "one").settle();
+    // `db` is still updating in `a`, so `b` keeps the slot of `web`.
+    take_over(&mut hub).commit(3, "two").healthy("a").overrides.clear();
+    assert!(hub.publish(4).assigns(["two", "one", ""]));
+    let views = clusters(&hub.fleet, &hub.replica, &["c".into()], &[WEB.into()]);
+    assert_eq!(views[0].bundles[0].hold.as_ref().map(|hold| hold.kind), Some(HoldKind::Slot));
+}

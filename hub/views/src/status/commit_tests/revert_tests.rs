@@ -66,3 +66,16 @@ fn revert_is_the_cause_although_the_site_still_counts_as_offline() {
     let status = format!("{:?}", revert(hub.offline(&["a"])).status(2));
     assert!(status.contains("bad image") && !status.contains("was offline"), "{status}");
 }
+
+#[test]
+fn a_replaced_site_gets_the_release_before_the_one_that_it_reverted_until_a_retry() {
+    let mut hub = rolling_out("pause");
+    assert!(revert(&mut hub).operate(OperatorAction::ReplaceCluster("a".into())).assigns(["", "one", "one"]));
+    let mut fleet = hub.fleet.edit_for_test();
+    let site = fleet.clusters.get_mut("a").unwrap();
+    (site.key, site.apply_rules) = (Some(Digest::default()), Some(proto_model::revert::APPLY_RULES));
+    drop(fleet);
+    assert!(hub.offline(&["a"]).offline(&[]).assigns(["one"; 3]));
+    assert!(hub.act(RolloutAction::Resume).settle().assigns(["one", "two", "one"]));
+    assert!(hub.act(RolloutAction::Retry { cluster: Some("a".into()) }).assigns(["two", "two", "one"]));
+}

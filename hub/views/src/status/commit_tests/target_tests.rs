@@ -219,3 +219,25 @@ fn a_cluster_that_missed_its_wave_waits_for_a_slot_of_the_next_one() {
     assert!(hub.assigns(["one", "two", "one"]));
     assert!(hub.healthy("b").assigns(["two", "two", "one"]));
 }
+
+/// Commit 2 has passed `a` and `b`, and commit 3 replaces it while `c` awaits approval.
+fn replace_before_the_last_wave(hub: &mut Hub) -> &mut Hub {
+    let wave = |name: &str| format!(r#"{{"name": "{name}", "selector": {{"matchLabels": {{"name": "{name}"}}}}"#);
+    hub.policy = format!(r#"{{"waves": [{}}}, {}}}, {}{APPROVAL}}}]}}"#, wave("a"), wave("b"), wave("c"));
+    hub.commit(2, "two").settle().commit(3, "three")
+}
+
+#[test]
+fn a_returning_cluster_gets_the_release_that_passed_its_wave_without_completing() {
+    let mut hub = Hub::new();
+    assert!(replace_before_the_last_wave(hub.offline(&["b"])).assigns(["three", "one", "one"]));
+    assert!(hub.offline(&[]).assigns(["three", "two", "one"]));
+    assert!(hub.act(RolloutAction::Abort).healthy("b").assigns(["three", "two", "one"]));
+}
+
+#[test]
+fn a_returning_cluster_gets_no_unfinished_release_that_git_has_reverted() {
+    let mut hub = Hub::new();
+    replace_before_the_last_wave(hub.offline(&["b"])).commit(4, "one").offline(&[]);
+    assert!(hub.assigns(["one"; 3]));
+}

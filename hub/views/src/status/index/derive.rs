@@ -7,10 +7,9 @@ use std::sync::Arc;
 use hub_core::state::{Bundle, Cluster, Fleet};
 use roaring::RoaringBitmap;
 
-use super::errors;
 use super::staleness::{BundleTracker, set_membership};
 use super::tables::BundleTable;
-use super::{ClusterRow, ConnectionState, Deployment, Problem};
+use super::{ClusterRow, ConnectionState, Deployment, Problem, errors};
 use crate::limits;
 use crate::status::cluster::RollUp;
 use crate::status::hold::hold;

@@ -8,8 +8,7 @@ use std::mem;
 use std::sync::Arc;
 
 use hub_core::planner::dependencies::{self, DependencyWait, SiteWaits};
-use hub_core::planner::rollout;
-use hub_core::planner::{FleetWaves, PlannerInputs, TakeChoice};
+use hub_core::planner::{FleetWaves, PlannerInputs, TakeChoice, rollout};
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Cluster, Fleet, Release, Source};
 use hub_desired::waves::{GroupMembers, WaveGroup};
@@ -175,12 +174,7 @@ impl BundleTracker {
         for finding in new.iter().flat_map(|new| new.findings()) {
             self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
         }
-        // Such a hold depends on the other clusters that have caught up.
-        for bundle in old.into_iter().chain(new) {
-            if bundle.rollout.as_ref().is_some_and(|rollout| !rollout.catch_ups.failed().is_empty()) {
-                self.stale |= &bundle.proofs.missed().0 & &table.all;
-            }
-        }
+        old.into_iter().chain(new).for_each(|bundle| self.stale |= behind_failed_catch_up(bundle) & &table.all);
         // A soak ends with the mere passing of time, and the warnings of a rollback depend on other bundles.
         let is_open =
             |new: &Arc<Bundle>| new.has_stopped() || new.rollout.as_ref().is_some_and(|one| one.is_in_progress());
@@ -319,6 +313,12 @@ impl BundleTracker {
     }
 }
 
+/// The clusters whose hold can depend on the others that have caught up.
+fn behind_failed_catch_up(bundle: &Bundle) -> RoaringBitmap {
+    let has_failure = bundle.rollout.as_ref().is_some_and(|rollout| !rollout.catch_ups.failed().is_empty());
+    if has_failure { bundle.proofs.missed().0.clone() } else { RoaringBitmap::new() }
+}
+
 /// The message for a lapsed proof, which depends on the previous stage.
 fn lapse(fleet: &Fleet, bundle: &Bundle) -> Option<crate::status::Message> {
     crate::status::lapse::describe("", bundle, Some(fleet.delivery().lapsed_proof(bundle)?))
@@ -351,6 +351,7 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     if old.is_rolling_back() || new.is_rolling_back() {
         changed |= old.proofs.track_record().failed_on(old.goal()) ^ new.proofs.track_record().failed_on(new.goal());
     }
+    changed |= old.proofs.track_record().reverted_on(old.goal()) ^ new.proofs.track_record().reverted_on(new.goal());
     if old.goals.relabels() != new.goals.relabels() {
         changed |= old.goals.relabels().outdated_in(old.goal()) | new.goals.relabels().outdated_in(new.goal());
     }

@@ -10,9 +10,6 @@
 //! | C is assigned | A | B |
 //! | C is reported as Applied | C | |
 
-use crate::state::Assignments;
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::command::BundleHead;
 use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Column, Delivery};
+use crate::state::{Assignments, Bundle, ClusterId, Column, Delivery, PairId};
 
 /// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
 pub(in crate::state::delivery) const ABANDONED_MAX: usize = 4;

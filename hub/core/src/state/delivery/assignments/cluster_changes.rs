@@ -1,15 +1,15 @@
 //! Updates the bundles of a cluster that is being removed, is gone, or was replaced.
 
-use crate::state::delivery::bundle::adopt_guard;
-use crate::state::delivery::bundle::update_rollout_health;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::rollouts::turns::name_removed_member;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::state::delivery::DeliveryHandler;
-use crate::state::{Cluster, Delivery};
+use crate::state::delivery::bundle::{adopt_guard, update_rollout_health};
+use crate::state::delivery::restores::evidence::forget_missing;
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::rollouts::turns::name_removed_member;
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
+use crate::state::{Bundle, Cluster, Delivery};
 
 impl Delivery {
     /// Full names of the bundles that are assigned to a cluster or still being removed from it.
@@ -20,29 +20,52 @@ impl Delivery {
     }
 }
 
-impl DeliveryHandler<'_> {
-    /// Forgets the reports of the cluster's previous incarnation.
-    pub(in crate::state) fn reset_replaced_cluster(&mut self, cluster: &Cluster) {
-        let number = cluster.number;
-        let generation = cluster.generation + 1;
-        for (bundle, known) in self.delivery.bundles.clone() {
-            let mut next = (*known).clone();
-            next.reports.reset(number);
-            next.assignments.forget_applied(number);
-            // The approval was for the previous cluster.
-            next.deletions.approved.remove(&number);
+/// Forgets the reports of the cluster's previous incarnation.
+pub(in crate::state::delivery) fn reset_replaced_cluster(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
+    let number = cluster.number;
+    let generation = cluster.generation + 1;
+    for (bundle, known) in handler.delivery.bundles.clone() {
+        let mut next = (*known).clone();
+        next.reports.reset(number);
+        next.assignments.forget_applied(number);
+        // The approval was for the previous cluster.
+        next.deletions.approved.remove(&number);
 
-            // Permits stay. If the same cluster re-enrolls, its deletions are still pending; a different cluster has
-            // nothing to delete.
-            if next.assignments.pairs.contains_key(&number) {
-                next.reports.await_generation(number, generation);
-                update_rollout_health(&mut next, number, self.header.clock_millis());
-            }
-            if next != *known {
-                self.delivery.bundles.insert(bundle, Arc::new(next));
-            }
+        // Permits stay. If the same cluster re-enrolls, its deletions are still pending; a different cluster has
+        // nothing to delete.
+        if next.assignments.pairs.contains_key(&number) {
+            next.reports.await_generation(number, generation);
+            update_rollout_health(&mut next, number, handler.header.clock_millis());
+        }
+        if next != *known {
+            handler.delivery.bundles.insert(bundle, Arc::new(next));
         }
     }
+}
+
+/// Unassigns what the new incarnation must not get. It then takes the route of a new cluster. If it is the same cluster with
+/// a new spoke, that keeps the bundle's objects meanwhile.
+pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
+    let number = cluster.number;
+    for (name, known) in &handler.delivery.bundles.clone() {
+        let Some(&pair) = known.assigned().get(&number).filter(|_| known.rollout.is_some()) else { continue };
+        let has_reverted = known.reports.reverted().contains(number);
+        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) {
+            let mut bundle = Bundle::clone(known);
+            bundle.mark_removed(number);
+            forget_missing(&mut bundle, number);
+            if has_reverted {
+                bundle.proofs.track_record.record_replacement_after_revert(number, pair);
+            }
+            // A rollback leaves a cluster its content if it has nothing better.
+            if bundle.is_rolling_back() && bundle.goal().get(&number) == Some(&pair) {
+                bundle.goals.in_force.remove(&number);
+            }
+            update_exemptions(handler.delivery, &mut bundle);
+            handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
+    reset_replaced_cluster(handler, cluster);
 }
 
 /// Takes a leaving cluster out of all goals. If its objects are to be deleted, the planner moves it past the guard.

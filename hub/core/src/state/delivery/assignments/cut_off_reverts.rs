@@ -3,9 +3,6 @@
 //! **Invariant:** an assignment's attempt changes only when an operator retries it, so a site never applies reverted
 //! content again by itself.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::actions::apply_rollout_action;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,9 +12,10 @@ use proto_model::Digest;
 use proto_model::revert::RevertPermit;
 
 use crate::state::command::RolloutAction;
+use crate::state::delivery::rollouts::actions::apply_rollout_action;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::Attribution;
-use crate::state::{Bundle, Cluster, Refused, results};
+use crate::state::{Bundle, Cluster, ClusterId, PairId, Refused, results};
 
 impl Bundle {
     /// The apply rules that a new assignment needs, whatever its variant.
@@ -104,6 +102,7 @@ pub(in crate::state::delivery) fn retry_rollout(
         Arc::make_mut(bundle).proofs.track_record.clear_failure(number, pair);
         return Ok(results::failed_release_allowed(name, cluster));
     }
+    let allowed = forgive_reverts(handler, name, goal, only);
     // A site that reverted an earlier rollout's content, or a fallback, has not failed in this rollout.
     for cluster in reverted_goals(handler, name, only) {
         let rollout = handler.delivery.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
@@ -112,7 +111,10 @@ pub(in crate::state::delivery) fn retry_rollout(
             rollout.failed.0.insert(cluster);
         }
     }
-    let result = apply_rollout_action(handler, name, goal, &RolloutAction::Retry { cluster: only.cloned() }, by, &[])?;
+    let result = apply_rollout_action(handler, name, goal, &RolloutAction::Retry { cluster: only.cloned() }, by, &[]);
+    // Such a site need not be among the rollout's failures.
+    let result = result
+        .or_else(|refused| allowed.map(|cluster| results::failed_release_allowed(name, &cluster)).ok_or(refused))?;
     for cluster in reverted_goals(handler, name, only) {
         renew_attempt(handler, name, cluster, moved)?;
     }
@@ -163,4 +165,24 @@ pub(in crate::state::delivery) fn renew_attempt(
         moved.insert(number);
     }
     Ok(())
+}
+
+/// Lets the replaced sites that had undone the goal have it. Returns the name of one.
+fn forgive_reverts(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    goal: Digest,
+    only: Option<&String>,
+) -> Option<String> {
+    let bundle = handler
+        .delivery
+        .bundles
+        .get(name)
+        .filter(|bundle| bundle.rollout.as_ref().is_some_and(|rollout| rollout.goal == goal))?;
+    let mut sites = handler.membership.with_numbers(&bundle.proofs.track_record.reverted_on(bundle.goal()));
+    sites.retain(|(site, _)| only.is_none_or(|only| only == site));
+    for (_, site) in &sites {
+        handler.delivery.edit(name, |bundle| bundle.proofs.track_record.forgive_revert(site.number));
+    }
+    sites.iter().map(|(site, _)| (*site).to_owned()).min()
 }

@@ -1,12 +1,11 @@
 //! The approval to delete what a rollback or a restore has left in a cluster. The cluster's permit is the only list of those objects.
 
-use crate::state::ClusterId;
 use std::collections::BTreeSet;
 
 use proto_model::{Identity, Permit};
 
 use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Refused};
+use crate::state::{Bundle, ClusterId, Refused};
 
 impl Bundle {
     /// `None` while the guard holds a move, so that approving that one deletes nothing else.

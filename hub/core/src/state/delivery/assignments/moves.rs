@@ -3,26 +3,6 @@
 //! Example: one `Move` enters the wave `prod`, and assigns `eu-1` the goal with a permit to delete one object. It lists
 //! `us-1` as held, because that would lose 40 objects. `us-1` moves in a later entry, after an operator has approved them.
 
-use crate::state::delivery::assignments::cut_off_reverts::grant_revert;
-use crate::state::delivery::assignments::cut_off_reverts::grant_revert_in_rollback;
-use crate::state::delivery::assignments::kept_objects::permit_kept_deletions;
-use crate::state::delivery::assignments::parking::catches_up_in_rollback;
-use crate::state::delivery::assignments::track_record::record_failed_catch_ups;
-use crate::state::delivery::assignments::track_record::record_failures;
-use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
-use crate::state::delivery::releases::withheld::drop_withheld_from_proven;
-use crate::state::delivery::restores::evidence::forget_missing;
-use crate::state::delivery::rollouts::application::follow_findings;
-use crate::state::delivery::rollouts::application::record_baselines;
-use crate::state::delivery::rollouts::catch_ups::record_catch_ups;
-use crate::state::delivery::rollouts::linked_rollback::record_past_transfers;
-use crate::state::delivery::rollouts::observers::recall_from_observers;
-use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::rollouts::supersede::update_proven;
-use crate::state::delivery::rollouts::turns::record_head_start;
-use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
-use crate::state::delivery::tidy_bundle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -31,8 +11,25 @@ use proto_model::{Digest, Identity, Permit};
 use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleMoves, Command};
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::cut_off_reverts::{grant_revert, grant_revert_in_rollback};
+use crate::state::delivery::assignments::kept_objects::permit_kept_deletions;
+use crate::state::delivery::assignments::parking::catches_up_in_rollback;
+use crate::state::delivery::assignments::track_record::{record_failed_catch_ups, record_failures};
 use crate::state::delivery::bundle::GuardHold;
+use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
+use crate::state::delivery::releases::withheld::drop_withheld_from_proven;
+use crate::state::delivery::restores::evidence::forget_missing;
+use crate::state::delivery::rollouts::application::{follow_findings, record_baselines};
+use crate::state::delivery::rollouts::approvals::exempt_remaining_removals;
+use crate::state::delivery::rollouts::catch_ups::record_catch_ups;
+use crate::state::delivery::rollouts::linked_rollback::{keep_proofs_of_previous_owners, record_past_transfers};
+use crate::state::delivery::rollouts::observers::recall_from_observers;
+use crate::state::delivery::rollouts::proven::update_proven;
+use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::rollouts::turns::record_head_start;
+use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Rollout, Step};
 use crate::state::{Bundle, Delivery, FAILED_NAMED_MAX, Refused, results};
 
@@ -75,7 +72,9 @@ pub(in crate::state::delivery) fn prepare_transfers(handler: &mut DeliveryHandle
     extend_transfer_permits(handler, commands);
     record_new_owners(handler, commands);
     record_possible_owners(handler, commands);
-    record_past_transfers(handler, &Vec::from_iter(moves_of(commands)));
+    let moves = Vec::from_iter(moves_of(commands));
+    record_past_transfers(handler, &moves);
+    keep_proofs_of_previous_owners(handler, &moves);
 }
 
 pub(in crate::state::delivery) fn apply_moves(
@@ -89,6 +88,12 @@ pub(in crate::state::delivery) fn apply_moves(
     let mut bundle = Bundle::clone(&known);
     let permits: BTreeMap<u32, (&Permit, u64)> =
         moves.permits.iter().map(|(one, permit, counted)| (*one, (permit, *counted))).collect();
+    // Before the steps, because the same entry can end the rollout.
+    for step in &moves.steps {
+        if let Step::Fail(failed) = step {
+            record_failures(&mut bundle, &failed.0);
+        }
+    }
     if let Some(rollout) = &mut bundle.rollout {
         record_baselines(handler, &moves.bundle, &known, rollout, &moves.clusters.0);
         advance_rollout(handler, Arc::make_mut(rollout), &known, moves);
@@ -121,7 +126,6 @@ pub(in crate::state::delivery) fn apply_moves(
     recall_from_observers(handler, &mut bundle, &moves.recalls.0, moved);
     for step in &moves.steps {
         if let Step::Fail(failed) = step {
-            record_failures(&mut bundle, &failed.0);
             fail_other_parts(handler, &moves.bundle, &bundle, &failed.0);
         }
         if let Step::Overdue(overdue) = step {
@@ -134,6 +138,7 @@ pub(in crate::state::delivery) fn apply_moves(
     update_proven(&mut bundle, &moves.steps);
     if moves.steps.contains(&Step::End) {
         drop_withheld_from_proven(handler.delivery, &mut bundle);
+        exempt_remaining_removals(&mut bundle);
     }
     let since = |number: &u32| bundle.deletions.held.get(number).map_or(at, |hold| hold.since_unix_millis);
     bundle.deletions.held = moves

@@ -12,7 +12,6 @@
 //!
 //! **Invariant:** parking and unparking raise the cluster's generation, so the spoke gets the entry under a new fence.
 
-use crate::state::ClusterId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -24,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Delivery, HubHolds, Refused, results};
+use crate::state::{Bundle, ClusterId, Delivery, HubHolds, Refused, results};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,18 +3,16 @@
 //! Example: a cluster is assigned a release at generation 8. Its report from generation 7 is ignored, even if it says
 //! Healthy. The one from generation 8 confirms the assignment.
 
-use crate::state::delivery::assignments::applied::record_applied;
-use crate::state::delivery::assignments::applied::record_site_revert;
-use crate::state::delivery::assignments::track_record::record_failures;
-use crate::state::delivery::bundle::record_status;
-use crate::state::delivery::bundle::update_rollout_health;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::state::command::{Observation, Observations};
-use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::delivery::assignments::applied::{record_applied, record_site_revert};
+use crate::state::delivery::assignments::track_record::record_failures;
+use crate::state::delivery::bundle::{record_status, update_rollout_health};
+use crate::state::delivery::rollouts::catch_ups::follow_dependency_wait;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::{DeliveryHandler, DeliveryView, tidy_bundle};
 use crate::state::{Bundle, Cluster, Refused};
 
 impl DeliveryView<'_> {
@@ -56,6 +54,7 @@ pub(in crate::state::delivery) fn observe(
                         record_site_revert(handler.delivery, &mut bundle, item.cluster);
                     }
                     update_rollout_health(&mut bundle, item.cluster, handler.header.clock_millis());
+                    follow_dependency_wait(&mut bundle, item.cluster, handler.header.clock_millis());
                 }
                 Some(status) if bundle.assignments.removing.contains(item.cluster) => {
                     record_status(&mut bundle, item.cluster, status);

@@ -10,14 +10,12 @@
 //!
 //! **Invariant:** no rollback assigns a cluster a pair that failed there, unless an operator retries that cluster.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::verdicts::is_failing;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
+use crate::state::delivery::rollouts::verdicts::is_failing;
 use crate::state::rollout::State;
-use crate::state::{Bundle, Column};
+use crate::state::{Bundle, ClusterId, Column, PairId};
 
 /// The failures that are kept per cluster. It decides what is stored, so it cannot change within a level.
 const FAILURES_MAX: usize = 20;
@@ -30,20 +28,49 @@ pub struct TrackRecord {
     last_good: Column<PairId>,
     /// The pairs that failed in each cluster or cut it off, oldest first.
     failed: Column<Vec<PairId>>,
+    /// The pair that a site had undone when it was replaced. Its new spoke does not know that. From level 12.
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
+    reverted: Column<PairId>,
 }
 
 impl TrackRecord {
     pub(in crate::state::delivery) fn is_empty(&self) -> bool {
-        self.last_good.is_empty() && self.failed.is_empty()
+        self.last_good.is_empty() && self.failed.is_empty() && self.reverted.is_empty()
     }
 
     pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
-        self.last_good.values().chain(self.failed.values().flatten())
+        self.last_good.values().chain(self.reverted.values()).chain(self.failed.values().flatten())
     }
 
     pub(in crate::state::delivery) fn forget(&mut self, cluster: ClusterId) {
         self.last_good.remove(&cluster);
         self.failed.remove(&cluster);
+        self.reverted.remove(&cluster);
+    }
+
+    pub(in crate::state::delivery) fn record_replacement_after_revert(&mut self, cluster: ClusterId, pair: PairId) {
+        self.add_failure(cluster, pair);
+        self.reverted.insert(cluster, pair);
+    }
+
+    pub(in crate::state::delivery) fn was_replaced_after_revert(&self, cluster: ClusterId) -> bool {
+        self.reverted.contains_key(&cluster)
+    }
+
+    /// The replaced sites that had undone their pair of `goal`.
+    pub fn reverted_on(&self, goal: &Column<PairId>) -> RoaringBitmap {
+        self.reverted
+            .iter()
+            .filter(|(cluster, pair)| goal.get(cluster) == Some(pair))
+            .map(|(cluster, _)| *cluster)
+            .collect()
+    }
+
+    /// Lets a replaced site have the pair that it had undone.
+    pub(in crate::state::delivery) fn forgive_revert(&mut self, cluster: ClusterId) {
+        if let Some(pair) = self.reverted.remove(&cluster) {
+            self.clear_failure(cluster, pair);
+        }
     }
 
     pub(in crate::state::delivery) fn has_failed(&self, cluster: ClusterId, pair: PairId) -> bool {
@@ -132,7 +159,7 @@ pub(in crate::state::delivery) fn inherit_track_record(bundle: &mut Bundle, form
 }
 
 /// Whether a cluster's assignment has proven itself. An outage long after its rollout is not the fault of a release.
-fn has_worked(bundle: &Bundle, cluster: ClusterId, pair: PairId) -> bool {
+pub(in crate::state::delivery) fn has_worked(bundle: &Bundle, cluster: ClusterId, pair: PairId) -> bool {
     bundle.proofs.proven.get(&cluster) == Some(&pair)
         || match bundle.proofs.track_record.last_good.get(&cluster) {
             Some(last_good) => *last_good == pair,

@@ -1,16 +1,13 @@
 //! What each cluster is told to run, and may delete.
 
-use crate::state::AppliedContent;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Frozen;
-use crate::state::Grouped;
-use crate::state::PairId;
+use std::sync::Arc;
+
 use hub_desired::goal::Bits;
 use imbl::OrdMap;
 use proto_model::Permit;
 use proto_model::revert::RevertPermit;
-use std::sync::Arc;
+
+use crate::state::{AppliedContent, ClusterId, Column, Frozen, Grouped, PairId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Assignments {

@@ -1,8 +1,10 @@
 //! The settings that Git's head declares for a bundle. They apply at once, also while a goal is queued.
 
-use crate::state::Overrides;
-use hub_desired::goal::SiteDependency;
 use std::sync::Arc;
+
+use hub_desired::goal::SiteDependency;
+
+use crate::state::Overrides;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Declaration {

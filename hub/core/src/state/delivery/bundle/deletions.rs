@@ -1,12 +1,11 @@
 //! The deletion guard's counts, holds and approvals.
 
-use crate::limits;
-use crate::state::ClusterId;
-use crate::state::PairId;
 use hub_desired::source::catalog::Guard;
 use imbl::OrdMap;
-use serde::Deserialize;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+use crate::state::{ClusterId, PairId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Deletions {

@@ -1,21 +1,16 @@
 //! What each cluster should run: the goal in force, and the newer ones that wait.
 
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::PairId;
-use crate::state::QueuedGoal;
-use crate::state::Relabels;
-use crate::state::Stage;
-use crate::state::command::BundleHead;
-use crate::state::delivery::releases::promotion::Candidate;
-use crate::state::delivery::releases::promotion::Outcome;
-use crate::state::rollout::Attribution;
+use std::sync::Arc;
+
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::Guard;
-use hub_desired::source::catalog::spec::RollbackHooks;
-use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use hub_desired::source::catalog::spec::{RollbackHooks, RolloutPolicySpec};
 use proto_model::Digest;
-use std::sync::Arc;
+
+use crate::state::command::BundleHead;
+use crate::state::delivery::releases::promotion::{Candidate, Outcome};
+use crate::state::rollout::Attribution;
+use crate::state::{ClusterId, Column, PairId, QueuedGoal, Relabels, Stage};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Goals {

@@ -1,17 +1,11 @@
 //! A bundle's earlier releases, revisions and rollouts.
 
-use crate::state::ClusterId;
-use crate::state::GoalChanges;
-use crate::state::Grouped;
-use crate::state::PastTransfer;
-use crate::state::Release;
-use crate::state::RevertedChange;
-use crate::state::Revisions;
-use crate::state::RolloutRecord;
-use imbl::OrdMap;
-use imbl::Vector;
-use proto_model::Digest;
 use std::sync::Arc;
+
+use imbl::{OrdMap, Vector};
+use proto_model::Digest;
+
+use crate::state::{ClusterId, GoalChanges, Grouped, PastTransfer, Release, RevertedChange, Revisions, RolloutRecord};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Past {

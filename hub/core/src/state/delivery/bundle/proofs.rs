@@ -1,16 +1,14 @@
 //! Which content has worked or failed, and where.
 
-use crate::limits;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::PairId;
-use crate::state::TrackRecord;
-use crate::state::Withdrawal;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use hub_desired::goal::Bits;
 use imbl::OrdSet;
 use proto_model::Digest;
-use std::collections::BTreeSet;
-use std::sync::Arc;
+
+use crate::limits;
+use crate::state::{ClusterId, Column, PairId, TrackRecord, Withdrawal};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Proofs {

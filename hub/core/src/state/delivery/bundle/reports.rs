@@ -1,19 +1,15 @@
 //! What each spoke has reported on its assignment.
 
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Verdicts;
+use std::borrow::Cow;
+
+use hub_desired::goal::Bits;
+use proto_model::verdict::Verdict;
+use proto_model::{Health, ObjectProblem, Report, Sync};
+use roaring::{MultiOps as _, RoaringBitmap};
+
 use crate::state::command::Observed;
 use crate::state::delivery::rollouts::history::status_name;
-use hub_desired::goal::Bits;
-use proto_model::Health;
-use proto_model::ObjectProblem;
-use proto_model::Report;
-use proto_model::Sync;
-use proto_model::verdict::Verdict;
-use roaring::MultiOps as _;
-use roaring::RoaringBitmap;
-use std::borrow::Cow;
+use crate::state::{ClusterId, Column, Verdicts};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reports {

@@ -1,40 +1,22 @@
 //! A bundle as snapshots store it. The order and names of the fields are part of the format.
 
-use super::{Assignments, Bundle, Declaration, Deletions, Goals, GuardHold, Past, Proofs, Reports};
-use crate::state::AppliedContent;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Frozen;
-use crate::state::GoalChanges;
-use crate::state::Grouped;
-use crate::state::Overrides;
-use crate::state::PairId;
-use crate::state::PastTransfer;
-use crate::state::QueuedGoal;
-use crate::state::Relabels;
-use crate::state::Release;
-use crate::state::RevertedChange;
-use crate::state::Revisions;
-use crate::state::RolloutRecord;
-use crate::state::Stage;
-use crate::state::TrackRecord;
-use crate::state::Verdicts;
-use crate::state::Withdrawal;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::Rollout;
-use hub_desired::goal::Bits;
-use hub_desired::goal::SiteDependency;
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+
+use hub_desired::goal::{Bits, SiteDependency};
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use imbl::OrdMap;
-use imbl::OrdSet;
-use imbl::Vector;
-use proto_model::Digest;
-use proto_model::Permit;
-use serde::Deserialize;
-use serde::Serialize;
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use imbl::{OrdMap, OrdSet, Vector};
+use proto_model::{Digest, Permit};
+use serde::{Deserialize, Serialize};
+
+use super::{Assignments, Bundle, Declaration, Deletions, Goals, GuardHold, Past, Proofs, Reports};
+use crate::state::rollout::{Attribution, Rollout};
+use crate::state::{
+    AppliedContent, ClusterId, Column, Frozen, GoalChanges, Grouped, Overrides, PairId, PastTransfer, QueuedGoal,
+    Relabels, Release, RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
+};
 
 /// The parts of [`Bundle`] describe the fields. Those that older levels lack are left out while they are empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -216,7 +198,8 @@ impl From<Bundle> for StoredBundle {
 }
 
 impl From<StoredBundle> for Bundle {
-    fn from(stored: StoredBundle) -> Self {
+    fn from(mut stored: StoredBundle) -> Self {
+        let reports = stored.take_reports();
         Self {
             declaration: Declaration {
                 path: stored.path,
@@ -261,18 +244,7 @@ impl From<StoredBundle> for Bundle {
                 deleting: stored.deleting,
                 applied: stored.applied,
             },
-            reports: Reports {
-                unconfirmed: stored.unconfirmed,
-                confirmed: stored.confirmed,
-                sync: stored.sync,
-                health: stored.health,
-                drifted: stored.drifted,
-                suspended: stored.suspended,
-                installed: stored.installed,
-                crashing: stored.crashing,
-                reverted: stored.reverted,
-                verdicts: stored.verdicts,
-            },
+            reports,
             proofs: Proofs {
                 proven: stored.proven,
                 missed: stored.missed,
@@ -291,6 +263,23 @@ impl From<StoredBundle> for Bundle {
                 approved: stored.approved,
             },
             rollout: stored.rollout,
+        }
+    }
+}
+
+impl StoredBundle {
+    fn take_reports(&mut self) -> Reports {
+        Reports {
+            unconfirmed: take(&mut self.unconfirmed),
+            confirmed: take(&mut self.confirmed),
+            sync: take(&mut self.sync),
+            health: take(&mut self.health),
+            drifted: take(&mut self.drifted),
+            suspended: take(&mut self.suspended),
+            installed: take(&mut self.installed),
+            crashing: take(&mut self.crashing),
+            reverted: take(&mut self.reverted),
+            verdicts: take(&mut self.verdicts),
         }
     }
 }

@@ -15,29 +15,29 @@
 //! decision overtakes an abort or a freeze.
 
 mod answers;
+pub(super) mod outside_wave;
 mod promotion;
 mod rollback_plan;
 mod rollbacks;
 mod standing;
 mod succession;
-mod target;
+pub(super) mod target;
 
-use crate::state::delivery::rollouts::rollback::may_roll_back;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::tidy_bundle;
 use std::sync::Arc;
-
-use hub_desired::feature::Feature;
-use imbl::OrdMap;
-use proto_model::Digest;
 
 pub(in crate::state) use answers::Answers;
 pub use answers::{Answer, Decision};
+use hub_desired::feature::Feature;
+use imbl::OrdMap;
+use proto_model::Digest;
 pub use rollback_plan::Rollback;
 pub(super) use rollback_plan::{RollbackPlan, changes_to};
 
 use super::legacy::OldRules;
 use super::{DeliveryHandler, DeliveryView};
+use crate::state::delivery::rollouts::rollback::may_roll_back;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::tidy_bundle;
 use crate::state::{Bundle, Candidate, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.

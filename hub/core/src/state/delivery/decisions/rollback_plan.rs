@@ -2,8 +2,6 @@
 //!
 //! Each cluster can have variables of its own, so the log names the revision that a group of clusters returns to.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::{Bits, Pair};
@@ -11,7 +9,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::{Bundle, Column, Delivery, RollbackTarget};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, RollbackTarget};
 
 /// The clusters that get something else than their assignment; `None` removes the bundle.
 pub(in crate::state::delivery) type Changes = BTreeMap<ClusterId, Option<Pair>>;

@@ -6,12 +6,6 @@
 //! | automatic | the revision before the failed one | those that the failed change has reached |
 //! | of a dependent | the revision before the commit that its dependency gives up | those where it has that commit |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::legacy::rollback_targets::target_without_revision;
-use crate::state::delivery::rollouts::rollback::revision_with;
-use crate::state::delivery::rollouts::rollback_target::failed_before;
-use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -21,8 +15,12 @@ use roaring::RoaringBitmap;
 use super::target::{Newcomers, Targets};
 use super::{RollbackPlan, changes_to};
 use crate::state::delivery::DeliveryView;
+use crate::state::delivery::legacy::rollback_targets::target_without_revision;
+use crate::state::delivery::rollouts::rollback::revision_with;
+use crate::state::delivery::rollouts::rollback_target::failed_before;
+use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Revision, RollbackTarget};
+use crate::state::{Bundle, ClusterId, PairId, Revision, RollbackTarget};
 
 fn staying(view: &DeliveryView<'_>, clusters: &RoaringBitmap) -> RoaringBitmap {
     let is_staying =
@@ -94,10 +92,10 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         let assigned = delivery.assigned(bundle, cluster);
         let is_uncleared = content.contains_key(&cluster) && !gets_ceiling(cluster);
         target.is_cleared_everywhere &= !is_uncleared;
-        if !content.contains_key(&cluster)
-            && bundle.past.is_origin(to)
-            && bundle.past.was_installed_by_transfer(cluster)
-        {
+        let has_only_origin =
+            is_uncleared && !earlier.contains_key(&cluster) && bundle.past.revision_before_first_transfer().is_some();
+        let returns_to_origin = has_only_origin || !content.contains_key(&cluster) && bundle.past.is_origin(to);
+        if returns_to_origin && bundle.past.was_installed_by_transfer(cluster) {
             // Its objects return to the bundle that had them then.
             continue;
         }

@@ -8,7 +8,6 @@
 //! | was replaced in its first wave | none |
 //! | failed or was aborted, or a rollback has gone back past it | none |
 
-use crate::state::ClusterId;
 use std::collections::BTreeMap;
 
 use proto_model::Digest;
@@ -16,7 +15,7 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
 use crate::state::rollout::State;
-use crate::state::{Bundle, RolloutRecord};
+use crate::state::{Bundle, ClusterId, RolloutRecord};
 
 #[derive(Default)]
 struct Standing {
@@ -95,7 +94,12 @@ impl Standings {
 
     /// Whether a revision is cleared for a cluster, and is not withdrawn.
     pub(super) fn offers(&self, id: &Digest, cluster: ClusterId) -> bool {
-        self.has_reached(id, cluster) && self.0.get(id).is_some_and(|standing| standing.is_offered)
+        self.has_reached(id, cluster) && self.is_offered(id)
+    }
+
+    /// Whether it has passed a wave, and is not withdrawn.
+    pub(super) fn is_offered(&self, id: &Digest) -> bool {
+        self.0.get(id).is_some_and(|standing| standing.is_offered)
     }
 
     /// Whether its last rollout exceeded the failure budget.

@@ -13,8 +13,7 @@
 use super::Succession;
 use crate::state::delivery::releases::promotion::advance::must_finish_rollout;
 use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
-use crate::state::delivery::rollouts::supersede::changed;
-use crate::state::delivery::rollouts::supersede::is_held_up;
+use crate::state::delivery::rollouts::supersede::{changed, is_held_up};
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Delivery};
 

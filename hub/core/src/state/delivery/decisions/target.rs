@@ -10,7 +10,6 @@
 //! | a shop that could not pull it | failed there | 1 |
 //! | the data centre | was never cleared for it | 1 |
 
-use crate::state::ClusterId;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -22,7 +21,7 @@ use super::standing::Standings;
 use crate::state::delivery::DeliveryView;
 use crate::state::delivery::releases::peers::Peers;
 use crate::state::delivery::releases::revisions::RevisionWalk;
-use crate::state::{Bundle, Delivery, Revision};
+use crate::state::{Bundle, ClusterId, Delivery, PairId, Revision};
 
 /// What the rule has found for one cluster.
 #[derive(Clone, Copy)]
@@ -88,17 +87,12 @@ impl<'a> Targets<'a> {
 
     /// Whether a cluster may get its content of a revision.
     pub(super) fn is_good(&self, revision: &Revision, cluster: ClusterId, pair: Pair) -> bool {
-        let is_offered = self.standings.offers(&revision.id, cluster);
-        let Some(number) = self.delivery.pairs.number(&pair) else { return is_offered };
         let bundle = self.bundle;
-        if bundle.proofs.rejected_in.contains(&(cluster, number))
-            || bundle.proofs.track_record.has_failed(cluster, number)
-        {
-            return false;
-        }
+        let is_own = |id: PairId| bundle.assigned().get(&cluster) == Some(&id) || bundle.way_back(cluster) == Some(id);
         let has_run =
-            bundle.assignments.pairs.get(&cluster) == Some(&number) || bundle.way_back(cluster) == Some(number);
-        is_offered || has_run && !self.standings.has_failed(&revision.id)
+            || self.delivery.pairs.number(&pair).is_some_and(is_own) && !self.standings.has_failed(&revision.id);
+        !is_ruled_out(self.delivery, bundle, cluster, pair)
+            && (self.standings.offers(&revision.id, cluster) || has_run())
     }
 
     /// Each cluster's content of one revision, whether or not it may get that.
@@ -145,4 +139,16 @@ impl<'a> Targets<'a> {
     fn pair_of_peers(&self, peers: &Peers, cluster: ClusterId) -> Option<Pair> {
         peers.earlier_pair(self.delivery.pair_of(self.bundle.goals.wanted().0.get(&cluster).copied())?)
     }
+}
+
+/// Whether content was withdrawn from a cluster, or has failed there.
+pub(in crate::state::delivery) fn is_ruled_out(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    cluster: ClusterId,
+    pair: Pair,
+) -> bool {
+    delivery.pairs.number(&pair).is_some_and(|id| {
+        bundle.proofs.rejected_in.contains(&(cluster, id)) || bundle.proofs.track_record.has_failed(cluster, id)
+    })
 }

@@ -1,42 +1,26 @@
 //! Applies operator actions on rollouts, below level 12.
 
-use crate::limits;
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Delivery;
-use crate::state::PairId;
-use crate::state::Refused;
-use crate::state::command::RolloutAction;
-use crate::state::delivery::DeliveryHandler;
-use crate::state::delivery::assignments::cut_off_reverts::renew_attempt;
-use crate::state::delivery::assignments::cut_off_reverts::reverted_goals;
-use crate::state::delivery::legacy::proofs::has_ended_untried;
-use crate::state::delivery::legacy::records::keeps_track_record;
-use crate::state::delivery::legacy::records::record_withdrawal;
-use crate::state::delivery::legacy::records::untried_clusters;
-use crate::state::delivery::legacy::restores::confirm_after_recovery;
-use crate::state::delivery::legacy::rollback::roll_back;
-use crate::state::delivery::legacy::rollouts::restart_untried;
-use crate::state::delivery::legacy::rollouts::start_next_rollout;
-use crate::state::delivery::legacy::rollouts::tidy_bundle;
-use crate::state::delivery::legacy::stage_actions::hotfix;
-use crate::state::delivery::legacy::stage_actions::prepare_stage_action;
-use crate::state::delivery::legacy::stage_actions::promote_commit;
-use crate::state::delivery::rollouts::actions::clear_rejected;
-use crate::state::delivery::rollouts::actions::has_departed;
-use crate::state::delivery::rollouts::actions::rollout_changed;
-use crate::state::delivery::rollouts::actions::skip_departed;
-use crate::state::delivery::rollouts::withdrawal::forget_origin_of;
-use crate::state::results;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use hub_desired::feature::Feature;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
-use std::collections::BTreeSet;
-use std::sync::Arc;
+
+use crate::limits;
+use crate::state::command::RolloutAction;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::cut_off_reverts::{renew_attempt, reverted_goals};
+use crate::state::delivery::legacy::proofs::has_ended_untried;
+use crate::state::delivery::legacy::records::{keeps_track_record, record_withdrawal, untried_clusters};
+use crate::state::delivery::legacy::restores::confirm_after_recovery;
+use crate::state::delivery::legacy::rollback::roll_back;
+use crate::state::delivery::legacy::rollouts::{restart_untried, start_next_rollout, tidy_bundle};
+use crate::state::delivery::legacy::stage_actions::{hotfix, prepare_stage_action, promote_commit};
+use crate::state::delivery::rollouts::actions::{clear_rejected, has_departed, rollout_changed, skip_departed};
+use crate::state::delivery::rollouts::withdrawal::forget_origin_of;
+use crate::state::rollout::{Attribution, Rollout, State};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Refused, results};
 
 fn retry_rollout(
     handler: &mut DeliveryHandler<'_>,

@@ -1,33 +1,22 @@
 //! Adds new clusters to earlier goals, below level 12.
 
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Delivery;
-use crate::state::PairId;
-use crate::state::Revision;
-use crate::state::backfill::Standing;
-use crate::state::delivery::DeliveryHandler;
-use crate::state::delivery::DeliveryView;
-use crate::state::delivery::legacy::publish::inherited_rollout;
-use crate::state::delivery::legacy::records::has_confirmed_backup;
-use crate::state::delivery::legacy::records::keeps_track_record;
-use crate::state::delivery::legacy::rollback::is_pinned_to_unproven;
-use crate::state::delivery::releases::backfill::Backfill;
-use crate::state::delivery::releases::backfill::GoalId;
-use crate::state::delivery::releases::backfill::Newcomer;
-use crate::state::delivery::releases::backfill::backfilled_revisions;
-use crate::state::delivery::releases::backfill::fill_revisions;
-use crate::state::delivery::releases::peers::differences_between_peers;
-use crate::state::delivery::releases::peers::proven_peers;
-use crate::state::delivery::releases::revisions::completed_variant;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
-use crate::state::rollout::State;
-use hub_desired::goal::Bits;
-use hub_desired::goal::Pair;
-use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use hub_desired::goal::{Bits, Pair};
+use roaring::RoaringBitmap;
+
+use crate::state::backfill::Standing;
+use crate::state::delivery::legacy::publish::inherited_rollout;
+use crate::state::delivery::legacy::records::{has_confirmed_backup, keeps_track_record};
+use crate::state::delivery::legacy::rollback::is_pinned_to_unproven;
+use crate::state::delivery::releases::backfill::{Backfill, GoalId, Newcomer, backfilled_revisions, fill_revisions};
+use crate::state::delivery::releases::peers::{differences_between_peers, proven_peers};
+use crate::state::delivery::releases::revisions::completed_variant;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::rollout::State;
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Revision};
 
 fn fill_goals(
     delivery: &Delivery,

@@ -1,41 +1,30 @@
 //! Stores moves, reports and measurements, and removes clusters, below level 12.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use proto_model::Permit;
+use roaring::RoaringBitmap;
+
 use super::records::grant_revert;
-use crate::state::Bundle;
-use crate::state::Cluster;
-use crate::state::FAILED_NAMED_MAX;
-use crate::state::GateBreach;
-use crate::state::GateResult;
-use crate::state::GateVerdict;
-use crate::state::PrepullUpdate;
-use crate::state::Refused;
-use crate::state::TrackRecord;
-use crate::state::command::BundleMoves;
-use crate::state::command::Command;
-use crate::state::command::Observation;
-use crate::state::command::Observations;
+use crate::state::command::{BundleMoves, Command, Observation, Observations};
 use crate::state::delivery::DeliveryHandler;
-use crate::state::delivery::assignments::applied::record_applied;
-use crate::state::delivery::assignments::applied::record_site_revert;
+use crate::state::delivery::assignments::applied::{record_applied, record_site_revert};
+use crate::state::delivery::assignments::cluster_changes::reset_replaced_cluster;
 use crate::state::delivery::assignments::cut_off_reverts::grant_revert_in_rollback;
-use crate::state::delivery::assignments::moves::apply_head_starts;
-use crate::state::delivery::assignments::moves::extend_transfer_permits;
-use crate::state::delivery::assignments::moves::moves_of;
-use crate::state::delivery::assignments::moves::record_new_owners;
+use crate::state::delivery::assignments::moves::{
+    apply_head_starts, extend_transfer_permits, moves_of, record_new_owners,
+};
 use crate::state::delivery::assignments::parking::catches_up_in_rollback;
-use crate::state::delivery::bundle::GuardHold;
-use crate::state::delivery::bundle::adopt_guard;
-use crate::state::delivery::bundle::record_status;
-use crate::state::delivery::bundle::update_rollout_health;
+use crate::state::delivery::bundle::{GuardHold, adopt_guard, record_status, update_rollout_health};
 use crate::state::delivery::legacy::proofs::update_proven;
-use crate::state::delivery::legacy::records::forget_missing;
-use crate::state::delivery::legacy::records::keeps_track_record;
-use crate::state::delivery::legacy::records::record_baselines;
-use crate::state::delivery::legacy::records::record_failures;
-use crate::state::delivery::legacy::records::record_past_transfers;
-use crate::state::delivery::legacy::records::record_possible_owners;
-use crate::state::delivery::legacy::rollouts::start_next_rollout;
-use crate::state::delivery::legacy::rollouts::tidy_bundle;
+use crate::state::delivery::legacy::records::{
+    forget_missing, keeps_track_record, record_baselines, record_failures, record_past_transfers,
+    record_possible_owners,
+};
+use crate::state::delivery::legacy::rollouts::{start_next_rollout, tidy_bundle};
 use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
 use crate::state::delivery::releases::withheld::drop_withheld_from_proven;
 use crate::state::delivery::rollouts::application::follow_findings;
@@ -43,16 +32,11 @@ use crate::state::delivery::rollouts::observers::recall_from_observers;
 use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
 use crate::state::delivery::rollouts::turns::name_removed_member;
 use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::Step;
-use crate::state::stored_text;
-use hub_desired::feature::Feature;
-use hub_desired::goal::Bits;
-use proto_model::Permit;
-use roaring::RoaringBitmap;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use crate::state::rollout::{Rollout, Step};
+use crate::state::{
+    Bundle, Cluster, FAILED_NAMED_MAX, GateBreach, GateResult, GateVerdict, PrepullUpdate, Refused, TrackRecord,
+    stored_text,
+};
 
 pub(in crate::state::delivery) fn withdraw_from_cluster(
     handler: &mut DeliveryHandler<'_>,
@@ -368,4 +352,8 @@ pub(in crate::state::delivery) fn record_prepulls(
     bundle.rollout = Some(Arc::new(rollout));
     start_next_rollout(handler, &mut bundle);
     handler.delivery.bundles.insert(name.to_owned(), Arc::new(bundle));
+}
+
+pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
+    reset_replaced_cluster(handler, cluster);
 }

@@ -1,27 +1,19 @@
 //! Records which content is proven, in a bundle and in a stage, below level 12.
 
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Delivery;
-use crate::state::Effect;
-use crate::state::PairId;
-use crate::state::delivery::DeliveryHandler;
-use crate::state::delivery::assignments::track_record::drop_needless_last_good;
-use crate::state::delivery::releases::promotion::Candidate;
-use crate::state::delivery::releases::promotion::Outcome;
-use crate::state::delivery::releases::promotion::Stage;
-use crate::state::delivery::rollouts::supersede::unmark_proven;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
-use crate::state::rollout::Step;
-use hub_desired::feature::Feature;
-use hub_desired::goal::Bits;
-use proto_model::Digest;
-use proto_model::Health;
-use roaring::RoaringBitmap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use proto_model::{Digest, Health};
+use roaring::RoaringBitmap;
+
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::track_record::drop_needless_last_good;
+use crate::state::delivery::releases::promotion::{Candidate, Outcome, Stage};
+use crate::state::delivery::rollouts::proven::unmark_proven;
+use crate::state::rollout::{Rollout, State, Step};
+use crate::state::{Bundle, ClusterId, Column, Delivery, Effect, PairId};
 
 fn witnesses(rollout: &Rollout) -> RoaringBitmap {
     let mut updated = rollout.without_exempt(&rollout.moved.0);

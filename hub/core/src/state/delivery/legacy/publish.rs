@@ -1,57 +1,36 @@
 //! Gives the bundles the goals of a published commit, below level 12.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use hub_desired::goal::pending::{digest, unchecked_digest};
+use roaring::RoaringBitmap;
+
 use super::records::keeps_track_record;
-use crate::state::ApprovalScope;
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Delivery;
-use crate::state::PairId;
-use crate::state::Refused;
-use crate::state::Since;
-use crate::state::Staged;
-use crate::state::command::BundleHead;
-use crate::state::command::Publish;
+use crate::state::command::{BundleHead, Publish};
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::assignments::applied::record_charts;
 use crate::state::delivery::assignments::track_record::record_last_good;
 use crate::state::delivery::garbage::sweep;
 use crate::state::delivery::legacy::actions::reject;
-use crate::state::delivery::legacy::records::record_behind;
-use crate::state::delivery::legacy::records::record_change;
-use crate::state::delivery::legacy::records::record_revision;
+use crate::state::delivery::legacy::records::{record_behind, record_change, record_revision};
 use crate::state::delivery::legacy::restores::forget_lost;
-use crate::state::delivery::legacy::rollouts::archive_rollout;
-use crate::state::delivery::legacy::rollouts::handle_new_goal;
-use crate::state::delivery::legacy::rollouts::new_rollout;
-use crate::state::delivery::legacy::rollouts::replace_outdated_rollouts;
-use crate::state::delivery::legacy::rollouts::start_queued;
-use crate::state::delivery::legacy::rollouts::tidy_bundle;
+use crate::state::delivery::legacy::rollouts::{
+    archive_rollout, handle_new_goal, new_rollout, replace_outdated_rollouts, start_queued, tidy_bundle,
+};
 use crate::state::delivery::legacy::stages::publish_stages;
 use crate::state::delivery::releases::overrides::record_overrides;
-use crate::state::delivery::releases::publish::add_goals;
-use crate::state::delivery::releases::publish::begin_goal;
-use crate::state::delivery::releases::publish::kept_goal;
-use crate::state::delivery::releases::publish::list_goal_in_release;
-use crate::state::delivery::releases::publish::read_part;
-use crate::state::delivery::releases::publish::store_settings;
-use crate::state::delivery::releases::publish::undeclare;
-use crate::state::delivery::releases::rename::is_new_name;
-use crate::state::delivery::releases::rename::with_past_of;
+use crate::state::delivery::releases::publish::{
+    add_goals, begin_goal, kept_goal, list_goal_in_release, read_part, store_settings, undeclare,
+};
+use crate::state::delivery::releases::rename::{is_new_name, with_past_of};
 use crate::state::delivery::restores::strays::welcome_back;
 use crate::state::delivery::rollouts::linked_rollback::rename_in_past_transfers;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
+use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::sources::staging::AcceptedPublish;
-use crate::state::stored_text;
-use hub_desired::feature::Feature;
-use hub_desired::goal::Pair;
-use hub_desired::goal::pending::digest;
-use hub_desired::goal::pending::unchecked_digest;
-use roaring::RoaringBitmap;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use crate::state::{ApprovalScope, Bundle, ClusterId, Column, Delivery, PairId, Refused, Since, Staged, stored_text};
 
 fn fill_rollout(delivery: &Delivery, bundle: &mut Bundle) {
     let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {

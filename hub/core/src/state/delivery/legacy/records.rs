@@ -1,22 +1,5 @@
 //! Keeps each record only from the level that introduced it.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::assignments::cut_off_reverts;
-use crate::state::delivery::assignments::moves;
-use crate::state::delivery::assignments::track_record;
-use crate::state::delivery::legacy::proofs::has_ended_untried;
-use crate::state::delivery::releases::changes;
-use crate::state::delivery::releases::promotion::lapse;
-use crate::state::delivery::releases::promotion::proof;
-use crate::state::delivery::releases::promotion::relabel;
-use crate::state::delivery::releases::revisions;
-use crate::state::delivery::restores::evidence;
-use crate::state::delivery::rollouts::application;
-use crate::state::delivery::rollouts::linked_rollback;
-use crate::state::delivery::rollouts::observers;
-use crate::state::delivery::rollouts::policies;
-use crate::state::delivery::rollouts::withdrawal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,9 +9,15 @@ use proto_model::verdict::ReleaseStatus;
 use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleMoves, Command};
+use crate::state::delivery::assignments::{cut_off_reverts, moves, track_record};
+use crate::state::delivery::legacy::proofs::has_ended_untried;
+use crate::state::delivery::releases::promotion::{lapse, proof, relabel};
+use crate::state::delivery::releases::{changes, revisions};
+use crate::state::delivery::restores::evidence;
+use crate::state::delivery::rollouts::{application, linked_rollback, observers, policies, withdrawal};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Cluster, Column, Delivery, Membership, Stage, Verdicts};
+use crate::state::{Bundle, Cluster, ClusterId, Column, Delivery, Membership, PairId, Stage, Verdicts};
 
 /// The flags of a spoke's verdict that a level stores.
 pub(crate) fn verdict_flags(status: &ReleaseStatus, level: u32) -> u16 {
@@ -115,8 +104,36 @@ pub(super) fn record_possible_owners(handler: &mut DeliveryHandler<'_>, commands
 }
 
 pub(super) fn record_past_transfers(handler: &mut DeliveryHandler<'_>, all: &[&BundleMoves]) {
-    if handler.header.supports(Feature::TrackRecords) {
-        linked_rollback::record_past_transfers(handler, all);
+    if !handler.header.supports(Feature::TrackRecords) {
+        return;
+    }
+    let transfers =
+        all.iter().flat_map(|moves| moves.new_owners.iter().map(|(to, clusters)| (&moves.bundle, to, clusters)));
+    for (from, to, clusters) in transfers {
+        let Some((old, new)) =
+            handler.delivery.bundles.get(from).cloned().zip(handler.delivery.bundles.get(to).cloned())
+        else {
+            continue;
+        };
+        let arriving = all.iter().find(|moves| moves.bundle == *to).map(|moves| &moves.clusters.0 & &clusters.0);
+        let clusters = arriving.unwrap_or_default() - &old.goals.other_stages.0;
+        if clusters.is_empty() {
+            continue;
+        }
+        if handler.delivery.renamed_from(&new).any(|(name, _)| name == from) {
+            let renamed = handler.delivery.bundles.get_mut(to).map(Arc::make_mut);
+            renamed.into_iter().for_each(|renamed| track_record::inherit_track_record(renamed, &old, &clusters));
+            continue;
+        }
+        for (name, other_name, other) in [(from, to, &new), (to, from, &old)] {
+            let Some(bundle) = handler.delivery.bundles.get_mut(name).map(Arc::make_mut) else { continue };
+            if old.is_rolling_back() || new.is_rolling_back() {
+                bundle.past.undo_transfer(other_name, &clusters);
+            } else {
+                let had_bundle = bundle.assignments.pairs.key_set();
+                linked_rollback::record_transfer(bundle, other_name, other, &clusters, &had_bundle);
+            }
+        }
     }
 }
 

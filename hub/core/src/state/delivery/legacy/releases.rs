@@ -3,15 +3,13 @@
 //! Such a release has variants but no variables. A cluster gets its earlier pair if that is still known, and otherwise
 //! the release's variant with its current variables. The operator's request is refused where that would be a guess.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeSet;
 
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Delivery, Release};
+use crate::state::{Bundle, ClusterId, Delivery, PairId, Release};
 
 const NO_EARLIER_RELEASE: &str = "the history has no earlier release to roll back to";
 

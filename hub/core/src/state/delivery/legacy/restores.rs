@@ -1,32 +1,26 @@
 //! Adopts what spokes report to a recovered hub, below level 12.
 
-use crate::state::Bundle;
-use crate::state::Cluster;
-use crate::state::ClusterId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Pair;
+use roaring::RoaringBitmap;
+
 use crate::state::command::ResyncedCluster;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::bundle::adopt_guard;
 use crate::state::delivery::garbage::used_pairs;
 use crate::state::delivery::legacy::backfill::update_exemptions;
-use crate::state::delivery::legacy::forget_lost_marks;
 use crate::state::delivery::legacy::moves::withdraw_from_cluster;
 use crate::state::delivery::legacy::proofs::adopt_unproven_clusters;
-use crate::state::delivery::legacy::records::forget_missing;
-use crate::state::delivery::legacy::records::suspect_rollbacks;
-use crate::state::delivery::legacy::records::suspect_round_trip;
-use crate::state::delivery::legacy::rollouts::start_next_rollout;
-use crate::state::delivery::legacy::rollouts::tidy_bundle;
-use crate::state::delivery::restores::resync::adopt_assignment;
-use crate::state::delivery::restores::resync::assume_transfers;
-use crate::state::delivery::restores::resync::drop_rejected_goal;
-use crate::state::delivery::restores::resync::leaves_its_objects;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
-use hub_desired::feature::Feature;
-use hub_desired::goal::Pair;
-use roaring::RoaringBitmap;
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use crate::state::delivery::legacy::records::{forget_missing, suspect_rollbacks, suspect_round_trip};
+use crate::state::delivery::legacy::rollouts::{start_next_rollout, tidy_bundle};
+use crate::state::delivery::restores::resync::{
+    adopt_assignment, assume_transfers, drop_rejected_goal, leaves_its_objects,
+};
+use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Cluster, ClusterId, PairId};
 
 fn distrust_adopted(handler: &DeliveryHandler<'_>, name: &str, bundle: &mut Bundle, cluster: ClusterId) {
     if !handler.header.supports(Feature::Guarantees) || !bundle.assignments.pairs.contains_key(&cluster) {
@@ -170,4 +164,15 @@ pub(in crate::state::delivery) fn apply_resync(
         assume_transfers(handler, known);
         suspect_rollbacks(handler, known, reported.generation - known.generation);
     }
+}
+
+/// Below level 10, the pair outlives its mark. The leader repairs that with `RestoreFinding::LostBodies`.
+fn forget_lost_marks(handler: &mut DeliveryHandler<'_>) {
+    let named = handler.delivery.bundles.values().flat_map(|one| {
+        one.assignments.pairs.values().chain(one.goals.in_force.values()).chain(one.assignments.applied.pairs())
+    });
+    let named: BTreeSet<PairId> = named.copied().collect();
+    let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| handler.delivery.pairs.pair(number)).collect();
+    handler.delivery.lost =
+        handler.delivery.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
 }

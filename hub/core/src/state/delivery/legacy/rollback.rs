@@ -1,38 +1,28 @@
 //! Starts rollbacks, below level 12.
 
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::Column;
-use crate::state::Delivery;
-use crate::state::PairId;
-use crate::state::QueuedGoal;
-use crate::state::Refused;
-use crate::state::delivery::DeliveryHandler;
-use crate::state::delivery::decisions::RollbackPlan;
-use crate::state::delivery::legacy::actions::reject;
-use crate::state::delivery::legacy::actions::reject_pairs;
-use crate::state::delivery::legacy::records::has_only_observed;
-use crate::state::delivery::legacy::releases::commit_of;
-use crate::state::delivery::legacy::rollouts::archive_rollout;
-use crate::state::delivery::legacy::rollouts::new_rollout;
-use crate::state::delivery::releases::promotion::proof::record_undone;
-use crate::state::delivery::releases::revisions::legacy::adopt_release;
-use crate::state::delivery::rollouts::actions::rollout_changed;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
-use crate::state::delivery::rollouts::rollback::pinned_rollback;
-use crate::state::delivery::rollouts::supersede::digest_of;
-use crate::state::delivery::rollouts::supersede::record_unproven;
-use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
-use crate::state::results;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
-use crate::state::stored_text;
+use std::sync::Arc;
+
 use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
-use std::sync::Arc;
+
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::decisions::RollbackPlan;
+use crate::state::delivery::legacy::actions::{reject, reject_pairs};
+use crate::state::delivery::legacy::records::has_only_observed;
+use crate::state::delivery::legacy::releases::commit_of;
+use crate::state::delivery::legacy::rollouts::{archive_rollout, new_rollout};
+use crate::state::delivery::releases::promotion::proof::record_undone;
+use crate::state::delivery::releases::revisions::legacy::adopt_release;
+use crate::state::delivery::rollouts::actions::rollout_changed;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::rollouts::proven::record_unproven;
+use crate::state::delivery::rollouts::rollback::{pinned_rollback, unknown_release};
+use crate::state::delivery::rollouts::supersede::digest_of;
+use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
+use crate::state::rollout::{Attribution, Rollout, State};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, QueuedGoal, Refused, results, stored_text};
 
 fn withdraw_undone(delivery: &Delivery, bundle: &mut Bundle, goal: &Column<PairId>, to: Digest) {
     let Some(target) = bundle.past.revisions.get(&to) else { return };
@@ -66,12 +56,7 @@ pub(super) fn roll_back(
     }
     let target = bundle.past.release_and_commit(&to).map(|(release, commit)| (release, commit.to_owned()));
     let (Some(plan), Some((release, commit))) = (plan, target) else {
-        let short = to.short();
-        let reason = format!(
-            "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
-                 available releases"
-        );
-        return Err(Refused::Invalid(reason));
+        return Err(unknown_release(name, to));
     };
     let Some(last) = bundle.rollout.clone() else {
         return Err(Refused::Invalid(format!("{name}: {}", bundle.goals.without_rollout())));

@@ -1,12 +1,5 @@
 //! What each cluster gets in a rollback, below level 12.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::legacy::records::keeps_track_record;
-use crate::state::delivery::releases::revisions::kept_during;
-use crate::state::delivery::rollouts::rollback::revision_of;
-use crate::state::delivery::rollouts::rollback_target::failed_before;
-use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::feature::Feature;
@@ -16,10 +9,14 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
 use crate::state::delivery::decisions::{RollbackPlan, changes_to};
+use crate::state::delivery::legacy::records::keeps_track_record;
 use crate::state::delivery::releases::peers::Peers;
-use crate::state::delivery::releases::revisions::Goal;
+use crate::state::delivery::releases::revisions::{Goal, kept_during};
+use crate::state::delivery::rollouts::rollback::revision_of;
+use crate::state::delivery::rollouts::rollback_target::failed_before;
+use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Delivery, Revision, RollbackTarget};
+use crate::state::{Bundle, ClusterId, Delivery, PairId, Revision, RollbackTarget};
 
 pub(super) fn automatic(view: &DeliveryView<'_>, next: &Bundle) -> Option<RollbackPlan> {
     let rollout = next.rollout.as_deref()?;

@@ -1,54 +1,42 @@
 //! Continues, queues and starts rollouts, below level 12.
 
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use hub_desired::goal::Bits;
+use hub_desired::source::catalog::spec::{OnFailure, RolloutPolicySpec};
+
 use super::succession::{for_new_goal, starts_queued_goal};
 use crate::limits;
-use crate::state::Bundle;
-use crate::state::ClusterId;
-use crate::state::QueuedGoal;
-use crate::state::Since;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::assignments::track_record::record_failures_without_waves;
-use crate::state::delivery::bundle::adopt_guard;
-use crate::state::delivery::bundle::drop_stale_approvals;
+use crate::state::delivery::bundle::{adopt_guard, drop_stale_approvals};
 use crate::state::delivery::decisions::Succession;
 use crate::state::delivery::legacy::actions::reject;
 use crate::state::delivery::legacy::backfill::update_exemptions;
-use crate::state::delivery::legacy::proofs::adopt_unproven_clusters;
-use crate::state::delivery::legacy::proofs::drop_unproven_variants;
-use crate::state::delivery::legacy::proofs::prove_assigned;
-use crate::state::delivery::legacy::proofs::record_approvals;
-use crate::state::delivery::legacy::proofs::stage_with_progress;
-use crate::state::delivery::legacy::records::follow_added_approvals;
-use crate::state::delivery::legacy::records::identify_adopted;
-use crate::state::delivery::legacy::records::record_revision;
-use crate::state::delivery::legacy::records::record_wanted_withdrawal;
+use crate::state::delivery::legacy::proofs::{
+    adopt_unproven_clusters, drop_unproven_variants, prove_assigned, record_approvals, stage_with_progress,
+};
+use crate::state::delivery::legacy::records::{
+    follow_added_approvals, identify_adopted, record_revision, record_wanted_withdrawal,
+};
 use crate::state::delivery::legacy::rollback::roll_back_failed;
 use crate::state::delivery::releases::overrides::overrides_to_cover;
 use crate::state::delivery::releases::revisions::drop_unused_revisions;
 use crate::state::delivery::restores::evidence::follow_new_goal_after_recovery;
-use crate::state::delivery::rollouts::application::application_for_next_rollout;
-use crate::state::delivery::rollouts::application::awaits_other_bundle;
+use crate::state::delivery::rollouts::application::{application_for_next_rollout, awaits_other_bundle};
 use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
 use crate::state::delivery::rollouts::passed_gates::awaits_passed_gate;
+use crate::state::delivery::rollouts::proven::record_unproven;
 use crate::state::delivery::rollouts::rollback::may_roll_back;
 use crate::state::delivery::rollouts::rollout::keep_canaries_of;
-use crate::state::delivery::rollouts::supersede::add_new_clusters;
-use crate::state::delivery::rollouts::supersede::changed;
-use crate::state::delivery::rollouts::supersede::queue_goal;
-use crate::state::delivery::rollouts::supersede::record_unproven;
-use crate::state::delivery::rollouts::turns::dropped_clusters;
-use crate::state::delivery::rollouts::turns::makes_way;
-use crate::state::delivery::rollouts::withdrawal::extend_withdrawal;
-use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
-use crate::state::delivery::rollouts::withdrawal::refused;
-use crate::state::delivery::rollouts::withdrawal::single_wave;
-use crate::state::rollout::Rollout;
-use crate::state::rollout::State;
-use hub_desired::feature::Feature;
-use hub_desired::goal::Bits;
-use hub_desired::source::catalog::spec::OnFailure;
-use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use std::sync::Arc;
+use crate::state::delivery::rollouts::supersede::{add_new_clusters, changed, queue_goal};
+use crate::state::delivery::rollouts::turns::{dropped_clusters, makes_way};
+use crate::state::delivery::rollouts::withdrawal::{
+    extend_withdrawal, extend_withdrawal_to_queue, refused, single_wave,
+};
+use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, ClusterId, QueuedGoal, Since};
 
 pub(super) fn tidy_bundle(handler: &mut DeliveryHandler<'_>, name: &str) {
     let mut bundle = handler.delivery.bundle_or_new(name);

@@ -1,23 +1,18 @@
 //! Promotes a named commit, or starts a hotfix, below level 12.
 
-use crate::state::Bundle;
-use crate::state::Refused;
+use std::sync::Arc;
+
 use crate::state::command::RolloutAction;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::legacy::actions::accept_reverted;
 use crate::state::delivery::legacy::restores::confirm_after_recovery;
 use crate::state::delivery::legacy::stages::promote;
 use crate::state::delivery::releases::promotion::Candidate;
-use crate::state::delivery::releases::promotion::actions::is_behind;
-use crate::state::delivery::releases::promotion::actions::is_blocked;
-use crate::state::delivery::releases::promotion::actions::promotable;
-use crate::state::delivery::releases::promotion::actions::wave_to_approve;
+use crate::state::delivery::releases::promotion::actions::{is_behind, is_blocked, promotable, wave_to_approve};
 use crate::state::delivery::releases::promotion::advance::is_force_pushed;
 use crate::state::delivery::releases::promotion::eligibility::is_eligible;
-use crate::state::results;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::State;
-use std::sync::Arc;
+use crate::state::rollout::{Attribution, State};
+use crate::state::{Bundle, Refused, results};
 
 pub(super) fn promote_commit(
     handler: &mut DeliveryHandler<'_>,

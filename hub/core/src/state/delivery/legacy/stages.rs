@@ -1,37 +1,25 @@
 //! Turns publishes into candidates, and promotes them, below level 12.
 
-use crate::state::Bundle;
-use crate::state::Column;
-use crate::state::Goals;
-use crate::state::PairId;
-use crate::state::command::BundleHead;
-use crate::state::command::Publish;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::state::command::{BundleHead, Publish};
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::legacy::actions::reject;
 use crate::state::delivery::legacy::backfill::update_exemptions;
 use crate::state::delivery::legacy::proofs::stage_with_progress;
 use crate::state::delivery::legacy::publish::withdraw_force_pushed;
-use crate::state::delivery::legacy::records::follow_added_approvals;
-use crate::state::delivery::legacy::records::record_other_stages;
-use crate::state::delivery::legacy::records::stage_with_later_failures;
-use crate::state::delivery::legacy::rollouts::handle_new_goal;
-use crate::state::delivery::legacy::rollouts::start_queued;
-use crate::state::delivery::legacy::rollouts::tidy_bundle;
-use crate::state::delivery::releases::promotion::Candidate;
-use crate::state::delivery::releases::promotion::CandidateContent;
-use crate::state::delivery::releases::promotion::advance::for_current_targets;
-use crate::state::delivery::releases::promotion::advance::is_stage_stopped;
-use crate::state::delivery::releases::promotion::advance::link_revision;
+use crate::state::delivery::legacy::records::{follow_added_approvals, record_other_stages, stage_with_later_failures};
+use crate::state::delivery::legacy::rollouts::{handle_new_goal, start_queued, tidy_bundle};
+use crate::state::delivery::releases::promotion::advance::{for_current_targets, is_stage_stopped, link_revision};
 use crate::state::delivery::releases::promotion::record::record_candidate;
 use crate::state::delivery::releases::promotion::retention::trim_candidates;
+use crate::state::delivery::releases::promotion::{Candidate, CandidateContent};
 use crate::state::delivery::releases::publish::list_goal_in_release;
 use crate::state::delivery::rollouts::history::record_release;
 use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
-use crate::state::rollout::Attribution;
-use crate::state::rollout::State;
-use crate::state::stored_text;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use crate::state::rollout::{Attribution, State};
+use crate::state::{Bundle, Column, Goals, PairId, stored_text};
 
 pub(in crate::state::delivery) fn advance_stages(handler: &mut DeliveryHandler<'_>) {
     let mut is_changed = handler.recovery.pending().is_none();

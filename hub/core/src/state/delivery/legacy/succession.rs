@@ -1,25 +1,24 @@
 //! When a newer goal or candidate takes the place of a rollout, below level 12.
 
-use crate::state::ClusterId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_desired::feature::Feature;
+use proto_model::Digest;
+
+use crate::state::delivery::DeliveryView;
+use crate::state::delivery::decisions::Succession;
 use crate::state::delivery::legacy::records::keeps_track_record;
 use crate::state::delivery::legacy::rollback::is_pinned_to_unproven;
-use crate::state::delivery::legacy::rollouts::awaits_only_absent_clusters;
-use crate::state::delivery::legacy::rollouts::is_held_up;
-use crate::state::delivery::legacy::skips_no_wave_by_variant;
+use crate::state::delivery::legacy::rollouts::{awaits_only_absent_clusters, is_held_up};
 use crate::state::delivery::releases::promotion::advance::must_finish_rollout;
 use crate::state::delivery::releases::promotion::lapse::lapse_of;
 use crate::state::delivery::rollouts::application::awaits_other_bundle;
 use crate::state::delivery::rollouts::passed_gates::awaits_passed_gate;
-use crate::state::delivery::rollouts::turns::makes_way;
-use std::sync::Arc;
-
-use hub_desired::feature::Feature;
-
-use crate::state::delivery::DeliveryView;
-use crate::state::delivery::decisions::Succession;
 use crate::state::delivery::rollouts::supersede::changed;
+use crate::state::delivery::rollouts::turns::makes_way;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Candidate, Delivery, QueuedGoal, RevertedChange};
+use crate::state::{Bundle, Candidate, ClusterId, Delivery, PairId, QueuedGoal, RevertedChange};
 
 pub(super) fn for_new_goal(view: &DeliveryView<'_>, before: &Bundle, now: &Bundle) -> Succession {
     let Some(rollout) = before.rollout.as_deref() else { return Succession::Replace };
@@ -135,4 +134,20 @@ fn yields_to_revert(delivery: &Delivery, bundle: &Bundle, next: &Candidate) -> b
     is_unasked
         && bundle.past.reverted_changes.iter().any(is_recorded)
         && delivery.reverting_candidate(bundle).is_some_and(|revert| revert.number <= next.number)
+}
+
+/// Whether changed clusters whose wave has passed get only variants that the rollout has already. Below level 10,
+/// their variables do not count.
+fn skips_no_wave_by_variant(
+    delivery: &Delivery,
+    before: &Bundle,
+    rollout: &Rollout,
+    mut changed: impl Iterator<Item = (ClusterId, PairId)>,
+) -> bool {
+    let variant = |pair: PairId| delivery.pairs.pair(pair).map(|pair| pair.variant);
+    let known: BTreeSet<PairId> =
+        before.goals.in_force.values().copied().filter(|pair| !delivery.is_pending(Some(pair))).collect();
+    let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
+    let is_known = |pair: PairId| variant(pair).is_none_or(|variant| known.contains(&variant));
+    !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
 }

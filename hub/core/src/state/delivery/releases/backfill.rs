@@ -12,12 +12,6 @@
 //!
 //! **Invariant:** a backfill only fills gaps. It changes no content, assigns nothing and starts no rollout.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::releases::rename::inherited_rollout;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
-use crate::state::delivery::rollouts::approvals::update_exemptions;
-use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,25 +20,34 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
+use super::revived;
 use crate::limits;
 use crate::state::command::Command;
+use crate::state::delivery::decisions::outside_wave::partly_passed;
+use crate::state::delivery::releases::rename::inherited_rollout;
+use crate::state::delivery::rollouts::approvals::{has_unapproved_proof, update_exemptions};
+use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::State;
-use crate::state::{Bundle, Column, Delivery, Revision};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Revision};
 
 /// The proven revision, and the default target of a rollback from it. Each costs a rendering.
 const COMPLETED_MAX: usize = 2;
 /// When an older candidate is promoted, the newcomer keeps what it has.
 const CANDIDATES_MAX: usize = 8;
+/// The newest revisions that have passed only some waves.
+const PARTLY_PASSED_MAX: usize = 3;
 /// Applying a command visits the whole goal, so each has as many newcomers as fit.
 const PAIRS_PER_COMMAND: usize = 416;
 const _: () = assert!(PAIRS_PER_COMMAND * 128 < limits::ENTRY_BYTES_MAX);
-const _: () = assert!(PAIRS_PER_COMMAND > COMPLETED_MAX + CANDIDATES_MAX + 3);
+const _: () = assert!(PAIRS_PER_COMMAND > COMPLETED_MAX + CANDIDATES_MAX + PARTLY_PASSED_MAX + 3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GoalId {
     Revision(Digest),
     Candidate(u64),
+    /// The last completed commit of a bundle that Git no longer has, and that clusters still run. From level 12.
+    Revived,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +128,11 @@ impl Delivery {
     #[must_use]
     pub fn retained_pairs(&self, bundle: &Bundle, id: GoalId) -> BTreeMap<u32, Pair> {
         match id {
+            GoalId::Revived => bundle
+                .assigned()
+                .keys()
+                .filter_map(|cluster| Some((*cluster, self.assigned(bundle, *cluster)?)))
+                .collect(),
             GoalId::Revision(id) => {
                 self.goal_at(bundle, &id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair)).collect()
             }
@@ -212,7 +220,9 @@ fn fill_goals(
     let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
     // What a bundle has proven may be from after the transfer that it follows back.
     let is_completed = |revision: &&Revision| bundle.past.revisions.completed().any(|done| done.id == revision.id);
-    let followed = bundle.followed_rollback().map(|_| in_revision(bundle.current_revision().filter(is_completed)));
+    let is_later = |revision: &&Revision| bundle.current_revision().is_none_or(|current| current.id != revision.id);
+    let before_rollback = bundle.past.revisions.iter().rev().skip_while(is_later).find(is_completed);
+    let followed = bundle.followed_rollback().map(|_| in_revision(before_rollback));
     let newest = in_revision(bundle.past.revisions.newest()).or(current);
     let completed = in_revision(bundle.past.revisions.completed().next());
     fill(&mut bundle.goals.in_force, followed.unwrap_or(current));
@@ -264,7 +274,10 @@ impl DeliveryView<'_> {
             .bundles
             .iter()
             .filter(|(name, bundle)| name.split('/').next() == Some(source) && self.accepts_backfill(bundle));
-        own.filter_map(|(name, bundle)| self.backfill_request(name, bundle)).collect()
+        own.filter_map(|(name, bundle)| {
+            revived::request(self, name, bundle).or_else(|| self.backfill_request(name, bundle))
+        })
+        .collect()
     }
 
     fn accepts_backfill(&self, bundle: &Bundle) -> bool {
@@ -280,8 +293,12 @@ impl DeliveryView<'_> {
         let is_unfinished = is_inherited || bundle.rollout.as_ref().is_some_and(|rollout| rollout.state != State::Done);
         let needs_proven =
             is_unfinished && bundle.past.revisions.completed().next().is_some() && !has_unapproved_proof(bundle);
-        let is_at_head =
-            !has_rollout || !needs_proven && bundle.goals.queued.is_none() && bundle.goals.promoted_from().is_none();
+        let has_newcomers = is_unfinished
+            && bundle.goal().changed_keys(bundle.assigned()).any(|cluster| !bundle.assigned().contains_key(&cluster));
+        let passed = if has_newcomers { partly_passed(self, bundle) } else { Vec::new() };
+        let passed = Vec::from_iter(passed.iter().take(PARTLY_PASSED_MAX).map(|one| one.revision));
+        let needs_earlier = needs_proven || !passed.is_empty() || bundle.goals.queued.is_some();
+        let is_at_head = !has_rollout || !needs_earlier && bundle.goals.promoted_from().is_none();
         let without_way_back = without_way_back(self.delivery, bundle);
         if is_at_head && without_way_back.is_empty() {
             return None;
@@ -293,7 +310,8 @@ impl DeliveryView<'_> {
                 && !bundle.assignments.pairs.contains_key(cluster)
                 && former_names.iter().all(|(_, old)| !old.assignments.pairs.contains_key(cluster))
                 && (self.delivery.lacks(&bundle.goals.in_force, *cluster)
-                    || needs_proven && self.delivery.lacks(&bundle.proofs.proven, *cluster))
+                    || needs_proven && self.delivery.lacks(&bundle.proofs.proven, *cluster)
+                    || passed.iter().any(|revision| self.content(bundle, &revision.id, *cluster).is_none()))
                 && self
                     .membership
                     .by_number(*cluster)
@@ -309,30 +327,16 @@ impl DeliveryView<'_> {
         if clusters.is_empty() {
             return None;
         }
-        let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
-        let required = [bundle.past.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
-        let revisions = backfilled_revisions(bundle).map(|revision| RetainedGoal {
-            id: GoalId::Revision(revision.id),
-            commit: revision.commit.clone(),
-            is_required: required.iter().flatten().any(|other| other.id == revision.id),
-        });
-        let candidates =
-            bundle.goals.stage.iter().flat_map(|stage| stage.candidates.iter().rev()).filter_map(|candidate| {
-                let goal = &candidate.content.as_ref()?.goal;
-                let has_gap = clusters.keys().any(|cluster| self.delivery.lacks(goal, *cluster));
-                has_gap.then(|| RetainedGoal {
-                    id: GoalId::Candidate(candidate.number),
-                    commit: candidate.commit().into(),
-                    is_required: false,
-                })
-            });
-        let goals = revisions.chain(candidates.take(CANDIDATES_MAX)).collect();
+        let goals = retained_goals(self.delivery, bundle, &passed, &clusters);
         Some(BackfillRequest { bundle: name.to_owned(), clusters, goals })
     }
 }
 
 /// Leaves out what has become outdated since the request, which then comes again.
 pub(in crate::state::delivery) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
+    if command.goals == [GoalId::Revived] {
+        return revived::backfill(handler, command);
+    }
     let Some(before) =
         handler.delivery.bundles.get(&command.bundle).filter(|bundle| handler.view().accepts_backfill(bundle)).cloned()
     else {
@@ -368,4 +372,33 @@ pub(in crate::state::delivery) fn backfill(handler: &mut DeliveryHandler<'_>, co
     }
     update_exemptions(handler.delivery, &mut bundle);
     handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(bundle));
+}
+
+/// The goals to compute for some newcomers, oldest first. `passed` are revisions that have passed only some waves.
+fn retained_goals(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    passed: &[&Revision],
+    newcomers: &BTreeMap<ClusterId, Pair>,
+) -> Vec<RetainedGoal> {
+    let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
+    let required = [bundle.past.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
+    let needed = Vec::from_iter(backfilled_revisions(bundle).chain(passed.iter().copied()).map(|revision| revision.id));
+    let revisions = bundle.past.revisions.iter().filter(|revision| needed.contains(&revision.id));
+    let revisions = revisions.map(|revision| RetainedGoal {
+        id: GoalId::Revision(revision.id),
+        commit: revision.commit.clone(),
+        is_required: required.iter().flatten().any(|other| other.id == revision.id),
+    });
+    let candidates = bundle.goals.stage.iter().flat_map(|stage| stage.candidates.iter().rev());
+    let candidates = candidates.filter_map(|candidate| {
+        let goal = &candidate.content.as_ref()?.goal;
+        let has_gap = newcomers.keys().any(|cluster| delivery.lacks(goal, *cluster));
+        has_gap.then(|| RetainedGoal {
+            id: GoalId::Candidate(candidate.number),
+            commit: candidate.commit().into(),
+            is_required: false,
+        })
+    });
+    revisions.chain(candidates.take(CANDIDATES_MAX)).collect()
 }

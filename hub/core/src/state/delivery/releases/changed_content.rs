@@ -3,14 +3,13 @@
 //! A commit that was only queued, or that a stage left out, keeps no revision. This is then the only way to tell whether
 //! a later commit still has its change.
 
-use crate::state::ClusterId;
 use std::collections::BTreeSet;
 
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Grouped;
+use crate::state::{ClusterId, Grouped};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -7,9 +7,6 @@
 //! | C | `web:2`, `proxy:2` | the ImagePolicy `proxy` | 4 | yes, by D |
 //! | D | `web:2`, `proxy:1` | a person | 7 | |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::turns::expire_approval_at_head;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,9 +18,10 @@ use serde::{Deserialize, Serialize};
 
 use super::changed_content::{ChangedContent, ClusterChange};
 use crate::limits::RELEASES_KEPT;
+use crate::state::delivery::rollouts::turns::expire_approval_at_head;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::sources::Sources;
-use crate::state::{Bundle, Column, Delivery};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId};
 
 /// It decides what is stored, so it cannot change within a level.
 const CHANGES_MAX: usize = 50;

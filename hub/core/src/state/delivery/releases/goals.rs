@@ -1,10 +1,8 @@
 //! Looks up what a bundle asks of one cluster.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use hub_desired::goal::{Goal, Pair};
 
-use crate::state::{Bundle, Column, Delivery};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId};
 
 impl Delivery {
     #[must_use]
@@ -18,7 +16,7 @@ impl Delivery {
         })
     }
 
-    /// A cluster's entry in one of a bundle's goals, such as [`Bundle::latest_goal`].
+    /// A cluster's entry in one of a bundle's goals, such as `Goals::latest_goal`.
     #[must_use]
     pub fn goal_in(&self, goals: &Column<PairId>, cluster: ClusterId) -> Goal {
         self.pair_of(goals.get(&cluster).copied()).map_or(Goal::Remove, Goal::from)

@@ -4,18 +4,15 @@
 //! with the same variables as now, `c` would have had V1 with its id. If their variables have changed too, `c`'s table
 //! has the new values, and nothing is derived.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::PairIds;
-use crate::state::delivery::releases::revisions::completed_variant;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use crate::state::{Bundle, Column, Delivery};
+use crate::state::delivery::releases::revisions::completed_variant;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, PairIds};
 
 pub(in crate::state::delivery) struct Peers {
     /// Their earlier pairs, by their pair now.

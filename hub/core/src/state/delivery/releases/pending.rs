@@ -5,13 +5,6 @@
 //! **Invariant:** a wave waits for its pending clusters. Only the head commit is rendered, so no goal queues behind one
 //! that has any.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::releases::changes::record_change;
-use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::withdrawal::extend_withdrawal;
-use crate::state::delivery::rollouts::withdrawal::will_be_rejected;
-use crate::state::delivery::tidy_bundle;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
@@ -19,9 +12,12 @@ use hub_desired::goal::pending::{digest, unchecked_digest};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::releases::changes::record_change;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::withdrawal::{extend_withdrawal, will_be_rejected};
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Delivery, stored_text};
+use crate::state::{Bundle, ClusterId, Delivery, PairId, stored_text};
 
 impl Delivery {
     /// Takes the number of a pair.

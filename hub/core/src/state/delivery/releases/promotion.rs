@@ -21,23 +21,20 @@ pub(in crate::state::delivery) mod record;
 pub(in crate::state::delivery) mod relabel;
 pub(in crate::state::delivery) mod retention;
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::sync::Arc;
 
+pub use eligibility::Eligibility;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
+pub use lapse::LapsedProof;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Column, Delivery, stored_text};
-
-pub use eligibility::Eligibility;
-pub use lapse::LapsedProof;
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, stored_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

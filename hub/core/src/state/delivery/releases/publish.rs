@@ -7,8 +7,14 @@
 //! | adds a cluster | gets the goal that it had, amended by the staged parts |
 //! | no longer declares `mailer` | gets an empty goal, and is dropped once no cluster has it |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use crate::state::backfill::GoalId;
+use crate::state::command::{BundleHead, GoalPart, Publish};
 use crate::state::delivery::assignments::applied::record_charts;
 use crate::state::delivery::garbage::sweep;
 use crate::state::delivery::releases::changes::record_change;
@@ -22,21 +28,12 @@ use crate::state::delivery::restores::strays::welcome_back;
 use crate::state::delivery::rollouts::approvals::update_exemptions;
 use crate::state::delivery::rollouts::history::record_release;
 use crate::state::delivery::rollouts::policies::replace_outdated_rollouts;
-use crate::state::delivery::rollouts::supersede::handle_new_goal;
-use crate::state::delivery::rollouts::supersede::start_queued;
+use crate::state::delivery::rollouts::supersede::{handle_new_goal, start_queued};
 use crate::state::delivery::rollouts::withdrawal::follow_rendering;
-use crate::state::delivery::tidy_bundle;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use proto_model::Digest;
-use roaring::RoaringBitmap;
-
-use crate::state::backfill::GoalId;
-use crate::state::command::{BundleHead, GoalPart, Publish};
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
+use crate::state::rollout::State;
 use crate::state::sources::staging::AcceptedPublish;
-use crate::state::{Bundle, Column, Delivery, Refused, Staged};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Past, Refused, Staged, is_same_source};
 
 impl Bundle {
     /// The goal of the last publish; `None` if it is unknown, as after a hub recovery.
@@ -71,6 +68,7 @@ pub(in crate::state::delivery) fn publish(
     let AcceptedPublish { staged, is_rewritten } = accepted;
     let before = handler.delivery.bundles.clone();
     publish_goals(handler, publish, staged, *is_rewritten)?;
+    mark_removed_rollouts(handler, &publish.source, &publish.push.removed);
     withdraw_removed_commits(handler, &publish.source, &publish.push.removed);
     for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
         before.get(&head.bundle).into_iter().for_each(|before| follow_relabels(handler, head, before));
@@ -276,6 +274,21 @@ pub(in crate::state::delivery) fn add_goals(
     Ok(())
 }
 
+/// Keeps the unfinished rollouts of these commits from reaching new and returning clusters.
+fn mark_removed_rollouts(handler: &mut DeliveryHandler<'_>, source: &str, commits: &BTreeSet<String>) {
+    for name in
+        handler.delivery.bundles.clone().keys().filter(|name| !commits.is_empty() && is_same_source(name, source))
+    {
+        handler.delivery.edit(name, |bundle| {
+            let Past { rollouts, revisions, .. } = &mut bundle.past;
+            for record in rollouts.iter_mut().filter(|record| record.state != State::Done) {
+                let revision = record.revision.and_then(|id| revisions.get(&id));
+                record.is_force_pushed |= revision.is_some_and(|revision| commits.contains(&revision.commit));
+            }
+        });
+    }
+}
+
 /// Gives new clusters the last completed revision that is still in the branch, if there is one.
 fn withdraw_removed_commits(handler: &mut DeliveryHandler<'_>, source: &str, commits: &BTreeSet<String>) {
     let is_own = |name: &str| !commits.is_empty() && name.split('/').next() == Some(source);
@@ -294,13 +307,17 @@ fn withdraw_removed_commits(handler: &mut DeliveryHandler<'_>, source: &str, com
         let pairs = kept.map(|id| handler.delivery.retained_pairs(&bundle, id)).unwrap_or_default();
         bundle.proofs.proven =
             pairs.into_iter().map(|(cluster, pair)| (cluster, handler.delivery.pairs.intern(pair))).collect();
-        // An observer would apply the removed commit when it stops observing, so it gets the proven one too.
-        let has_removed = |cluster: &ClusterId| {
-            bundle.assignments.pairs.get(cluster) == known.proofs.proven.get(cluster) && !bundle.has_goal(*cluster)
-        };
-        let observers =
-            known.assignments.pairs.keys().copied().filter(|cluster| handler.membership.is_observing(*cluster));
-        bundle.proofs.missed.0 = observers.filter(has_removed).collect();
+        bundle.proofs.missed.0.clear();
+        // An observer would apply the removed commit when it stops observing, so the planner must recall that.
+        for (&cluster, &pair) in
+            known.assigned().iter().filter(|(cluster, _)| handler.membership.is_observing(**cluster))
+        {
+            if known.proofs.proven.get(&cluster) == Some(&pair)
+                && known.goals.latest_goal().get(&cluster) != Some(&pair)
+            {
+                bundle.proofs.reject_in(cluster, pair);
+            }
+        }
         update_exemptions(handler.delivery, &mut bundle);
         handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
     }

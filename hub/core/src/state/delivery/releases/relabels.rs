@@ -11,9 +11,6 @@
 //!
 //! **Invariant:** only a rollback assigns an outdated goal.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::approvals::update_exemptions;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -24,7 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::command::BundleHead;
 use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Column, Membership};
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::{Bundle, ClusterId, Column, Delivery, Membership, PairId};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -50,6 +48,11 @@ impl Relabels {
         self.outdated.remove(&(cluster, None));
     }
 
+    /// The clusters for which any goal is outdated.
+    pub(in crate::state::delivery) fn clusters(&self) -> RoaringBitmap {
+        self.outdated.iter().map(|(cluster, _)| *cluster).collect::<RoaringBitmap>() | &self.uncomputed.0
+    }
+
     /// The clusters for which a goal is outdated.
     #[must_use]
     pub fn outdated_in(&self, goal: &Column<PairId>) -> RoaringBitmap {
@@ -64,6 +67,14 @@ fn open_goals(bundle: &Bundle) -> impl Iterator<Item = &Column<PairId>> {
     [&bundle.goals.in_force, &bundle.proofs.proven, bundle.goals.wanted().0]
         .into_iter()
         .chain(candidates.map(|content| &content.goal))
+}
+
+fn drop_earlier_revisions_of(delivery: &Delivery, bundle: &mut Bundle, cluster: ClusterId) {
+    bundle.past.set_content_before_rename(cluster, None);
+    let before = bundle.clone();
+    let mut contents = delivery.contents_of(&before, cluster);
+    contents.iter_mut().rev().skip(1).for_each(|content| *content = None);
+    Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
 }
 
 /// Backfill then computes the earlier goals for its new labels.
@@ -140,7 +151,9 @@ pub(super) fn follow_relabels(handler: &mut DeliveryHandler<'_>, head: &BundleHe
         if bundle.assignments.is_deployed_to(cluster) {
             let pairs = Vec::from_iter(open_goals(before).map(|goal| (cluster, goal.get(&cluster).copied())));
             bundle.goals.relabels.outdated.extend(pairs);
+            bundle.proofs.missed.0.remove(cluster);
         } else {
+            drop_earlier_revisions_of(handler.delivery, &mut bundle, cluster);
             drop_earlier_goals_of(&mut bundle, cluster);
         }
     }

@@ -1,19 +1,16 @@
 //! Gives a bundle the history of the one that it `replaces`, so that a rename keeps the way back. From level 10.
 
-use crate::state::Past;
-use crate::state::Proofs;
-use crate::state::Since;
+use std::sync::Arc;
+
+use crate::state::command::BundleHead;
 use crate::state::delivery::assignments::track_record::record_last_good;
 use crate::state::delivery::releases::revisions::record_revision;
 use crate::state::delivery::rollouts::history::archive_rollout;
 use crate::state::delivery::rollouts::linked_rollback::rename_in_past_transfers;
 use crate::state::delivery::rollouts::supersede::new_rollout;
-use std::sync::Arc;
-
-use crate::state::command::BundleHead;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{ApprovalScope, Bundle, Column, Delivery};
+use crate::state::{ApprovalScope, Bundle, Column, Delivery, Past, Proofs, Since};
 
 impl Bundle {
     /// Whether this is a renamed stage before its first promotion. Its goal has only the clusters that have come since.
@@ -37,6 +34,13 @@ impl Delivery {
                 && !old.assignments.pairs.is_empty()
                 && is_inherited(old)
         })
+    }
+
+    /// The bundle that `replaces` this one, while clusters still have this one.
+    pub(in crate::state::delivery) fn renamed_to(&self, name: &str) -> Option<(&str, &Bundle)> {
+        self.bundles.get(name).filter(|old| !old.declaration.declared)?;
+        let (new, bundle) = self.bundles.iter().find(|(_, new)| self.renamed_from(new).any(|(old, _)| old == name))?;
+        Some((new, bundle))
     }
 }
 

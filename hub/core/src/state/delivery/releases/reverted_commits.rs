@@ -6,8 +6,6 @@
 //! | B | `web:2` | `web:0` | |
 //! | C | `web:1` | `web:0` | C reverts B. Unless B is rolled out after all, it never counts as deployed |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -16,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Candidate, Column, Delivery};
+use crate::state::{Bundle, Candidate, ClusterId, Column, Delivery, PairId};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

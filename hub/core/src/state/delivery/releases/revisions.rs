@@ -14,11 +14,6 @@ mod rewrite;
 pub(in crate::state::delivery) mod undo;
 mod walk;
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::Past;
-use crate::state::delivery::releases::reverted_commits::record_reverted;
-use crate::state::delivery::releases::reverted_commits::record_reverted_before_transfer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,14 +21,14 @@ use hub_desired::goal::{Bits, Pair};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
+pub(in crate::state::delivery) use undo::Goal;
 use undo::{Content, Undo};
+pub(in crate::state::delivery) use walk::RevisionWalk;
 
 use crate::limits;
 use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Column, Delivery, Grouped};
-
-pub(in crate::state::delivery) use undo::Goal;
-pub(in crate::state::delivery) use walk::RevisionWalk;
+use crate::state::delivery::releases::reverted_commits::{record_reverted, record_reverted_before_transfer};
+use crate::state::{Bundle, ClusterId, Column, Delivery, Grouped, PairId, Past};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -365,7 +360,7 @@ pub(in crate::state::delivery) fn record_revision(
     }
 }
 
-/// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
+/// Updates `Past::behind_since` after a publish. After a hub recovery, the commits in between are unknown.
 pub(in crate::state::delivery) fn record_behind(
     handler: &mut DeliveryHandler<'_>,
     name: &str,

@@ -1,7 +1,6 @@
 //! Keeps [withheld](hub_desired::goal::withheld) goals from counting as content.
 
-use crate::state::PairId;
-use crate::state::{Bundle, Delivery};
+use crate::state::{Bundle, Delivery, PairId};
 
 impl Delivery {
     /// Takes the number of a pair.

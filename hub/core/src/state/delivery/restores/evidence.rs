@@ -11,16 +11,14 @@
 //! | 2 | 2 or more | it may have gone back from 4 |
 //! | 1 | any | it has gone back |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::supersede::adopt_unproven_clusters;
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
+use crate::state::delivery::rollouts::proven::adopt_unproven_clusters;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Cluster};
+use crate::state::{Bundle, Cluster, ClusterId, PairId};
 
 /// The changes that it takes to get a release and to lose it again.
 const ROUND_TRIP_CHANGES: u64 = 2;

@@ -1,6 +1,5 @@
 //! Marks the pairs whose bodies the hub has lost, so that neither backups nor new replicas wait for them.
 
-use crate::state::delivery::garbage::used_pairs;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,6 +7,7 @@ use hub_desired::goal::Pair;
 use proto_model::Digest;
 
 use crate::state::Bundle;
+use crate::state::delivery::garbage::used_pairs;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 
 impl DeliveryView<'_> {

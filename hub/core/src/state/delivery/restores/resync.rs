@@ -4,23 +4,19 @@
 //! `mailer`. The hub stores both as they are, and sends nothing. Pair 2 may be taking objects over from another bundle, so
 //! the hub assumes a transfer.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::assignments::cluster_changes::withdraw_from_cluster;
-use crate::state::delivery::bundle::adopt_guard;
-use crate::state::delivery::restores::evidence::distrust_adopted;
-use crate::state::delivery::restores::evidence::forget_missing;
-use crate::state::delivery::restores::evidence::suspect_rollbacks;
-use crate::state::delivery::restores::evidence::suspect_round_trip;
-use crate::state::delivery::rollouts::approvals::update_exemptions;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::state::command::{ResyncedBundle, ResyncedCluster};
-use crate::state::delivery::DeliveryHandler;
-use crate::state::{Bundle, Cluster, Stage};
+use crate::state::delivery::assignments::cluster_changes::withdraw_from_cluster;
+use crate::state::delivery::bundle::adopt_guard;
+use crate::state::delivery::restores::evidence::{
+    distrust_adopted, forget_missing, suspect_rollbacks, suspect_round_trip,
+};
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
+use crate::state::{Bundle, Cluster, ClusterId, PairId, Stage};
 
 impl DeliveryHandler<'_> {
     /// Keeps the goals of a recovered state from being assigned until their source is published again.

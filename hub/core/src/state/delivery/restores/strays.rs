@@ -8,8 +8,6 @@
 //!
 //! **Invariant:** a stray is deleted only after an operator has approved a list with its name.
 
-use crate::state::ClusterId;
-use crate::state::delivery::restores::resync::adopt_assignment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,8 +18,9 @@ use proto_model::verdict::KEPT_OBJECTS_MAX;
 use proto_model::{Digest, Identity, Permit, Variables, limits};
 
 use crate::state::command::{GoalPart, RestoreFinding, ResyncedBundle};
+use crate::state::delivery::restores::resync::adopt_assignment;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
-use crate::state::{Bundle, Delivery, Refused};
+use crate::state::{Bundle, ClusterId, Delivery, Refused};
 
 /// The assignment of a stray bundle. No such variant exists, so it is lost from the start.
 fn stand_in(objects: Digest) -> Pair {

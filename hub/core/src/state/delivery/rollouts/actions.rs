@@ -5,24 +5,6 @@
 //! **Invariant:** content that failed, was aborted or was rolled back is never redeployed automatically, whichever
 //! commit contains it.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::assignments::cut_off_reverts::retry_rollout;
-use crate::state::delivery::releases::promotion::actions::hotfix;
-use crate::state::delivery::releases::promotion::actions::prepare_stage_action;
-use crate::state::delivery::releases::promotion::actions::promote_commit;
-use crate::state::delivery::releases::promotion::proof::has_ended_untried;
-use crate::state::delivery::releases::promotion::proof::untried_clusters;
-use crate::state::delivery::releases::reverted_commits::accept_reverted;
-use crate::state::delivery::restores::evidence::confirm_after_recovery;
-use crate::state::delivery::rollouts::rollback::roll_back;
-use crate::state::delivery::rollouts::supersede::restart_untried;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::rollouts::withdrawal::forget_origin_of;
-use crate::state::delivery::rollouts::withdrawal::keep_withdrawn;
-use crate::state::delivery::rollouts::withdrawal::record_withdrawal;
-use crate::state::delivery::rollouts::withdrawal::will_be_rejected;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -32,9 +14,19 @@ use roaring::RoaringBitmap;
 
 use crate::limits;
 use crate::state::command::RolloutAction;
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::cut_off_reverts::retry_rollout;
+use crate::state::delivery::releases::promotion::actions::{hotfix, prepare_stage_action, promote_commit};
+use crate::state::delivery::releases::promotion::proof::{has_ended_untried, untried_clusters};
+use crate::state::delivery::releases::reverted_commits::accept_reverted;
+use crate::state::delivery::restores::evidence::confirm_after_recovery;
+use crate::state::delivery::rollouts::rollback::roll_back;
+use crate::state::delivery::rollouts::supersede::{restart_untried, start_next_rollout};
+use crate::state::delivery::rollouts::withdrawal::{
+    forget_origin_of, keep_withdrawn, record_withdrawal, will_be_rejected,
+};
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Column, Delivery, Refused, results};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Refused, results};
 
 pub(in crate::state::delivery) fn rollout_changed(bundle: &str) -> Refused {
     Refused::Invalid(format!(

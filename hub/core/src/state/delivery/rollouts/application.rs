@@ -3,9 +3,6 @@
 //! `planner::application` decides, and this stores its [`Finding`]s. A cluster with a finding is not passing, whatever its own
 //! spoke says, so the soak, the deadline, `crashGrace` and the failure budget work as for any other verdict.
 
-use crate::state::ClusterId;
-use crate::state::delivery::bundle::update_crashing;
-use crate::state::delivery::rollouts::rollback::update_unrestored;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,9 +12,11 @@ use proto_model::{Health, Sync};
 use roaring::{MultiOps as _, RoaringBitmap};
 use serde::{Deserialize, Serialize};
 
-use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::bundle::update_crashing;
+use crate::state::delivery::rollouts::rollback::update_unrestored;
 use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, ClusterId};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -13,8 +13,6 @@
 //! A wave with `approval: {count: 2}` is approved with the second of two different signed-in people. Until then it is as
 //! unapproved as any other, so every route that an approval gates is gated by the count too.
 
-use crate::state::ClusterId;
-use crate::state::delivery::releases::peers::installing_goal;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -25,8 +23,9 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::{Subject, SubjectKind};
+use crate::state::delivery::releases::peers::installing_goal;
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Delivery, results};
+use crate::state::{Bundle, ClusterId, Delivery, results};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -184,7 +183,8 @@ pub(super) fn record_approvals(bundle: &mut Bundle, id: Digest, rollout: Option<
         let is_joining =
             |cluster: &ClusterId| rollout.approval_scope.is_waived && !bundle.assignments.pairs.contains_key(cluster);
         let deferred: RoaringBitmap = rollout.deferred.0.iter().filter(|cluster| !is_joining(cluster)).collect();
-        let reached = &rollout.moved.0 | deferred | &rollout.skipped.0;
+        let skipped: RoaringBitmap = rollout.skipped.0.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+        let reached = &rollout.moved.0 | deferred | skipped;
         !rollout.without_exempt(&reached).is_empty() || !rollout.approved.is_empty()
     };
     let last = bundle
@@ -246,5 +246,15 @@ pub(in crate::state::delivery) fn update_exemptions(delivery: &Delivery, bundle:
         let mut rollout = rollout.clone();
         rollout.approval_scope.edit(|scope| scope.exempt = Bits(exempt));
         bundle.rollout = Some(Arc::new(rollout));
+    }
+}
+
+/// Call it when a rollout ends. The removal of a bundle that Git no longer has is then cleared for every cluster, whichever
+/// wave a label puts it into later. The deletion guard still applies.
+pub(in crate::state::delivery) fn exempt_remaining_removals(bundle: &mut Bundle) {
+    let is_removal = !bundle.declaration.declared && bundle.goal().is_empty();
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|_| is_removal) {
+        let passed = bundle.assignments.pairs.key_set() - &rollout.skipped.0;
+        Arc::make_mut(rollout).approval_scope.edit(|scope| scope.exempt.0 |= passed);
     }
 }

@@ -4,17 +4,17 @@
 //! Example: three stores were offline during release 2, and return while release 3 soaks in the lab. With `maxConcurrent: 1`,
 //! one gets release 2. If it misses its deadline beyond the failure budget, the other two keep release 1.
 
-use crate::state::ClusterId;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
+use proto_model::Sync;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::BundleMoves;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Column};
+use crate::state::{Bundle, ClusterId, Column};
 
 /// It passes from one rollout to the next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,6 +25,8 @@ pub struct CatchUps {
     overdue: Bits,
     /// Those of both that did not have the bundle. Their failure has broken nothing.
     installing: Bits,
+    /// Those of `updating` whose spoke waits for a dependency. Their deadline starts again afterwards.
+    waiting: Bits,
 }
 
 impl CatchUps {
@@ -52,6 +54,7 @@ impl CatchUps {
         self.updating.remove(&cluster);
         self.overdue.0.remove(cluster);
         self.installing.0.remove(cluster);
+        self.waiting.0.remove(cluster);
     }
 }
 
@@ -65,7 +68,8 @@ impl Rollout {
 
     /// The fleet time at which each cluster that is catching up misses its deadline.
     pub(crate) fn catch_up_deadlines(&self) -> impl Iterator<Item = (u32, u64)> {
-        self.catch_ups.updating.iter().map(|(cluster, since)| (*cluster, since + self.policy.deadline.secs * 1_000))
+        let running = self.catch_ups.updating.iter().filter(|(cluster, _)| !self.catch_ups.waiting.contains(**cluster));
+        running.map(|(cluster, since)| (*cluster, since + self.policy.deadline.secs * 1_000))
     }
 }
 
@@ -105,5 +109,17 @@ pub(in crate::state::delivery) fn record_catch_ups(
         catch_ups.forget(cluster);
         catch_ups.updating.insert(cluster, handler.header.clock_millis());
         catch_ups.installing.0.extend((!before.assignments.pairs.contains_key(&cluster)).then_some(cluster));
+    }
+}
+
+/// Call it after a cluster's report.
+pub(in crate::state::delivery) fn follow_dependency_wait(bundle: &mut Bundle, cluster: ClusterId, now_millis: u64) {
+    let is_waiting = bundle.reports.sync(cluster) == Sync::Waiting && !bundle.declaration.depends_on.is_empty();
+    let has_changed =
+        |own: &CatchUps| own.updating.contains_key(&cluster) && own.waiting.contains(cluster) != is_waiting;
+    if let Some(rollout) = bundle.rollout.as_mut().filter(|rollout| has_changed(&rollout.catch_ups)) {
+        let catch_ups = &mut Arc::make_mut(rollout).catch_ups;
+        catch_ups.waiting.0 ^= RoaringBitmap::from([cluster]);
+        catch_ups.updating.insert(cluster, now_millis);
     }
 }

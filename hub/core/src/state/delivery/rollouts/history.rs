@@ -1,6 +1,5 @@
 //! The history of a bundle's releases and rollouts.
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Bits;
@@ -12,7 +11,7 @@ use crate::limits;
 use crate::state::command::Observed;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Delivery, stored_text};
+use crate::state::{Bundle, ClusterId, Delivery, stored_text};
 
 /// The maximum number of failed clusters named in a record; the rest are only counted.
 pub const FAILED_NAMED_MAX: usize = 50;
@@ -65,6 +64,9 @@ pub struct RolloutRecord {
     /// The clusters that an unfinished rollout updated, or whose wave it passed. From level 10.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub reached: Bits,
+    /// Whether a force-push has removed the commit of an unfinished rollout. From level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_force_pushed: bool,
 }
 
 /// A failed cluster: its name, last status and last status message.
@@ -145,6 +147,7 @@ impl DeliveryView<'_> {
             revision: rollout.revision,
             unrestored: if rollout.is_rollback { bundle.assignments.unrestored.len() as u64 } else { 0 },
             reached: reached(rollout),
+            is_force_pushed: false,
         }
     }
 }

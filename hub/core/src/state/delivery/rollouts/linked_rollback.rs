@@ -12,22 +12,10 @@
 //! **Invariant:** nothing is withdrawn in a bundle that follows, unless it has failed too. Its goal from Git starts again when the other's rollback is
 //! over, and then waits for that bundle's fix wherever they exchange objects.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::Past;
-use crate::state::delivery::assignments::track_record::inherit_track_record;
-use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
-use crate::state::delivery::rollouts::rollback::revision_of;
-use crate::state::delivery::rollouts::shared_commits::take_dependents_back;
-use crate::state::delivery::rollouts::supersede::as_failed;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
-use crate::state::delivery::rollouts::withdrawal::lift_linked_withdrawals;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::goal::Bits;
+use hub_desired::goal::{Bits, Pair};
 use hub_desired::source::catalog::Guard;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -36,9 +24,18 @@ use serde::{Deserialize, Serialize};
 use crate::limits;
 use crate::state::backfill::GoalId;
 use crate::state::command::BundleMoves;
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::track_record::{has_worked, inherit_track_record};
+use crate::state::delivery::decisions::target::is_ruled_out;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::rollouts::rollback::{replace_goal_for_rollback, revision_of};
+use crate::state::delivery::rollouts::shared_commits::take_dependents_back;
+use crate::state::delivery::rollouts::supersede::{as_failed, start_next_rollout};
+use crate::state::delivery::rollouts::verdicts::is_failing;
+use crate::state::delivery::rollouts::withdrawal::lift_linked_withdrawals;
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, Column, Delivery, Revision};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Past, Revision};
 
 /// Objects that have moved to or from another bundle.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,11 +53,17 @@ pub struct PastTransfer {
     other_pairs: Column<PairId>,
     other_guard: Guard,
     other_path: String,
+    /// The commit of its last completed revision, for new clusters; empty if there is none. From level 12.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    other_commit: String,
+    /// What that commit has for the clusters that have joined since, if this bundle is the other's new name. From level 12.
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
+    newcomers: Column<PairId>,
 }
 
 impl PastTransfer {
     pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
-        self.other_pairs.values()
+        self.other_pairs.values().chain(self.newcomers.values())
     }
 }
 
@@ -72,8 +75,14 @@ impl Bundle {
     }
 }
 
-/// Call it before either bundle is assigned its goal in `clusters`.
-fn record_transfer(bundle: &mut Bundle, other_name: &str, other: &Bundle, clusters: &RoaringBitmap) {
+/// Call it before either bundle is assigned its goal in `clusters`. `had_bundle` are those that already run this one.
+pub(in crate::state::delivery) fn record_transfer(
+    bundle: &mut Bundle,
+    other_name: &str,
+    other: &Bundle,
+    clusters: &RoaringBitmap,
+    had_bundle: &RoaringBitmap,
+) {
     let Some(revision) = bundle.current_revision().map(|revision| revision.id) else { return };
     let is_same = |transfer: &PastTransfer| transfer.revision == revision && transfer.other == other_name;
     if !bundle.past.transfers.iter().any(is_same) {
@@ -94,13 +103,15 @@ fn record_transfer(bundle: &mut Bundle, other_name: &str, other: &Bundle, cluste
             other_pairs: Column::new(),
             other_guard: other.deletions.guard.clone(),
             other_path: other.declaration.path.clone(),
+            other_commit: String::new(),
+            newcomers: Column::new(),
         });
         bundle.past.transfers =
             bundle.past.transfers.skip(bundle.past.transfers.len().saturating_sub(limits::RELEASES_KEPT));
     }
     let Some(transfer) = bundle.past.transfers.iter_mut().find(|transfer| is_same(transfer)) else { return };
     transfer.clusters.0 |= clusters;
-    transfer.installed.0.extend(clusters.iter().filter(|cluster| !bundle.assignments.pairs.contains_key(cluster)));
+    transfer.installed.0 |= clusters - had_bundle;
     for cluster in clusters {
         transfer.other_pairs.remove(&cluster);
         transfer.other_pairs.extend(other.assignments.pairs.get(&cluster).map(|pair| (cluster, *pair)));
@@ -200,14 +211,40 @@ pub(in crate::state::delivery) fn record_past_transfers(handler: &mut DeliveryHa
             renamed.into_iter().for_each(|renamed| inherit_track_record(renamed, &old, &clusters));
             continue;
         }
-        for (name, other_name, other) in [(from, to, &new), (to, from, &old)] {
-            let Some(bundle) = handler.delivery.bundles.get_mut(name).map(Arc::make_mut) else { continue };
+        let sides =
+            [(from, &old), (to, &new)].map(|(name, bundle)| Side::of(handler.delivery, name, bundle, &clusters));
+        let [giving, taking] = &sides;
+        for (name, own, other) in [(from, giving, taking), (to, taking, giving)] {
             if old.is_rolling_back() || new.is_rolling_back() {
-                bundle.past.undo_transfer(other_name, &clusters);
-            } else {
-                record_transfer(bundle, other_name, other, &clusters);
+                handler.delivery.edit(name, |bundle| bundle.past.undo_transfer(&other.name, &clusters));
+            } else if own.name != other.name {
+                let had_bundle = own.bundle.assignments.pairs.key_set();
+                handler.delivery.edit(&own.name, |bundle| {
+                    record_transfer(bundle, &other.name, &other.bundle, &clusters, &had_bundle);
+                });
             }
         }
+    }
+}
+
+/// One side of a transfer. A bundle that is being renamed with `replaces` counts as one under both names.
+struct Side {
+    /// The new name.
+    name: String,
+    /// With the former name's assignments.
+    bundle: Bundle,
+}
+
+impl Side {
+    fn of(delivery: &Delivery, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> Self {
+        let (name, renamed) = delivery.renamed_to(name).unwrap_or((name, bundle));
+        let mut bundle = renamed.clone();
+        for (_, former) in delivery.renamed_from(renamed) {
+            for cluster in clusters.iter().filter(|cluster| !renamed.assigned().contains_key(cluster)) {
+                bundle.assignments.pairs.extend(former.assigned().get(&cluster).map(|pair| (cluster, *pair)));
+            }
+        }
+        Self { name: name.to_owned(), bundle }
     }
 }
 
@@ -281,6 +318,23 @@ pub(super) fn begin_following(
 }
 
 impl Past {
+    pub(in crate::state::delivery) fn content_before_rename(&self, cluster: ClusterId) -> Option<PairId> {
+        self.transfers.iter().find_map(|transfer| transfer.newcomers.get(&cluster)).copied()
+    }
+
+    pub(in crate::state::delivery) fn set_content_before_rename(&mut self, cluster: ClusterId, pair: Option<PairId>) {
+        for transfer in self.transfers.iter_mut() {
+            transfer.newcomers.remove(&cluster);
+            transfer.newcomers.extend(pair.map(|pair| (cluster, pair)));
+        }
+    }
+
+    /// The commit that a bundle had completed when it gave this one objects.
+    pub(in crate::state::delivery) fn commit_before_transfer(&self, other: &str) -> Option<&str> {
+        let transfer = self.transfers.iter().rfind(|transfer| transfer.other == other)?;
+        (!transfer.other_commit.is_empty()).then_some(&transfer.other_commit)
+    }
+
     /// The bundles that this one has exchanged objects with.
     pub fn transfer_partners(&self) -> impl Iterator<Item = &str> {
         self.transfers.iter().map(|transfer| transfer.other.as_str())
@@ -307,4 +361,54 @@ impl Past {
             remaining -= undone;
         }
     }
+}
+
+/// Call it after [`record_past_transfers`]. The previous owner may leave Git, and its proofs and failures go with it.
+pub(in crate::state::delivery) fn keep_proofs_of_previous_owners(
+    handler: &mut DeliveryHandler<'_>,
+    all: &[&BundleMoves],
+) {
+    for (from, to, clusters) in
+        all.iter().flat_map(|moves| moves.new_owners.iter().map(|(to, clusters)| (&moves.bundle, to, clusters)))
+    {
+        let Some(old) = handler.delivery.bundles.get(from).filter(|old| !old.is_rolling_back()).cloned() else {
+            continue;
+        };
+        let mut completed = old.past.revisions.completed().filter(|revision| revision.release != Digest::default());
+        let commit = completed.next().filter(|_| !has_unapproved_proof(&old)).map(|revision| &revision.commit);
+        let good =
+            clusters.0.iter().filter_map(|cluster| Some((cluster, before_failure(handler.delivery, &old, cluster)?)));
+        let good = Vec::from_iter(good);
+        let good =
+            Vec::from_iter(good.into_iter().map(|(cluster, pair)| (cluster, handler.delivery.pairs.intern(pair))));
+        let from = handler.delivery.renamed_to(from).map_or(from.as_str(), |(name, _)| name).to_owned();
+        handler.delivery.edit(to, |new| {
+            let current = new.current_revision().map(|revision| revision.id);
+            let is_new = |transfer: &&mut PastTransfer| transfer.other == from && Some(transfer.revision) == current;
+            for transfer in new.past.transfers.iter_mut().filter(is_new) {
+                transfer.other_commit = commit.cloned().unwrap_or_default();
+                let recorded =
+                    Vec::from_iter(good.iter().filter(|(cluster, _)| transfer.other_pairs.contains_key(cluster)));
+                transfer.other_pairs.extend(recorded.into_iter().copied());
+            }
+        });
+    }
+}
+
+/// What a cluster ran before its assignment, if that has failed there.
+fn before_failure(delivery: &Delivery, bundle: &Bundle, cluster: ClusterId) -> Option<Pair> {
+    let id = *bundle.assigned().get(&cluster)?;
+    let is_on_record = bundle.proofs.track_record.has_failed(cluster, id);
+    if !is_on_record && !is_failing(bundle, cluster) {
+        return None;
+    }
+    if bundle.rollout.is_some() {
+        let way_back = bundle.way_back(cluster).filter(|_| is_on_record || !has_worked(bundle, cluster, id));
+        return delivery.pair_of(way_back);
+    }
+    let assigned = delivery.pairs.pair(id)?;
+    // Without waves, no rollout has judged it.
+    let earlier = delivery.contents_of(bundle, cluster).into_iter().rev().flatten().map(|(pair, _)| pair);
+    let mut earlier = earlier.skip_while(|pair| *pair != assigned);
+    earlier.find(|pair| *pair != assigned && !pair.is_withheld() && !is_ruled_out(delivery, bundle, cluster, *pair))
 }

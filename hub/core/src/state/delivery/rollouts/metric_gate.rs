@@ -3,9 +3,6 @@
 //! **Invariant:** a gated wave ends only after a good measurement at the end of its soak, or by an operator's decision.
 //! Time without data does not count towards the soak.
 
-use crate::state::delivery::assignments::track_record::record_failures;
-use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -15,6 +12,9 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::track_record::record_failures;
+use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, stored_text};
 

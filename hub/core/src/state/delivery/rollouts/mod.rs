@@ -16,6 +16,7 @@ pub(in crate::state::delivery) mod observers;
 pub(in crate::state) mod passed_gates;
 pub(in crate::state::delivery) mod policies;
 pub(in crate::state) mod prepull;
+pub(in crate::state::delivery) mod proven;
 pub(in crate::state) mod relapses;
 pub(in crate::state::delivery) mod revoked_approvals;
 pub(in crate::state::delivery) mod rollback;

@@ -2,17 +2,16 @@
 //!
 //! **Invariant:** an observing cluster is not among a rollout's updated clusters, so it neither fails nor proves a release.
 
-use crate::state::ClusterId;
-use crate::state::delivery::bundle::update_rollout_health;
-use crate::state::delivery::rollouts::catch_ups::end_catch_up;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
-use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::bundle::update_rollout_health;
+use crate::state::delivery::rollouts::catch_ups::end_catch_up;
 use crate::state::rollout::State;
+use crate::state::{Bundle, ClusterId};
 
 impl DeliveryHandler<'_> {
     /// Call it after a spoke has entered or left observe mode.

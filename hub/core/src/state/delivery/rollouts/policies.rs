@@ -7,9 +7,6 @@
 //! | the policy needs signed-in people, and its waves or approvals changed | it starts again |
 //! | a wave gets `approval: required` | from level 11, that gates the waves that have not begun |
 
-use crate::state::delivery::rollouts::approvals::update_exemptions;
-use crate::state::delivery::rollouts::supersede::begin_rollout;
-use crate::state::delivery::rollouts::supersede::start_queued;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -17,6 +14,8 @@ use hub_desired::source::catalog::spec::{Approval, RolloutPolicySpec, Wave};
 
 use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::delivery::rollouts::supersede::{begin_rollout, start_queued};
 use crate::state::rollout::{Rollout, State};
 
 /// Returns whether it started a rollout. One that is paused or has failed is left until an operator continues it.

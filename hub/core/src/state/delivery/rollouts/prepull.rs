@@ -2,8 +2,6 @@
 //!
 //! **Invariant:** a record is about the cluster's current goal. It is dropped when that changes or is assigned.
 
-use crate::state::ClusterId;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::sync::Arc;
 
 use hub_desired::goal::{Bits, Pair};
@@ -14,7 +12,9 @@ use proto_model::prepull::{Problem, Progress};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
+use crate::state::ClusterId;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::rollout::Rollout;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,12 +4,11 @@
 //! first deadline until it has stayed Healthy for its soak. The constants decide what is stored, so they cannot change
 //! within a level. Relapses are counted only for clusters without a [verdict](crate::state::Soaks).
 
-use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Column;
+use crate::state::{ClusterId, Column};
 
 /// How long a cluster must stay Healthy to count as stable, if its soak is shorter.
 const STABLE_MILLIS_MIN: u64 = 120_000;

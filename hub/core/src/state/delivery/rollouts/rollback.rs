@@ -1,24 +1,11 @@
 //! Starts rollbacks, and tracks the clusters that one has not restored yet.
 //!
 //! Example: `a` and `b` have release 2, and an operator rolls back to release 1. Release 2 is rejected and becomes the
-//! queued goal. Both clusters are in [`Bundle::unrestored`]. `a` leaves that list when it passes on release 1, and `b`,
+//! queued goal. Both clusters are in `Assignments::unrestored`. `a` leaves that list when it passes on release 1, and `b`,
 //! which is offline, stays on it.
 //!
 //! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as applied and passing.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::legacy::releases::commit_of;
-use crate::state::delivery::releases::promotion::proof::record_undone;
-use crate::state::delivery::releases::revisions::legacy::adopt_release;
-use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::actions::reject_pairs;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
-use crate::state::delivery::rollouts::history::archive_rollout;
-use crate::state::delivery::rollouts::observers::has_only_observed;
-use crate::state::delivery::rollouts::supersede::new_rollout;
-use crate::state::delivery::rollouts::supersede::record_unproven;
-use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
 use std::sync::Arc;
 
 use hub_desired::goal::{Bits, Pair};
@@ -30,8 +17,18 @@ use super::actions::rollout_changed;
 use super::supersede::digest_of;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::decisions::RollbackPlan;
+use crate::state::delivery::legacy::releases::commit_of;
+use crate::state::delivery::releases::promotion::proof::record_undone;
+use crate::state::delivery::releases::revisions::legacy::adopt_release;
+use crate::state::delivery::rollouts::actions::{reject, reject_pairs};
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
+use crate::state::delivery::rollouts::history::archive_rollout;
+use crate::state::delivery::rollouts::observers::has_only_observed;
+use crate::state::delivery::rollouts::proven::record_unproven;
+use crate::state::delivery::rollouts::supersede::new_rollout;
+use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Column, Delivery, QueuedGoal, Refused, results, stored_text};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, QueuedGoal, Refused, results, stored_text};
 
 /// The newest revision that has what `goal` gives the first cluster that it changes.
 pub(in crate::state::delivery) fn revision_of(
@@ -96,12 +93,7 @@ pub(super) fn roll_back(
     }
     let target = bundle.past.release_and_commit(&to).map(|(release, commit)| (release, commit.to_owned()));
     let (Some(plan), Some((release, commit))) = (plan, target) else {
-        let short = to.short();
-        let reason = format!(
-            "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
-                 available releases"
-        );
-        return Err(Refused::Invalid(reason));
+        return Err(unknown_release(name, to));
     };
     let Some(last) = bundle.rollout.clone() else {
         return Err(Refused::Invalid(format!("{name}: {}", bundle.goals.without_rollout())));
@@ -305,4 +297,11 @@ pub(in crate::state::delivery) fn update_unrestored(bundle: &mut Bundle, cluster
     if bundle.is_passing(cluster) && !bundle.assignments.awaits_restore(cluster) {
         bundle.assignments.unrestored.remove(&cluster);
     }
+}
+
+pub(in crate::state::delivery) fn unknown_release(name: &str, to: Digest) -> Refused {
+    let short = to.short();
+    Refused::Invalid(format!(
+        "bundle {name} has no release {short} in its history; `drover history {name}` lists the available releases"
+    ))
 }

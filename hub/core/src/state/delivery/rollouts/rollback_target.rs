@@ -2,9 +2,6 @@
 //!
 //! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::legacy::releases::find_old_release;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
@@ -12,7 +9,8 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
-use crate::state::{Bundle, Delivery, Revision};
+use crate::state::delivery::legacy::releases::find_old_release;
+use crate::state::{Bundle, ClusterId, Delivery, PairId, Revision};
 
 /// As in Git. A shorter number is never taken for the start of a hash alone.
 const HASH_DIGITS_MIN: usize = 4;

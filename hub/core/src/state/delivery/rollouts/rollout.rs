@@ -9,8 +9,6 @@
 //! **Invariant:** soaks and deadlines use fleet time (milliseconds), which the leader writes into its entries and which
 //! stops while there is no leader. Wall-clock time only opens maintenance windows.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
@@ -26,8 +24,8 @@ use crate::state::command::Observed;
 use crate::state::delivery::rollouts::relapses::RELAPSE_MILLIS;
 use crate::state::delivery::rollouts::soaks::UNNOTICED_OUTAGE_MILLIS;
 use crate::state::{
-    Application, ApprovalScope, CatchUps, Column, Finding, GateVerdict, PassedGates, Prepulls, Relapses, Since, Soaks,
-    Turns,
+    Application, ApprovalScope, CatchUps, ClusterId, Column, Finding, GateVerdict, PairId, PassedGates, Prepulls,
+    Relapses, Since, Soaks, Turns,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

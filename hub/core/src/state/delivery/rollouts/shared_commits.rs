@@ -10,10 +10,6 @@
 //!
 //! **Invariant:** following undoes no finished release of the dependent alone.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::linked_rollback::begin_following;
-use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,9 +18,11 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::links::is_same_source;
 use crate::state::delivery::releases::changes::SharedChange;
+use crate::state::delivery::rollouts::linked_rollback::begin_following;
+use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, Column, FAILED_NAMED_MAX, stored_text};
+use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId, stored_text};
 
 /// The clusters in which a dependent's goal has a commit whose other part its dependency lacks, or fails on.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,7 +74,9 @@ impl DeliveryView<'_> {
         dependency: &Bundle,
         updates: &RoaringBitmap,
     ) -> Vec<MissingPart> {
-        let Some(revision) = dependent.current_revision() else { return Vec::new() };
+        // A renamed stage gives new clusters its last completed revision, until its first promotion.
+        let inherited = dependent.past.revisions.completed().next().filter(|_| dependent.has_only_inherited_content());
+        let Some(revision) = inherited.or(dependent.current_revision()) else { return Vec::new() };
         let goal = dependent.past.changes.index_at(self.sources, &revision.commit);
         // A new cluster can get the proven revision instead, so it lacks what that lacks.
         let new = updates - dependent.assignments.commits.clusters();

@@ -11,14 +11,13 @@
 //! | 10 | Passing | 20 | |
 //! | 13 | Failing | | 14, because it has not passed a soak since minute 9 |
 
-use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use proto_model::verdict::Verdict;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Column;
 use crate::state::rollout::Rollout;
+use crate::state::{ClusterId, Column};
 
 /// The time before an outage is noticed, which is no proof. It decides what is stored, so it cannot change within a level.
 pub(in crate::state::delivery) const UNNOTICED_OUTAGE_MILLIS: u64 = 20_000;

@@ -8,14 +8,13 @@
 //! | the first store gets 3, and 4 is pushed | 3 goes on, and the lab is *ahead* with 4 |
 //! | Git reverts 3 | the remaining stores are *reverted*, and 3 makes way |
 
-use crate::state::ClusterId;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Bundle;
 use crate::state::rollout::Rollout;
+use crate::state::{Bundle, ClusterId};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,7 +3,6 @@
 //! **Invariant:** rollouts, proofs and `drover wait` ask [`Bundle::is_passing`]. Dependencies and transfers need a cluster
 //! that is Healthy now, and ask [`Bundle::is_settled`].
 
-use crate::state::ClusterId;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::Offline;
 use proto_model::Health;
@@ -12,7 +11,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Effect};
+use crate::state::{Bundle, ClusterId, Effect};
 
 /// The position of the first of these sets in the flags of [`Observed`](crate::state::command::Observed).
 const FIRST_FLAG: u16 = 5;
@@ -175,22 +174,25 @@ impl Bundle {
         updated.into_iter().filter(|cluster| self.has_goal(*cluster)).collect()
     }
 
-    /// Those of `offline` in which the goal was working or, from level 11, had yet to start. A site can lose its power at any time, so that is no failure, unless
-    /// the policy says that it is.
+    /// Those of `offline` in which the goal was working or, with `awaits_start`, had yet to start. A site can lose its power
+    /// at any time, so that is no failure, unless the policy says that it is.
     #[must_use]
     pub(in crate::state) fn interrupted(
         &self,
         offline: &RoaringBitmap,
-        gives_verdicts: impl Fn(u32) -> bool,
+        awaits_start: bool,
+        gives_verdicts: impl Fn(ClusterId) -> bool,
     ) -> RoaringBitmap {
         let is_patient = |rollout: &&Rollout| {
             rollout.is_in_progress() && !rollout.is_rollback && rollout.policy.offline != Offline::Fail
         };
         let Some(rollout) = self.rollout.as_deref().filter(is_patient) else { return RoaringBitmap::new() };
         let had_no_fault = |cluster: &ClusterId| match self.reports.verdicts().of(*cluster) {
-            Some(Verdict::Pending) => rollout.soaks.is_interrupted(*cluster) || !rollout.has_been_failing(*cluster),
+            Some(Verdict::Pending) => {
+                rollout.soaks.is_interrupted(*cluster) || awaits_start && !rollout.has_been_failing(*cluster)
+            }
             Some(_) => self.reports.is_passing_alone(*cluster) && !is_failing(self, *cluster),
-            None => self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
+            None => awaits_start && self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
         };
         ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(had_no_fault).collect()
     }

@@ -1,6 +1,6 @@
 //! Keeps a withdrawn release withdrawn when its digest changes although nobody has fixed it. From level 11.
 //!
-//! [`Bundle::rejected_in`] has the exact pairs. An operator aborts `web:2`, and then:
+//! `Proofs::rejected_in` has the exact pairs. An operator aborts `web:2`, and then:
 //!
 //! | next commit | decided by | result |
 //! |---|---|---|
@@ -11,14 +11,6 @@
 //! | someone changes any object of the bundle | | a fix |
 //! | a fix for a dependency whose part of the commit failed with it | this module | a fix |
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::rollouts::actions::clear_rejected;
-use crate::state::delivery::rollouts::actions::has_rejected_content;
-use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::supersede::as_failed;
-use crate::state::delivery::rollouts::supersede::new_rollout;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,8 +19,10 @@ use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::rollouts::actions::{clear_rejected, has_rejected_content, reject};
+use crate::state::delivery::rollouts::supersede::{as_failed, new_rollout, start_next_rollout};
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Column, Delivery, stored_text};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, stored_text};
 
 /// It decides what is stored, so it cannot change within a level.
 const SAMPLES_MAX: usize = 8;

@@ -105,8 +105,9 @@ pub(super) fn all_at_once(
     };
     let disconnected = store.planner_inputs().connectivity.disconnected;
     let offline =
-        disconnected.iter().filter(|cluster| bundle.goal.contains_key(cluster) && is_counted(*cluster)).count() as u64;
-    let held = bundle.held.keys().filter(|cluster| is_counted(**cluster)).count() as u64;
+        disconnected.iter().filter(|cluster| bundle.goal().contains_key(cluster) && is_counted(*cluster)).count()
+            as u64;
+    let held = bundle.deletions.held().keys().filter(|cluster| is_counted(**cluster)).count() as u64;
     let unrendered = summary.unrendered_clusters;
     let wave = Wave {
         title: SINGLE_WAVE.into(),
@@ -123,7 +124,7 @@ pub(super) fn all_at_once(
     };
     RolloutDetails {
         bundle: summary.bundle,
-        release: bundle.release.to_string(),
+        release: bundle.past.release().to_string(),
         commit: summary.commit,
         phase: phase.into(),
         clusters: count(clusters),
@@ -148,7 +149,7 @@ fn with_releases(bundle: &Bundle, rollout: RolloutDetails) -> RolloutDetails {
         }],
         ..PastRollout::default()
     };
-    let mut history: Vec<PastRollout> = bundle.releases.iter().map(past_release).collect();
+    let mut history: Vec<PastRollout> = bundle.past.releases().iter().map(past_release).collect();
     let record = history.pop().map(|current| PastRollout { phase: rollout.phase, ..current });
     RolloutDetails { history, record, ..rollout }
 }

@@ -43,7 +43,8 @@ pub(super) fn origins(
         let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
         let table = pair.and_then(|pair| bodies.variables(&pair.variables));
         let layers = layers(&common, item, &index);
-        let is_behind = |_: &Pair| bundle.assigned.get(&known.number) != bundle.latest_goal().get(&known.number);
+        let is_behind =
+            |_: &Pair| bundle.assigned().get(&known.number) != bundle.goals.latest_goal().get(&known.number);
         let assigned = fleet.assigned(bundle, known.number).filter(is_behind);
         let assigned = assigned.and_then(|pair| bodies.variables(&pair.variables));
         for name in bound_names(item, table.as_deref()) {

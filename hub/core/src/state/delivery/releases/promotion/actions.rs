@@ -1,12 +1,5 @@
 //! Operator actions on a later stage: the promotion of a named commit, and hotfixes.
 
-use crate::state::PairId;
-use crate::state::delivery::releases::promotion::advance::for_current_targets;
-use crate::state::delivery::releases::promotion::advance::is_force_pushed;
-use crate::state::delivery::releases::promotion::advance::promote;
-use crate::state::delivery::releases::promotion::eligibility::is_eligible;
-use crate::state::delivery::releases::reverted_commits::accept_reverted;
-use crate::state::delivery::restores::evidence::confirm_after_recovery;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -16,8 +9,12 @@ use super::{Candidate, Outcome};
 use crate::limits;
 use crate::state::command::RolloutAction;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::releases::promotion::advance::{for_current_targets, is_force_pushed, promote};
+use crate::state::delivery::releases::promotion::eligibility::is_eligible;
+use crate::state::delivery::releases::reverted_commits::accept_reverted;
+use crate::state::delivery::restores::evidence::confirm_after_recovery;
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Column, Delivery, Refused, results};
+use crate::state::{Bundle, Column, Delivery, PairId, Refused, results};
 
 impl Delivery {
     /// The goal that promoting a commit would give a later stage.

@@ -1,26 +1,21 @@
 //! Promotes eligible candidates, and stops the rollouts of those that an earlier stage has rolled back.
 
-use crate::state::ClusterId;
-use crate::state::Goals;
-use crate::state::PairId;
-use crate::state::delivery::releases::promotion::eligibility::rolled_back_in;
-use crate::state::delivery::releases::promotion::lapse::stage_with_later_failures;
-use crate::state::delivery::releases::promotion::proof::stage_with_progress;
-use crate::state::delivery::releases::publish::list_goal_in_release;
-use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::history::record_release;
-use crate::state::delivery::rollouts::supersede::handle_new_goal;
-use crate::state::delivery::rollouts::supersede::start_queued;
-use crate::state::delivery::tidy_bundle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::Health;
 
 use super::{Candidate, CandidateContent, Outcome};
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::releases::promotion::eligibility::rolled_back_in;
+use crate::state::delivery::releases::promotion::lapse::stage_with_later_failures;
+use crate::state::delivery::releases::promotion::proof::stage_with_progress;
+use crate::state::delivery::releases::publish::list_goal_in_release;
+use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::history::record_release;
+use crate::state::delivery::rollouts::supersede::{handle_new_goal, start_queued};
+use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Column, Delivery, stored_text};
+use crate::state::{Bundle, ClusterId, Column, Delivery, Goals, PairId, stored_text};
 
 impl Bundle {
     /// Whether a rollback is under way or pinned.

@@ -3,7 +3,6 @@
 //! **Invariant:** a proof needs a Healthy cluster. A rollout also ends if it has no clusters or all are offline, and
 //! with `onFailure: continue` even if all have failed.
 
-use crate::state::PairId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use roaring::RoaringBitmap;
 use super::{Candidate, Outcome, Stage};
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, Delivery};
+use crate::state::{Bundle, Delivery, PairId};
 
 /// The clusters that prove the release if they are healthy. One that the rollout did not wait for has not soaked,
 /// whatever it reports later.

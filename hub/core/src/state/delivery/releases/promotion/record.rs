@@ -1,23 +1,20 @@
 //! Turns a publish into candidates.
 
-use crate::state::PairId;
-use crate::state::delivery::releases::promotion::advance::advance_stages;
-use crate::state::delivery::releases::promotion::advance::follow_targets;
-use crate::state::delivery::releases::promotion::relabel::record_other_stages;
-use crate::state::delivery::releases::promotion::relabel::release_relabelled;
-use crate::state::delivery::releases::promotion::retention::trim_candidates;
-use crate::state::delivery::releases::publish::withdraw_force_pushed;
-use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
-use crate::state::delivery::rollouts::policies::follow_added_approvals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::goal::StageRole;
 
 use super::{Candidate, CandidateContent, Stage};
-use crate::state::Column;
 use crate::state::command::{BundleHead, Publish};
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::releases::promotion::advance::{advance_stages, follow_targets};
+use crate::state::delivery::releases::promotion::relabel::{record_other_stages, release_relabelled};
+use crate::state::delivery::releases::promotion::retention::trim_candidates;
+use crate::state::delivery::releases::publish::withdraw_force_pushed;
+use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
+use crate::state::delivery::rollouts::policies::follow_added_approvals;
+use crate::state::{Column, PairId};
 
 impl BundleHead {
     /// Whether its goal takes effect without a promotion.

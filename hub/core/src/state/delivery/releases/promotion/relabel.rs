@@ -3,7 +3,6 @@
 //! Its old stage gives it up without an approval, and also while that stage is pinned or busy with an older commit. The
 //! new stage treats it like any new cluster.
 
-use crate::state::delivery::rollouts::approvals::update_exemptions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,8 +10,9 @@ use roaring::RoaringBitmap;
 
 use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::rollouts::approvals::update_exemptions;
 
-/// `names` are the stages of one source. Returns the bundles whose [`Bundle::other_stages`] changed.
+/// `names` are the stages of one source. Returns the bundles whose `Goals::other_stages` changed.
 pub(in crate::state::delivery) fn record_other_stages(
     handler: &mut DeliveryHandler<'_>,
     names: &[String],

@@ -3,9 +3,6 @@
 //! They kept variables only for the current goal, a queued one, and what clusters had before the last rollout. Those
 //! become revisions when the fleet reaches level 9. Older releases can be restored only if they need no variables.
 
-use crate::state::ClusterId;
-use crate::state::PairId;
-use crate::state::delivery::legacy::rollback::record_unrestored;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,8 +12,9 @@ use roaring::RoaringBitmap;
 
 use super::{Goal, Revision, Revisions, Undo};
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::legacy::rollback::record_unrestored;
 use crate::state::rollout::State;
-use crate::state::{Bundle, Column, Delivery, Grouped};
+use crate::state::{Bundle, ClusterId, Column, Delivery, Grouped, PairId};
 
 /// Adds a revision before all others, for a goal that an older release of Drover recorded.
 fn prepend_revision(delivery: &Delivery, bundle: &mut Bundle, id: Digest, commit: &str, goal: &Goal<'_>) {

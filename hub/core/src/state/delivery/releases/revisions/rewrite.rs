@@ -1,12 +1,11 @@
 //! Reads and replaces the content of one cluster in all revisions.
 
-use crate::state::ClusterId;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 
 use super::{Content, Revisions};
-use crate::state::{Bundle, Delivery};
+use crate::state::{Bundle, ClusterId, Delivery};
 
 impl Delivery {
     /// The cluster's content in each revision, oldest first.

@@ -1,6 +1,5 @@
 //! The difference that leads from one revision's goal back to the goal before it.
 
-use crate::state::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::{Bits, Pair};
@@ -8,7 +7,7 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::Grouped;
+use crate::state::{ClusterId, Grouped};
 
 /// A cluster's content, and the commit that last changed it.
 pub(crate) type Content<'a> = (Pair, &'a str);

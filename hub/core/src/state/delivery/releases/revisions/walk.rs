@@ -1,11 +1,10 @@
 //! Visits the goals of all revisions, newest first. Each step costs only as much as its commit changed.
 
-use crate::state::ClusterId;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
 use super::{Goal, Revision};
-use crate::state::{Bundle, Delivery};
+use crate::state::{Bundle, ClusterId, Delivery};
 
 pub(in crate::state::delivery) struct RevisionWalk<'a> {
     /// Oldest first.

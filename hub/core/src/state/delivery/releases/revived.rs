@@ -1,0 +1,99 @@
+//! Gives new clusters the content of a bundle that Git no longer has, while their peers still run it.
+//!
+//! Example: a commit renames the folder `shop` to `web`, without `replaces`. The head targets a new store only with `web`, so
+//! the leader computes the last completed commit of `shop` for it.
+//!
+//! | `web` | the store gets that content |
+//! |---|---|
+//! | is rolled back, and `shop` follows | as `shop`, like its peers |
+//! | has not completed its first rollout | as `web`, because `shop` is being removed |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::goal::Pair;
+
+use super::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal};
+use crate::state::delivery::{DeliveryHandler, DeliveryView};
+use crate::state::{Bundle, ClusterId, Delivery};
+
+/// The declared bundle that has taken objects over from an undeclared one.
+struct Successor<'a> {
+    name: &'a str,
+    bundle: &'a Bundle,
+    /// The commit that the undeclared one had completed.
+    commit: &'a str,
+}
+
+fn successor<'a>(delivery: &'a Delivery, name: &str, former: &Bundle) -> Option<Successor<'a>> {
+    if former.declaration.declared || former.goals.stale || former.assigned().is_empty() {
+        return None;
+    }
+    let is_waiting = |own: &str, bundle: &Bundle| {
+        if former.is_rolling_back() {
+            return former.followed_rollback().is_some() && bundle.is_rolling_back();
+        }
+        // After a merge or a split, no single bundle stands for the former one.
+        let is_rename = bundle.past.revision_before_first_transfer().is_some()
+            && bundle.past.transfer_partners().all(|partner| partner == name)
+            && former.past.transfer_partners().all(|partner| partner == own);
+        is_rename
+            && bundle.proofs.proven.is_empty()
+            && (bundle.is_soaking() || bundle.has_stopped())
+            && !bundle.is_rolling_back()
+    };
+    let mut others =
+        delivery.bundles.iter().filter(|(own, bundle)| bundle.declaration.declared && is_waiting(own, bundle));
+    others.find_map(|(own, bundle)| {
+        Some(Successor { name: own, bundle, commit: bundle.past.commit_before_transfer(name)? })
+    })
+}
+
+/// `None` unless the peers of a new cluster run this bundle, and Git no longer has it.
+pub(super) fn request(view: &DeliveryView<'_>, name: &str, former: &Bundle) -> Option<BackfillRequest> {
+    let Successor { bundle, commit, .. } = successor(view.delivery, name, former)?;
+    let is_waiting = |cluster: &ClusterId| {
+        let has_joined = view
+            .membership
+            .by_number(*cluster)
+            .is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none());
+        let lacks_content = if former.is_rolling_back() {
+            bundle.has_goal(*cluster)
+                && !bundle.assignments.unrestored.contains_key(cluster)
+                && !former.goal().contains_key(cluster)
+        } else {
+            !bundle.assignments.is_deployed_to(*cluster) && bundle.past.content_before_rename(*cluster).is_none()
+        };
+        has_joined && lacks_content && !former.assignments.is_deployed_to(*cluster)
+    };
+    let latest = bundle.goals.latest_goal().iter().filter(|(cluster, _)| is_waiting(cluster));
+    let pairs = latest.filter_map(|(cluster, pair)| Some((*cluster, view.delivery.pairs.pair(*pair)?)));
+    let clusters: BTreeMap<ClusterId, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
+    let goals = vec![RetainedGoal { id: GoalId::Revived, commit: commit.into(), is_required: true }];
+    (!clusters.is_empty()).then(|| BackfillRequest { bundle: name.into(), clusters, goals })
+}
+
+/// Leaves out the newcomers that no longer wait, or whose values have changed since the request.
+pub(super) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
+    let mut former = handler.delivery.bundle_or_new(&command.bundle);
+    let Some(waiting) = request(&handler.view(), &command.bundle, &former) else { return };
+    let mut pairs = Vec::new();
+    for newcomer in command.newcomers.iter().filter(|one| waiting.clusters.get(&one.cluster) == Some(&one.latest)) {
+        if let [Some(pair)] = newcomer.pairs[..] {
+            handler.delivery.lost.remove(&pair);
+            pairs.push((newcomer.cluster, handler.delivery.pairs.intern(pair)));
+        }
+    }
+    if former.is_rolling_back() {
+        former.goals.in_force.extend(pairs);
+        let goal = handler.delivery.goal_digest(&former);
+        former.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
+        handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(former));
+    } else if let Some(name) = successor(handler.delivery, &command.bundle, &former).map(|one| one.name.to_owned()) {
+        handler.delivery.edit(&name, |bundle| {
+            for (cluster, pair) in pairs {
+                bundle.past.set_content_before_rename(cluster, Some(pair));
+            }
+        });
+    }
+}

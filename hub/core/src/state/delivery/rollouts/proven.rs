@@ -1,0 +1,187 @@
+//! Records for each cluster which content is proven, and which release it has missed.
+//!
+//! **Invariant:** content from a rollout that did not complete stays unproven, whichever rollout follows.
+
+use hub_desired::goal::Bits;
+use roaring::RoaringBitmap;
+
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::assignments::track_record::drop_needless_last_good;
+use crate::state::delivery::rollouts::approvals::record_approvals;
+use crate::state::rollout::{Rollout, State, Step};
+use crate::state::{Bundle, ClusterId, Column, Effect, PairId};
+
+/// Call it before an unfinished rollout is replaced. The clusters that its waves have gone on without can still catch up.
+pub(in crate::state::delivery) fn record_missed(bundle: &mut Bundle) {
+    let Some(last) = bundle.rollout.as_deref().filter(|last| last.is_in_progress() && !last.is_rollback) else {
+        return;
+    };
+    let absent =
+        (&last.deferred.0 & &last.passed.0) - &last.moved.0 - &last.skipped.0 - bundle.goals.relabels.clusters();
+    let missed: RoaringBitmap = absent.into_iter().filter(|cluster| bundle.assigned().contains_key(cluster)).collect();
+    bundle.proofs.missed.0 |= missed;
+}
+
+/// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.
+pub(in crate::state::delivery) fn prove_assigned(bundle: &mut Bundle) {
+    let trusted = bundle.assignments.pairs.iter().filter(|(cluster, _)| !bundle.proofs.unproven.contains(**cluster));
+    let trusted: Column<PairId> = trusted.map(|(cluster, pair)| (*cluster, *pair)).collect();
+    // A renamed bundle keeps the proofs that it has inherited.
+    if trusted.iter().any(|(cluster, pair)| bundle.proofs.proven.get(cluster) != Some(pair)) {
+        bundle.proofs.proven = trusted;
+    }
+}
+
+/// Drops variants from `proven` that no cluster ran successfully, so that new clusters do not get them. This
+/// happens when a rollout completes while all its clusters are offline.
+pub(in crate::state::delivery) fn drop_unproven_variants(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    let Some(last) = bundle.rollout.as_ref().filter(|last| last.state == State::Done && !last.is_rollback) else {
+        return;
+    };
+    // The proofs of an inherited rollout are from the bundle's former name.
+    if last.entered.is_empty() {
+        return;
+    }
+    let variant = |pair: &PairId| handler.delivery.pairs.pair(*pair).map(|pair| pair.variant);
+    let has_goal = |(cluster, pair): &(&ClusterId, &PairId)| bundle.assignments.pairs.get(cluster) == Some(*pair);
+    let is_healthy = |(cluster, _): &(&ClusterId, &PairId)| {
+        !last.unhealthy.contains_key(cluster) && !handler.membership.is_observing(**cluster)
+    };
+    let mut untried = handler.delivery.pairs.variants(bundle.proofs.proven.values().copied());
+    for entry in bundle.proofs.proven.iter().filter(has_goal) {
+        if untried.is_empty() {
+            break;
+        }
+        if let Some(own) = variant(entry.1).filter(|own| untried.contains(own) && is_healthy(&entry)) {
+            untried.remove(&own);
+        }
+    }
+    if !untried.is_empty() {
+        let proven =
+            bundle.proofs.proven.iter().filter(|(_, pair)| variant(pair).is_some_and(|one| !untried.contains(&one)));
+        bundle.proofs.proven = proven.map(|(cluster, pair)| (*cluster, *pair)).collect();
+    }
+    // The same holds for variables.
+    let has_evidence = last.without_exempt(&last.moved.0).iter().any(|cluster| !last.unhealthy.contains_key(&cluster));
+    if !has_evidence {
+        for cluster in last.without_exempt(&bundle.proofs.missed.0) {
+            bundle.proofs.proven.remove(&cluster);
+        }
+    }
+}
+
+/// Updates `proven` after rollout steps were applied.
+pub(in crate::state::delivery) fn update_proven(bundle: &mut Bundle, steps: &[Step]) {
+    if steps.contains(&Step::End) {
+        mark_goal_proven(bundle);
+    }
+    if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) {
+        let failed = steps.iter().filter_map(|step| if let Step::Fail(one) = step { Some(one) } else { None });
+        failed.for_each(|one| unmark_proven(bundle, &one.0));
+    }
+}
+
+/// Marks the goal of a completed rollout as proven. Skipped clusters do not count as having missed it.
+fn mark_goal_proven(bundle: &mut Bundle) {
+    let Some(rollout) = bundle.rollout.clone() else { return };
+    if rollout.is_rollback && bundle.goals.pinned.is_none() {
+        // An automatic rollback proves nothing for the clusters that it did not update.
+        let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *bundle.goals.in_force.get(&cluster)?)));
+        // From level 9, a cluster can return to content that was only Healthy there.
+        let (proven, unproven): (Vec<_>, Vec<_>) =
+            back.partition(|(cluster, pair)| match bundle.proofs.proven.get(cluster) {
+                Some(proven) => proven == pair,
+                None => bundle.past.revisions.is_empty(),
+            });
+        bundle.proofs.proven.extend(proven);
+        bundle.proofs.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
+    } else {
+        let earlier = std::mem::replace(&mut bundle.proofs.proven, bundle.goals.in_force.clone());
+        let is_completed = bundle.past.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
+        if rollout.is_rollback && !is_completed {
+            // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
+            bundle.proofs.unproven.0 |=
+                earlier.changed_keys(&bundle.goals.in_force).collect::<RoaringBitmap>() & &rollout.moved.0;
+        }
+    }
+    let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);
+    if let Some(id) = bundle.current_revision().map(|revision| revision.id)
+        && has_succeeded
+        && !rollout.is_rollback
+    {
+        // Without waves in Git, the rollout only stands in for them, so that a withdrawn release can be retried.
+        let has_waves = bundle.goals.policy.is_some();
+        record_approvals(bundle, id, has_waves.then_some(&*rollout));
+        bundle.past.mark_completed(id);
+        bundle.proofs.withdrawal = None;
+    }
+    let open: RoaringBitmap = bundle.proofs.unproven.0.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+    if rollout.is_rollback {
+        // The rollback did not wait for clusters that kept their content.
+        for cluster in &bundle.proofs.unproven.0 - open {
+            bundle.proofs.proven.remove(&cluster);
+        }
+    } else {
+        bundle.proofs.unproven.0 = open;
+    }
+    for (cluster, pair) in &bundle.proofs.rejected_in {
+        if bundle.proofs.proven.get(cluster) == Some(pair) {
+            bundle.proofs.proven.remove(cluster);
+        }
+    }
+    unmark_proven(bundle, &rollout.failed.0);
+    if rollout.is_rollback {
+        for cluster in bundle.proofs.track_record.failed_on(&bundle.proofs.proven) {
+            bundle.proofs.proven.remove(&cluster);
+        }
+    }
+    drop_needless_last_good(bundle);
+    let missed = bundle.assignments.pairs.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
+    let missed: RoaringBitmap =
+        missed.filter(|cluster| bundle.goals.in_force.contains_key(cluster) && !rollout.is_ahead(*cluster)).collect();
+    bundle.proofs.missed = Bits(missed - &rollout.skipped.0);
+}
+
+/// Failed content is not proven, even in a cluster that caught up after the last wave.
+pub(in crate::state::delivery) fn unmark_proven(bundle: &mut Bundle, clusters: &RoaringBitmap) {
+    for cluster in clusters {
+        if bundle.proofs.proven.get(&cluster) == bundle.assignments.pairs.get(&cluster) {
+            bundle.proofs.proven.remove(&cluster);
+        }
+    }
+}
+
+/// Records the unproven clusters before a rollout is cut short. Its content is proven only in healthy clusters of
+/// the groups that it has passed.
+pub(in crate::state::delivery) fn record_unproven(bundle: &mut Bundle) {
+    let unfinished = bundle.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
+    let Some(last) = unfinished.cloned() else { return };
+    let unhealthy: RoaringBitmap = last.unhealthy.keys().copied().collect();
+    bundle.proofs.unproven.0 -= &last.moved.0;
+    bundle.proofs.unproven.0 |= (&last.moved.0 - &last.passed.0) | unhealthy;
+}
+
+/// Makes a rollout also wait for clusters that already have its goal from an unfinished rollout.
+pub(in crate::state::delivery) fn adopt_unproven_clusters(bundle: &Bundle, rollout: &mut Rollout, now_millis: u64) {
+    let has_goal = bundle.proofs.unproven.0.iter().filter(|cluster| bundle.has_goal(*cluster));
+    let has_goal = has_goal.collect::<RoaringBitmap>() - &rollout.moved.0;
+    let last = bundle.rollout.as_ref().filter(|last| !last.is_rollback);
+    let since = |cluster: ClusterId| last.and_then(|last| last.unhealthy.get(&cluster).copied()).unwrap_or(now_millis);
+    let (healthy, unhealthy): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| bundle.is_passing(*cluster));
+    rollout.unhealthy.extend(unhealthy.into_iter().map(|cluster| (cluster, since(cluster))));
+    rollout.healthy_since.extend(healthy.into_iter().map(|cluster| (cluster, now_millis)));
+    if !has_goal.is_disjoint(&rollout.members.0) {
+        // They soak as long as the other clusters of the group.
+        rollout.soak_start = now_millis;
+    }
+    let breaking = bundle.with_effect(|effect| *effect == Effect::Breaks);
+    for cluster in ((&bundle.reports.crashing().0 & &bundle.reports.installed().0) | breaking) & &has_goal {
+        rollout.relapses.edit(|relapses| relapses.record_crashing(cluster, true, now_millis));
+    }
+    // What these clusters ran before is forgotten, so an automatic rollback gives them the proven revision.
+    for cluster in &has_goal & &bundle.assignments.discovered.0 {
+        rollout.previous_pairs.get_or_insert(cluster, None);
+    }
+    rollout.soaks.judged.0.extend(has_goal.iter().filter(|cluster| bundle.reports.verdicts().of(*cluster).is_some()));
+    rollout.moved.0 |= has_goal;
+}
