@@ -64,6 +64,7 @@ use proto_model::ansible::Backend;
 use proto_model::{Digest, Report};
 pub use review::{
     action_warning, approval_warning, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
+    withdrawn_target_warning,
 };
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};

@@ -59,7 +59,7 @@ fn a_rollback_spares_the_site_that_its_target_cut_off() {
     let cuts_off = release(Quality::CutsOff);
     let actions = [cuts_off, Action::Settle, GOOD, Action::Settle, steer(Verb::RollBack(None)), Action::Settle];
     assert_eq!(manifests(setup, &actions, "store2"), [0, 1, 2, 1]);
-    assert_eq!(manifests(setup, &actions, REMOTE_STORE), [0, 1, 0, 2]);
+    assert_eq!(manifests(setup, &actions, REMOTE_STORE), [0, 1, 0, 2, 0]);
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub struct RolloutInputs<'a> {
     pub apply_failed: &'a RoaringBitmap,
     /// Clusters that reported that their goal does not work.
     pub failing: &'a RoaringBitmap,
-    /// Offline canaries whose goal has a new value that no updated cluster has.
+    /// Offline or suspended clusters with a new value that no updated cluster has, and that a later group gets too.
     pub with_untried_values: &'a RoaringBitmap,
     /// Whether a fix waits for this rollback.
     pub has_waiting_fix: bool,

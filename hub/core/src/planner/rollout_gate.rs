@@ -50,7 +50,8 @@ pub(super) fn evaluate_plan(
         // The evaluation must know that its wave goes on without these.
         plan.holds.set(Reason::Window, &closed & &members.off_goal);
     }
-    let absent = plan.holds.of(Reason::Recovery) | &inputs.connectivity.offline;
+    let suspended = plan.holds.of(Reason::Suspended) | plan.holds.of(Reason::SuspendedOnSite);
+    let absent = suspended | plan.holds.of(Reason::Recovery) | &inputs.connectivity.offline;
     let rollout_inputs = RolloutInputs {
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
@@ -99,40 +100,41 @@ fn relabelled(plan: &BundlePlan<'_>) -> RoaringBitmap {
     taken_over.map(|(cluster, _)| *cluster).filter(|cluster| plan.joint_route(*cluster) == Route::Relabel).collect()
 }
 
-/// A lab that has run a new image says nothing about a new value that only production gets. This looks at one cluster of
-/// each group that has a soak and is offline.
+/// A cluster that has run a new image says nothing about a new value that it does not get. This looks at one cluster of each
+/// group that has a soak and only `absent` clusters left to update, and at the values that a later group gets too.
 fn with_untried_values(
     fleet: &Fleet,
     facts: &dyn Facts,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
-    offline: &RoaringBitmap,
+    absent: &RoaringBitmap,
 ) -> RoaringBitmap {
     let bundle = plan.bundle;
-    if offline.is_empty() || rollout.moved.0.union_len(&rollout.passed.0) > VALUE_WITNESSES_MAX {
+    if absent.is_empty() || rollout.moved.0.union_len(&rollout.passed.0) > VALUE_WITNESSES_MAX {
         return RoaringBitmap::new();
     }
     let table = |pair: Option<Pair>| facts.variable_table(&pair.filter(|pair| !pair.is_withheld())?.variables);
-    let has_untried_value = |cluster: &ClusterId| {
-        let tables = table(fleet.assigned(bundle, *cluster)).zip(table(fleet.goal(bundle, *cluster)));
+    let is_updated = |cluster: &ClusterId| bundle.has_goal(*cluster) || rollout.is_ahead(*cluster);
+    let witnesses: RoaringBitmap = (&rollout.moved.0 | &rollout.passed.0).into_iter().filter(is_updated).collect();
+    let has_untried_value = |cluster: ClusterId, later: &RoaringBitmap| {
+        let tables = table(fleet.assigned(bundle, cluster)).zip(table(fleet.goal(bundle, cluster)));
         let Some((before, goal)) = tables else { return false };
-        let witnesses = &rollout.moved.0 | &rollout.passed.0;
         goal.0.iter().filter(|(name, value)| before.0.get(*name) != Some(value)).any(|(name, value)| {
-            let updated = witnesses.iter().filter(|other| bundle.has_goal(*other) || rollout.is_ahead(*other));
-            let mut tried = updated.filter_map(|other| table(fleet.goal(bundle, other)));
-            tried.all(|other| other.0.get(name) != Some(value))
+            let gets_it = |other| table(fleet.goal(bundle, other)).is_some_and(|own| own.0.get(name) == Some(value));
+            !witnesses.iter().any(gets_it) && later.iter().any(gets_it)
         })
     };
-    let soaking = plan.members.groups().iter().filter(|(group, _)| {
-        !rollout.has_passed(group)
-            && rollout.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.soak.secs > 0)
-    });
-    let waiting = soaking.map(|(_, members)| (members & &plan.members.off_goal) - &rollout.skipped.0);
-    waiting
-        .filter(|members| members.is_subset(offline))
-        .filter_map(|members| members.min())
-        .filter(has_untried_value)
-        .collect()
+    let mut found = RoaringBitmap::new();
+    let mut later = RoaringBitmap::new();
+    for (group, members) in plan.members.groups().iter().rev().filter(|(group, _)| !rollout.has_passed(group)) {
+        let waiting = (members & &plan.members.off_goal) - &rollout.skipped.0;
+        let has_soak = rollout.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.soak.secs > 0);
+        if has_soak && waiting.is_subset(absent) {
+            found.extend(waiting.min().filter(|cluster| has_untried_value(*cluster, &later)));
+        }
+        later |= waiting;
+    }
+    found
 }
 
 /// Checks that a bundle can be rolled back to a revision or release. The error is meant for the operator.

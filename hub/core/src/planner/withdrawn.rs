@@ -100,7 +100,8 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
     let mut involved = goal;
     for (other_name, other) in fleet.bundles() {
         // Restoring an object that the failed release deleted is a fix, although the rollback has deployed it again.
-        if other_name != release.bundle || !other.has_failed_without_transfer() {
+        let has_failed_alone = other.past.transfers().is_empty() && other.proofs.has_own_failed_withdrawal();
+        if other_name != release.bundle || !has_failed_alone {
             deployed.extend(contents(other.assigned().get(cluster)).unwrap_or_default());
         }
         let latest =

@@ -75,8 +75,9 @@ impl RolloutMonitor {
         (status, replicas, bodies): (&StatusStore, &Replicas, &BodyCache),
         now_mono_millis: u64,
     ) -> bool {
-        if !self.has_active_rollout(fleet) {
-            self.sampled_at = None;
+        // The views go on reading the last sample, so there is one more after a cluster's return has ended the last rollout.
+        let is_active = self.has_active_rollout(fleet);
+        if !is_active && self.sampled_at.take().is_none() {
             return false;
         }
         // Until a sample has a newly declared cluster, the planner takes it for connected and waits for its update.
@@ -84,7 +85,7 @@ impl RolloutMonitor {
         if !has_new_unenrolled && self.sampled_at.is_some_and(|at| at.elapsed() < self.paced(INTERVAL)) {
             return true;
         }
-        self.sampled_at = Some(Instant::now());
+        self.sampled_at = is_active.then(Instant::now);
         let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
         let now = unix_millis();
@@ -104,7 +105,7 @@ impl RolloutMonitor {
         let catalogs = self.catalogs.values().map(|catalog| &**catalog);
         let maintenance = self.maintenance.get_or_insert_with(|| Arc::new(planner::maintenance(fleet, catalogs)));
         queue.update_inputs(fleet, liveness, Arc::clone(maintenance), minute);
-        true
+        is_active
     }
 
     /// No entry is proposed during a sample, and most of a large fleet is absent just when the log is busiest.

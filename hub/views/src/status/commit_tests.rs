@@ -296,7 +296,9 @@ impl Hub {
     fn publish_with(&mut self, commit: u8, is_edited: bool) -> &mut Self {
         self.bundles.values().chain(self.overrides.values()).for_each(|content| self.replica.add_bodies(content));
         let desired = |(name, content): (&&str, &&str)| {
-            let contents = CLUSTERS.map(|cluster| self.overrides.get(cluster).unwrap_or(content));
+            // A key is a cluster, or "BUNDLE in CLUSTER".
+            let own = |cluster: &str| self.overrides.get(format!("{name} in {cluster}").as_str());
+            let contents = CLUSTERS.map(|cluster| own(cluster).or(self.overrides.get(cluster)).unwrap_or(content));
             let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());
             let goal = goal.map(|(content, cluster)| (pair(content), [cluster].into())).collect();
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));

@@ -99,11 +99,20 @@ fn rollback_warning(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
         .reduce(|all, next| format!("{all}; {next}"))
 }
 
+/// For a preview. The command's own result has this warning too.
+#[must_use]
+pub fn withdrawn_target_warning(fleet: &Fleet, bundle: &Bundle, target: &RollbackTarget) -> Option<String> {
+    let is_withdrawn = target.pairs.iter().any(|(cluster, pair)| {
+        fleet.pairs().number(pair).is_some_and(|id| bundle.proofs.rejected_in().contains(&(*cluster, id)))
+    });
+    is_withdrawn.then(|| "warning: that release failed or was rolled back earlier".into())
+}
+
 /// Names the clusters that a rollback takes to an earlier commit than its target.
 pub fn further_back_warnings(fleet: &Fleet, target: &RollbackTarget) -> impl Iterator<Item = String> {
     target.further_back.iter().filter_map(|(commit, clusters)| {
         Some(format!(
-            "warning: commit {:.8} has failed or never passed its wave in {}, so the rollback there goes to commit {commit:.8}",
+            "warning: commit {:.8} has failed in, or was never cleared for, {}, so the rollback there goes to commit {commit:.8}",
             target.commit,
             list_clusters(fleet, clusters)?
         ))

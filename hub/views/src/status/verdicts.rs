@@ -67,7 +67,7 @@ pub(super) fn describe_undecided(
     Some(Message::new(format!("is waiting for {cause}")).advise(&skip))
 }
 
-/// The clusters that have left or are offline, and without which the current wave has no evidence.
+/// The clusters that have left, are offline or are suspended, and without which the current wave has no evidence.
 fn absent(bundle: &Bundle) -> Option<&Turns> {
     let rollout =
         bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
@@ -102,6 +102,11 @@ pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Opt
     let (state, remedy) = match fleet.clusters().get(&cluster) {
         None => ("has left the fleet", untested),
         Some(known) if has_left_wave(bundle, known.number) => ("has left the wave", untested),
+        Some(known)
+            if bundle.reports.suspended().contains(known.number) || fleet.suspension(&cluster, name).is_some() =>
+        {
+            ("is suspended", "resume it, or")
+        }
         Some(_) => ("is offline", "reconnect it, or"),
     };
     let cause = with_more(format!("is waiting for {cluster}, which {state}"), others);

@@ -252,6 +252,12 @@ fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster
         && past.clusters.iter().all(|cluster| past.is_steady(cluster, push.at))
         && !past.was(Condition::HubPaused, push.at)
         && !past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
+    // A rename changes every store, so its canary need not get another revision.
+    let name = push.tree.name(bundle);
+    let has_completed_rename = name == past.pushes[0].tree.name(bundle)
+        || past
+            .shown(bundle)
+            .any(|shown| shown.at <= push.at && shown.rollout.bundle == name && shown.rollout.state == "done");
     let is_store = |run: &&Run| {
         let labels = past.labels(run.cluster);
         let has_own_canary = past.setup.covers_regions && labels.region != past.labels(delivery.cluster).region;
@@ -265,7 +271,8 @@ fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster
     let tries = |run: &&Run| run.from >= push.at && past.tried_from(run) == run.from && !stays_broken(run);
     let first = past.runs_of(bundle).filter(is_store).find(tries)?;
     let is_of_commit = past.commits_of(first).next()?.number == push.number;
-    (is_undisturbed && is_of_commit && first.cluster != delivery.cluster).then_some(first.cluster)
+    let is_canary_unseen = !has_completed_rename && first.revision.manifest.commit != push.number;
+    (is_undisturbed && is_of_commit && !is_canary_unseen && first.cluster != delivery.cluster).then_some(first.cluster)
 }
 
 /// The clusters that were certainly in an earlier wave for the commit.

@@ -345,7 +345,17 @@ impl Past {
     pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
         // A failure of `db` fails no part of `web`, unless it is `web` that breaks.
         let breaks_web = || self.runs.iter().any(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
+        // Without `dependsOn`, the hub cannot know why `web` fails.
+        let takes_web_down = |run: &Run| {
+            let is_declared = self.setup.is_linked() && self.setup.selects_dependency(self.labels(run.cluster));
+            run.bundle.app == App::Db
+                && run.until >= from
+                && !is_declared
+                && self.setup.web_needs_db
+                && !run.is_healthy()
+        };
         self.had_own_failure(bundle, from)
+            || bundle.app == App::Web && self.runs.iter().any(takes_web_down)
             || self.is_broken_without_baseline(bundle, from)
             || (bundle.app == App::Db || breaks_web()) && self.may_share_fate(bundle, from)
     }

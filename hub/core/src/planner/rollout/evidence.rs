@@ -56,7 +56,7 @@ impl Evaluator<'_> {
         if is_last { self.proof().is_empty() } else { self.proof().is_disjoint(members) }
     }
 
-    /// The clusters that a group waits for because all that could try the release, or be measured, have left or are offline.
+    /// The clusters that a group waits for because all that could try the release, or be measured, have left or are unavailable.
     pub(super) fn absent_witnesses(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
         let (rollout, inputs) = (self.rollout, self.inputs);
         let Some(turns) = rollout.turns.stored().filter(|_| !rollout.skips_gates()) else {
@@ -70,8 +70,9 @@ impl Evaluator<'_> {
         }
         // A cluster loses its declaration before the goals of that commit are published.
         let remaining = (members & inputs.targeted) - inputs.holds.of(Reason::Undeclared);
+        let with_new_value = (members & inputs.with_untried_values) - &rollout.failed.0;
         if !updated.is_disjoint(&remaining) {
-            return RoaringBitmap::new();
+            return with_new_value;
         }
         // A restored hub defers a cluster that has not reported, before that counts as offline.
         let silent = inputs.holds.of(Reason::Recovery);
@@ -85,7 +86,8 @@ impl Evaluator<'_> {
         if absent.is_empty()
             || is_tried && rollout.active_gates().is_empty() && absent.is_disjoint(inputs.with_untried_values)
         {
-            return RoaringBitmap::new();
+            // If nothing has been tried, `untried` holds the group.
+            return if is_tried { with_new_value } else { RoaringBitmap::new() };
         }
         let changing = rollout.without_exempt(&(inputs.off_goal & inputs.targeted));
         let mut later = inputs.groups.range::<WaveGroup, _>((Bound::Excluded(group), Bound::Unbounded));

@@ -11,6 +11,7 @@ use hub_views::status::coverage::Review;
 use hub_views::status::preview::{Preview, ReleasedWave, Subject, following, preview, released_waves};
 use hub_views::status::{
     RollbackCheck, UnrestoredCluster, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
+    withdrawn_target_warning,
 };
 use proto_model::hook::Event;
 use proto_model::limits;
@@ -261,7 +262,8 @@ fn notes(
             .collect(),
         Subject::Rollback(target) => {
             let linked = linked_rollback_note(fleet, name, &target.id);
-            linked.into_iter().chain(further_back_warnings(fleet, target)).map(mask).collect()
+            let withdrawn = withdrawn_target_warning(fleet, bundle, target);
+            withdrawn.into_iter().chain(linked).chain(further_back_warnings(fleet, target)).map(mask).collect()
         }
         Subject::Queued | Subject::Candidate { .. } => Vec::new(),
     }

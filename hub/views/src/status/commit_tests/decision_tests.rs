@@ -364,11 +364,10 @@ fn a_finished_removal_needs_no_approval_in_a_cluster_that_changes_waves() {
 fn a_first_installation_names_the_slot_that_a_transfer_keeps() {
     let mut hub = Hub::empty(hub_desired::feature::LEVEL);
     hub.overrides.insert("c", "");
-    let first = r#""selector": {"matchExpressions": [{"key": "name", "operator": "In", "values": ["a", "b"]}]}"#;
-    hub.policy = format!(r#"{{"waves": [{{{first}, "maxConcurrent": 1}}, {{"maxConcurrent": 1}}]}}"#);
+    hub.policy = r#"{"waves": [{"maxConcurrent": 1}]}"#.into();
     hub.commit(1, "one").settle();
     // `db` is still updating in `a`, so `b` keeps the slot of `web`.
-    take_over(&mut hub).commit(3, "two").healthy("a").overrides.clear();
+    take_over(&mut hub).commit(3, "two").healthy("a").overrides = [("main/db in c", "")].into();
     assert!(hub.publish(4).assigns(["two", "one", ""]));
     let views = clusters(&hub.fleet, &hub.replica, &["c".into()], &[WEB.into()]);
     assert_eq!(views[0].bundles[0].hold.as_ref().map(|hold| hold.kind), Some(HoldKind::Slot));

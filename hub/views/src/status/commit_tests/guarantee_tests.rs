@@ -191,6 +191,19 @@ fn rollback_names_the_cluster_in_which_its_target_failed() {
 }
 
 #[test]
+fn preview_warns_of_a_target_that_was_rolled_back() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").settle().roll_back().settle();
+    let bundle = &hub.fleet.bundles()[WEB];
+    let warns = |commit| {
+        let to = hub.fleet.find_rollback_target(bundle, &id(commit)).unwrap();
+        let target = hub.fleet.rollback_target(bundle, &to).unwrap();
+        withdrawn_target_warning(&hub.fleet, bundle, &target).is_some()
+    };
+    assert_eq!((warns(1), warns(2)), (false, true));
+}
+
+#[test]
 fn wave_without_evidence_is_blocked_until_its_cluster_is_skipped() {
     let mut hub = Hub::new();
     let blocked = summary(hub.waves("", "", "").offline(&["a"]).commit(2, "two"));

@@ -105,7 +105,11 @@ fn proven_commit_is_fetched_if_the_mirror_lacks_it() -> Result<()> {
     let mut shop = with_new_default(&single(VARIABLES), DEV_FIRST)?;
     shop.fleet.repo.git(&["branch", "--move", "old"])?;
     shop.fleet.repo.git(&["checkout", "--orphan", "main"])?;
-    shop.release_rewritten("3 in ${id}")?;
+    // A force-push withdraws the proven commit, unless the new head has the same content.
+    shop.edit(BUNDLES, "tag: '2'", "tag: '1'")?;
+    shop.release_rewritten("${tag} in ${id}")?;
+    shop.reaches(&["dev"], "1 in dev")?;
+    shop.release("3 in ${id}")?;
     shop.reaches(&["dev"], "3 in dev")?;
     shop.fleet.kill_hub();
     std::fs::remove_dir_all(shop.fleet.hub_dir().join("sources"))?;

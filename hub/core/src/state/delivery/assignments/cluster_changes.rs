@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::state::delivery::bundle::{adopt_guard, update_rollout_health};
 use crate::state::delivery::restores::evidence::forget_missing;
 use crate::state::delivery::rollouts::approvals::update_exemptions;
-use crate::state::delivery::rollouts::supersede::start_next_rollout;
+use crate::state::delivery::rollouts::supersede::{as_failed, start_next_rollout};
 use crate::state::delivery::rollouts::turns::name_removed_member;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
-use crate::state::{Bundle, Cluster, Delivery};
+use crate::state::{Bundle, Cluster, ClusterId, Delivery};
 
 impl Delivery {
     /// Full names of the bundles that are assigned to a cluster or still being removed from it.
@@ -50,7 +50,7 @@ pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<
     for (name, known) in &handler.delivery.bundles.clone() {
         let Some(&pair) = known.assigned().get(&number).filter(|_| known.rollout.is_some()) else { continue };
         let has_reverted = known.reports.reverted().contains(number);
-        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) {
+        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed_release(known, number) {
             let mut bundle = Bundle::clone(known);
             bundle.mark_removed(number);
             forget_missing(&mut bundle, number);
@@ -66,6 +66,12 @@ pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<
         }
     }
     reset_replaced_cluster(handler, cluster);
+}
+
+/// Whether a cluster got its assignment from a rollout that has failed since, in any cluster.
+fn has_failed_release(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let failed = bundle.rollout.as_deref().and_then(as_failed).filter(|rollout| !rollout.is_rollback);
+    failed.is_some_and(|rollout| rollout.without_exempt(&rollout.moved.0).contains(cluster))
 }
 
 /// Takes a leaving cluster out of all goals. If its objects are to be deleted, the planner moves it past the guard.

@@ -14,7 +14,7 @@ use crate::state::command::{BundleMoves, Command};
 use crate::state::delivery::assignments::cut_off_reverts::{grant_revert, grant_revert_in_rollback};
 use crate::state::delivery::assignments::kept_objects::permit_kept_deletions;
 use crate::state::delivery::assignments::parking::catches_up_in_rollback;
-use crate::state::delivery::assignments::track_record::{record_failed_catch_ups, record_failures};
+use crate::state::delivery::assignments::track_record::{record_failed_catch_ups, record_failures, record_unrepaired};
 use crate::state::delivery::bundle::GuardHold;
 use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
 use crate::state::delivery::releases::withheld::drop_withheld_from_proven;
@@ -94,29 +94,13 @@ pub(in crate::state::delivery) fn apply_moves(
             record_failures(&mut bundle, &failed.0);
         }
     }
+    record_unrepaired(&mut bundle, &moves.clusters.0);
     if let Some(rollout) = &mut bundle.rollout {
         record_baselines(handler, &moves.bundle, &known, rollout, &moves.clusters.0);
         advance_rollout(handler, Arc::make_mut(rollout), &known, moves);
     }
     follow_findings(&mut bundle, &known, handler.header.clock_millis());
-    for number in &moves.clusters.0 {
-        let (_, cluster) =
-            handler.membership.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
-        let keeps_objects = moves.keeps_objects.contains(number);
-        let goal = bundle.goals.in_force.get(&number).copied();
-        if bundle.deletions.approved.get(&number) == Some(&goal) {
-            bundle.assignments.deleting.0.insert(number);
-        }
-        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
-        grant_revert(handler, &mut bundle, number, cluster.generation + 1);
-        if catches_up_in_rollback(&known, number) {
-            grant_revert_in_rollback(&mut bundle, cluster);
-        }
-        if moves.transfers.contains(number) {
-            bundle.assignments.transferring.0.insert(number);
-        }
-        moved.insert(number);
-    }
+    assign_goal(handler, &mut bundle, &known, moves, &permits, moved)?;
     let current = bundle.current_revision().map(|revision| revision.id);
     handler.delivery.record_commits(&mut bundle, current, &moves.clusters.0);
     record_deployed_anyway(handler, &moves.bundle, &mut bundle, &moves.clusters.0);
@@ -180,6 +164,37 @@ fn advance_rollout(handler: &DeliveryHandler<'_>, rollout: &mut Rollout, known: 
             *previous = assigned;
         }
     }
+}
+
+/// Assigns the goal to the moving clusters. `known` is the bundle before the moves.
+fn assign_goal(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    known: &Bundle,
+    moves: &BundleMoves,
+    permits: &BTreeMap<u32, (&Permit, u64)>,
+    moved: &mut BTreeSet<u32>,
+) -> Result<(), Refused> {
+    let at = handler.header.at_unix_millis();
+    for number in &moves.clusters.0 {
+        let (_, cluster) =
+            handler.membership.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
+        let keeps_objects = moves.keeps_objects.contains(number);
+        let goal = bundle.goals.in_force.get(&number).copied();
+        if bundle.deletions.approved.get(&number) == Some(&goal) {
+            bundle.assignments.deleting.0.insert(number);
+        }
+        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
+        grant_revert(handler, bundle, number, cluster.generation + 1);
+        if catches_up_in_rollback(known, number) {
+            grant_revert_in_rollback(bundle, cluster);
+        }
+        if moves.transfers.contains(number) {
+            bundle.assignments.transferring.0.insert(number);
+        }
+        moved.insert(number);
+    }
+    Ok(())
 }
 
 fn apply_fallbacks(

@@ -10,6 +10,7 @@
 //!
 //! **Invariant:** no rollback assigns a cluster a pair that failed there, unless an operator retries that cluster.
 
+use proto_model::Health;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -182,6 +183,18 @@ pub(in crate::state::delivery) fn record_failures(bundle: &mut Bundle, clusters:
             continue;
         };
         bundle.proofs.track_record.add_failure(cluster, pair);
+    }
+}
+
+/// Call it before `clusters` get another assignment. A release that has left a cluster as broken as a failed one did has not
+/// worked there either, although its rollout did not hold that against it.
+pub(in crate::state::delivery) fn record_unrepaired(bundle: &mut Bundle, clusters: &RoaringBitmap) {
+    for cluster in clusters & &bundle.reports.verdicts().no_evidence.0 {
+        let is_still_broken = bundle.reports.health(cluster) == Health::Degraded
+            && bundle.proofs.track_record.failed.contains_key(&cluster);
+        if let Some(&pair) = bundle.assignments.pairs.get(&cluster).filter(|_| is_still_broken) {
+            bundle.proofs.track_record.add_failure(cluster, pair);
+        }
     }
 }
 

@@ -462,7 +462,7 @@ impl Rollout {
 
 /// A copy in the state `Failed`, if it has failed. From level 11, that includes one that is over its failure budget but
 /// paused, or that the planner has yet to stop.
-pub(super) fn as_failed(rollout: &Rollout) -> Option<Rollout> {
+pub(in crate::state::delivery) fn as_failed(rollout: &Rollout) -> Option<Rollout> {
     let failures =
         (&rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0).intersection_len(&rollout.members.0);
     let is_strict = rollout.policy.on_failure != OnFailure::Continue && !rollout.skips_gates();

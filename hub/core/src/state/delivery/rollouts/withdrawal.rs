@@ -19,6 +19,7 @@ use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::bundle::Proofs;
 use crate::state::delivery::rollouts::actions::{clear_rejected, has_rejected_content, reject};
 use crate::state::delivery::rollouts::supersede::{as_failed, new_rollout, start_next_rollout};
 use crate::state::rollout::{Attribution, State};
@@ -86,16 +87,11 @@ pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
     Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() })
 }
 
-impl Bundle {
-    /// Whether the withdrawn release is this bundle's own, has failed in a cluster, and gave no object to another bundle.
-    pub(crate) fn has_failed_without_transfer(&self) -> bool {
-        self.past.transfers.is_empty()
-            && self.proofs.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
-            && self
-                .proofs
-                .rejected_in
-                .iter()
-                .any(|(cluster, pair)| self.proofs.track_record.has_failed(*cluster, *pair))
+impl Proofs {
+    /// Whether the withdrawn release is the bundle's own, and has failed in a cluster.
+    pub(crate) fn has_own_failed_withdrawal(&self) -> bool {
+        self.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
+            && self.rejected_in.iter().any(|(cluster, pair)| self.track_record.has_failed(*cluster, *pair))
     }
 }
 
