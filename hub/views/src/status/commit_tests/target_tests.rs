@@ -72,7 +72,7 @@ fn each_cluster_returns_to_the_newest_release_that_was_cleared_for_it() {
     pass_only_the_canary(&mut hub).commit(3, "three").settle().act(RolloutAction::Approve { wave: 1 }).settle();
     let to = hub.fleet.find_rollback_target(&hub.fleet.bundles()[WEB], "").unwrap();
     let warning = action_warning(&hub.fleet, WEB, &RolloutAction::RollBack { to }).unwrap();
-    assert!(warning.contains("in b, c, so the rollback there goes to commit 11111111"), "{warning}");
+    assert!(warning.contains("b, c, so the rollback there goes to commit 11111111"), "{warning}");
     assert!(hub.roll_back().settle().assigns(["two", "one", "one"]));
 }
 
