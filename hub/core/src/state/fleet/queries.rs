@@ -139,7 +139,7 @@ impl Fleet {
         self.delivery_view().newcomers_before_promotion(bundle)
     }
 
-    /// What clusters get while the running rollout has not reached their wave.
+    /// The content for clusters whose wave the running rollout has not reached.
     pub(crate) fn targets_outside_wave(
         &self,
         bundle: &Bundle,

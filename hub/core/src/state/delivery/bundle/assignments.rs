@@ -1,4 +1,4 @@
-//! What each cluster is told to run, and may delete.
+//! Each cluster's assigned content and deletion permits.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What each cluster should run: the goal in force, and the newer ones that wait.
+//! Each cluster's desired state: the goal in force, and the newer ones that wait.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What each spoke has reported on its assignment.
+//! The status that each spoke has reported for its assignment.
 
 use std::borrow::Cow;
 

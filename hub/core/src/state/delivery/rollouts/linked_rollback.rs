@@ -56,7 +56,7 @@ pub struct PastTransfer {
     /// The commit of its last completed revision, for new clusters; empty if there is none. From level 12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     other_commit: String,
-    /// What that commit has for the clusters that have joined since, if this bundle is the other's new name. From level 12.
+    /// After a rename: that commit's content for the clusters that have joined since. From level 12.
     #[serde(default, skip_serializing_if = "Column::is_empty")]
     newcomers: Column<PairId>,
 }
@@ -395,7 +395,7 @@ pub(in crate::state::delivery) fn keep_proofs_of_previous_owners(
     }
 }
 
-/// What a cluster ran before its assignment, if that has failed there.
+/// A cluster's previous content, if its assignment has failed there.
 fn before_failure(delivery: &Delivery, bundle: &Bundle, cluster: ClusterId) -> Option<Pair> {
     let id = *bundle.assigned().get(&cluster)?;
     let is_on_record = bundle.proofs.track_record.has_failed(cluster, id);
