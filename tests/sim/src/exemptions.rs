@@ -25,6 +25,8 @@ exemptions! {
         OrderAfterAbsence,
         /// A cluster that stops observing may apply a bundle's first release before its wave
         ObserverGetsFirstRelease,
+        /// The canary of `take` is not awaited if a rename is unfinished, and the commit changes no manifest
+        CanaryDuringRename,
     }
     "Freezes" {
         /// A cluster that stops observing applies what it was assigned
@@ -88,6 +90,8 @@ exemptions! {
         FailureBesideOfflineCluster,
         /// A dependency broke the bundle around a hub restore, a rename or a new installation
         BlameWithoutBaseline,
+        /// A bundle that it needs, and does not name in `dependsOn`, was down
+        UndeclaredDependencyDown,
     }
     "A new cluster gets what its peers run" {
         /// During a freeze of other clusters

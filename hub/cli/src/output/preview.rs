@@ -136,6 +136,14 @@ pub struct Unreached {
 }
 
 impl Preview {
+    /// The commits after a rollback's target, and those that only the clusters which go further back lose.
+    #[must_use]
+    pub fn commits_around_target(&self) -> (&[Commit], &[Commit]) {
+        let is_target = |commit: &Commit| self.title.as_ref().is_some_and(|title| title.id == commit.id);
+        let target = self.commits.iter().position(is_target).filter(|_| self.commits_undone);
+        self.commits.split_at(target.unwrap_or(self.commits.len()))
+    }
+
     #[must_use]
     pub fn new(bundle: String, response: wire::GetRolloutChangesResponse) -> Self {
         let range = response.commit_range.unwrap_or_default();

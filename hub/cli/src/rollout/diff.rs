@@ -149,7 +149,11 @@ impl Lines {
             Some(base) => self.heading(&format!("Commits since {}:", short(base))),
             None => self.heading("Commits:"),
         }
+        let further_back = preview.commits_around_target().1.first();
         for commit in &preview.commits {
+            if further_back.is_some_and(|first| first.id == commit.id) {
+                self.heading(super::undone::FURTHER_BACK);
+            }
             self.line(2, Tone::Plain, &format!("{}  {}  ({})", short(&commit.id), commit.subject, commit.author));
             commit.url.iter().for_each(|url| self.line(12, Tone::Faint, url));
         }

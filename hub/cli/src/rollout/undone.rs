@@ -8,14 +8,18 @@ use crate::output::preview::{FieldChange, Preview};
 
 /// Of commits, and of images. `--dry-run` lists all.
 const LINES_MAX: usize = 10;
+pub(super) const FURTHER_BACK: &str = "Also undone in the clusters that go further back:";
 
 pub(super) fn lines(preview: &Preview) -> Vec<String> {
     if preview.changes.is_empty() && preview.variables.is_empty() {
         return Vec::new();
     }
-    let commits = preview.commits.iter().filter(|_| preview.commits_undone);
-    let mut lines =
-        section("Commits undone:", commits.map(|commit| format!("{}  {}", short(&commit.id), commit.subject)));
+    let (after_target, further_back) = preview.commits_around_target();
+    let mut lines = Vec::new();
+    for (heading, commits) in [("Commits undone:", after_target), (FURTHER_BACK, further_back)] {
+        let undone = commits.iter().filter(|_| preview.commits_undone);
+        lines.extend(section(heading, undone.map(|commit| format!("{}  {}", short(&commit.id), commit.subject))));
+    }
     if preview.commits_incomplete && !lines.is_empty() {
         lines.push("  This list is incomplete: the hub lacks part of the history. See `git log`.".into());
     }
@@ -79,6 +83,12 @@ mod tests {
         };
         let expected = ["Commits undone:", "  abababab  Ship web 3", "Images:", "  web:3 → web:2 in 9 clusters"];
         assert_eq!(lines(&Preview::new("main/web".into(), response.clone())), expected);
+
+        let target = wire::Commit { id: "cd".repeat(20), subject: "Ship web 2".into(), ..<_>::default() };
+        response.commit_range.as_mut().unwrap().commits.push(target.clone());
+        response.title = Some(target);
+        let listed = lines(&Preview::new("main/web".into(), response.clone()));
+        assert_eq!(listed[..4], [expected[0], expected[1], FURTHER_BACK, "  cdcdcdcd  Ship web 2"]);
 
         response.change_sets.clear();
         assert!(lines(&Preview::new("main/web".into(), response)).is_empty(), "a pin that changes nothing");

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use proto_wire::status::{ChangeKind, ChangeSet, CommitRange, FieldChange, GetRolloutChangesResponse, ObjectChange};
+use proto_wire::status::{
+    ChangeKind, ChangeSet, Commit, CommitRange, FieldChange, GetRolloutChangesResponse, ObjectChange,
+};
 use similar::{ChangeTag, TextDiff};
 
 use super::state::{Tone, badge};
@@ -23,7 +25,7 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
     let content = html! {
         @if changes.change_sets.is_empty() && changes.variables.is_empty() {
             (empty("No differences", "The clusters had the same objects and variables before."))
-        } @else if let Some(range) = &changes.commit_range { (commits(range)) }
+        } @else if let Some(range) = &changes.commit_range { (commits(range, changes.title.as_ref())) }
         @for (at, set) in sets.iter().enumerate() { (change_set(set, at == 0 || (at < SETS_OPEN && !only_adds(set)))) }
         @if changes.clusters_omitted > 0 {
             p.more { (count(changes.clusters_omitted, "more cluster")) " whose changes are not listed. See them with "
@@ -45,14 +47,19 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
     card(title, "", content)
 }
 
-fn commits(range: &CommitRange) -> Markup {
+fn commits(range: &CommitRange, target: Option<&Commit>) -> Markup {
     html! {
         details.fold open data-key="commits" {
             summary {
                 strong { (count(range.commits.len(), "commit")) @if range.undone { " undone" } } " "
                 @if !range.undone && !range.base_commit.is_empty() { span.muted { "since " (commit_id(&range.base_commit)) } }
             }
-            @for commit in &range.commits { p.object { (titled_commit(&commit.id, Some(commit))) } }
+            @for commit in &range.commits {
+                @if range.undone && target.is_some_and(|target| target.id == commit.id) {
+                    p.object.muted { "Only in the clusters that go further back:" }
+                }
+                p.object { (titled_commit(&commit.id, Some(commit))) }
+            }
             @if range.incomplete {
                 p.object { "This list is incomplete: the hub lacks part of the history. See " code { "git log" } "." }
             } @else if range.commits.is_empty() {

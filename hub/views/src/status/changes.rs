@@ -115,7 +115,7 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     };
     clusters
         .into_iter()
-        .filter(|cluster| !super::hold::is_ahead(bundle, *cluster))
+        .filter(|cluster| fleet.by_number(*cluster).is_some() && !super::hold::is_ahead(bundle, *cluster))
         .map(transition)
         .filter(is_known)
         .collect()

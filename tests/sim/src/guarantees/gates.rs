@@ -272,6 +272,7 @@ fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster
     let first = past.runs_of(bundle).filter(is_store).find(tries)?;
     let is_of_commit = past.commits_of(first).next()?.number == push.number;
     let is_canary_unseen = !has_completed_rename && first.revision.manifest.commit != push.number;
+    let is_canary_unseen = past.exempts(Exemption::CanaryDuringRename, is_canary_unseen);
     (is_undisturbed && is_of_commit && !is_canary_unseen && first.cluster != delivery.cluster).then_some(first.cluster)
 }
 

@@ -77,6 +77,43 @@ fn each_cluster_returns_to_the_newest_release_that_was_cleared_for_it() {
 }
 
 #[test]
+fn a_cluster_that_has_joined_a_wave_since_returns_to_the_release_that_passed_that_wave() {
+    for (env, expected) in [("shop", "two"), ("dc", "one")] {
+        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let shops = r#"{"name": "shops", "selector": {"matchLabels": {"env": "shop"}}}"#;
+        hub.overrides.insert("c", "");
+        hub.label("a", "env", "shop").label("c", "env", env).commit(1, "one").settle();
+        hub.policy = format!(r#"{{"waves": [{shops}, {{"name": "rest"{APPROVAL}}}]}}"#);
+        hub.commit(2, "two").settle().commit(3, "three").settle().act(RolloutAction::Approve { wave: 1 }).settle();
+        hub.overrides.clear();
+        assert!(hub.publish(4).settle().assigns(["three"; 3]));
+        assert!(hub.roll_back().settle().assigns(["two", "one", expected]), "{env}");
+    }
+}
+
+#[test]
+fn a_rollback_has_the_release_of_its_target_although_clusters_go_further_back() {
+    let mut hub = Hub::new();
+    pass_only_the_canary(&mut hub).commit(3, "three").settle().act(RolloutAction::Approve { wave: 1 }).settle();
+    let bundle = &hub.roll_back().settle().fleet.bundles()[WEB];
+    let target = bundle.past.rollouts().iter().find(|record| record.commit == id(2)).unwrap();
+    assert_eq!(bundle.rollout.as_ref().unwrap().release, target.release);
+}
+
+#[test]
+fn a_rollout_that_awaits_approval_continues_when_a_canary_leaves_the_bundle() {
+    let mut hub = Hub::new();
+    let number = pass_only_the_canary(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap().number;
+    hub.overrides.insert("a", "");
+    let fleet = &hub.publish(3).settle().fleet;
+    let bundle = &fleet.bundles()[WEB];
+    assert_eq!(bundle.rollout.as_ref().unwrap().number, number);
+    assert_eq!(review_notes(fleet, WEB, bundle), Vec::<String>::new());
+    assert!(hub.assigns(["", "one", "one"]));
+    assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns(["", "two", "two"]));
+}
+
+#[test]
 fn a_rollback_passes_over_a_release_that_failed_in_the_cluster() {
     let mut hub = Hub::new();
     hub.waves("", "", r#", "failureBudget": 1"#).commit(2, "two").degrade("a").healthy("b").healthy("c");

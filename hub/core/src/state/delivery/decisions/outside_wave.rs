@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::{Approval, RolloutPolicySpec};
-use hub_desired::waves::{GroupMembers, WaveGroup, title};
+use hub_desired::waves::{GroupMembers, Preferences, WaveGroup, WaveIndex, title};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
@@ -29,7 +29,38 @@ pub(in crate::state::delivery) struct PartlyPassed<'a> {
     rollout: &'a RolloutRecord,
 }
 
-impl PartlyPassed<'_> {
+impl<'a> PartlyPassed<'a> {
+    /// `None` unless the revision's last rollout was replaced after its first wave.
+    pub(super) fn of(bundle: &'a Bundle, standings: &Standings, revision: &'a Revision) -> Option<Self> {
+        let is_own = |record: &&RolloutRecord| record.revision == Some(revision.id) && !record.is_rollback;
+        let rollout = bundle.past.rollouts.iter().rfind(is_own)?;
+        (rollout.state != State::Done && standings.is_offered(&revision.id)).then_some(Self { revision, rollout })
+    }
+
+    /// The clusters that have come to the bundle since, and that are in a wave which it has passed.
+    pub(super) fn passed_newcomers(&self, view: &DeliveryView<'_>, bundle: &Bundle) -> RoaringBitmap {
+        let Some(policy) = bundle.rollout.as_ref().map(|rollout| &rollout.policy) else { return RoaringBitmap::new() };
+        let began = self.rollout.waves.first().map_or(u64::MAX, |wave| wave.began_unix_millis);
+        let mut walk = view.delivery.walk_revisions(bundle);
+        walk.step_back_to(&self.revision.id);
+        let clusters = bundle.assigned().key_set() | bundle.goals.wanted().0.key_set();
+        let known = || clusters.iter().filter_map(|cluster| view.membership.by_number(cluster));
+        let newcomers = known().filter(|(_, one)| one.since_unix_millis > began || !walk.has_cluster(one.number));
+        let newcomers = newcomers.map(|(_, one)| one.number).collect::<RoaringBitmap>() - &self.rollout.reached.0;
+        if newcomers.is_empty() {
+            return newcomers;
+        }
+        let mut index = WaveIndex::default();
+        known().for_each(|(name, one)| index.insert(one.number, name, &one.labels()));
+        // A wave with `take` chose its clusters without them.
+        let preferences = Preferences { deferred: newcomers.clone(), ..Preferences::default() };
+        let is_chosen =
+            |group: &WaveGroup| policy.waves.get(group.wave as usize).is_some_and(|wave| wave.take.is_some());
+        let groups = index.groups(policy, &clusters, &preferences).into_iter();
+        let passed = groups.filter(|(group, members)| !is_chosen(group) && self.has_passed(policy, group, members));
+        passed.fold(RoaringBitmap::new(), |all, (_, members)| all | members) & newcomers
+    }
+
     /// Whether it has passed a group's clusters, with the approvals that the policy asks for now.
     fn has_passed(&self, policy: &RolloutPolicySpec, group: &WaveGroup, members: &RoaringBitmap) -> bool {
         let ended = self.rollout.waves.split_last().map(|(_, ended)| ended).unwrap_or_default();
@@ -67,13 +98,10 @@ pub(in crate::state::delivery) fn partly_passed<'a>(
     let (current, completed) = (id_of(bundle.current_revision()), id_of(revisions.completed().next()));
     let since_completed = revisions.iter().rev().take_while(|revision| Some(revision.id) != completed);
     let earlier = since_completed.skip_while(|revision| Some(revision.id) != current).skip(1);
-    let with_rollout = |revision: &'a Revision| {
-        let rollout = bundle.past.rollouts.iter().rfind(|record| record.revision == Some(revision.id))?;
-        let is_in_git = !rollout.is_force_pushed && bundle.past.changes.was_taken_back(&revision.commit) != Some(true);
-        (is_in_git && rollout.state != State::Done && standings.is_offered(&revision.id))
-            .then_some(PartlyPassed { revision, rollout })
+    let is_in_git = |one: &PartlyPassed<'_>| {
+        !one.rollout.is_force_pushed && bundle.past.changes.was_taken_back(&one.revision.commit) != Some(true)
     };
-    earlier.filter_map(with_rollout).collect()
+    earlier.filter_map(|revision| PartlyPassed::of(bundle, &standings, revision)).filter(is_in_git).collect()
 }
 
 impl DeliveryView<'_> {

@@ -4,7 +4,7 @@
 //! | the revision's last rollout | is offered to |
 //! |---|---|
 //! | completed | every cluster; if it lacks an approval, only those that it was for |
-//! | was replaced after its first wave | the clusters that it reached, or whose wave it passed |
+//! | was replaced after its first wave | the clusters that it reached, or whose wave it passed, also if they joined later |
 //! | was replaced in its first wave | none |
 //! | failed or was aborted, or a rollback has gone back past it | none |
 
@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::outside_wave::PartlyPassed;
 use crate::state::delivery::DeliveryView;
 use crate::state::rollout::State;
 use crate::state::{Bundle, ClusterId, RolloutRecord};
@@ -85,6 +86,22 @@ impl Standings {
             }
         }
         Self(standings)
+    }
+
+    /// Adds the clusters that have joined a wave since a revision passed it. That visits every cluster, so `outside_wave`
+    /// tests the waves of its own few instead.
+    pub(super) fn with_newcomers(mut self, view: &DeliveryView<'_>, bundle: &Bundle) -> Self {
+        for revision in bundle.past.revisions.iter() {
+            let passed = PartlyPassed::of(bundle, &self, revision).filter(|_| !self.has_completed(&revision.id));
+            if let (Some(passed), Some(standing)) = (passed, self.0.get_mut(&revision.id)) {
+                standing.clusters |= passed.passed_newcomers(view, bundle);
+            }
+        }
+        self
+    }
+
+    pub(super) fn has_completed(&self, id: &Digest) -> bool {
+        self.0.get(id).is_some_and(|standing| standing.has_completed)
     }
 
     /// Whether a revision was assigned to a cluster or has passed its wave, whatever has become of it since.

@@ -4,7 +4,7 @@
 //!
 //! | the rollout is in | the commit | result |
 //! |---|---|---|
-//! | `prod` | only adds a cluster | the rollout continues, with that cluster |
+//! | `prod` | only adds a cluster, or removes a canary | the rollout continues |
 //! | `canary` | has release 3 | release 3 replaces it, and starts in `canary` |
 //! | `prod` | has release 3 | release 3 is queued until release 2 has finished, or is stuck |
 //!
@@ -35,8 +35,11 @@ pub(super) fn for_new_goal(delivery: &Delivery, before: &Bundle, now: &Bundle) -
 /// Whether the new goal brings nothing new to clusters that were updated, whose wave has passed, or that a wave with `take`
 /// would have chosen.
 fn can_continue(delivery: &Delivery, before: &Bundle, now: &Bundle, rollout: &Rollout, must_finish: bool) -> bool {
-    let keeps_updated =
-        rollout.moved.0.iter().all(|cluster| before.goals.in_force.get(&cluster) == now.goals.in_force.get(&cluster));
+    let keeps_updated = rollout.moved.0.iter().all(|cluster| match now.goals.in_force.get(&cluster) {
+        // It has given its evidence, so it may leave the bundle.
+        None if rollout.passed.contains(cluster) => true,
+        goal => goal == before.goals.in_force.get(&cluster),
+    });
     if before.goals.pinned.is_some()
         || rollout.is_rollback
         || !keeps_updated

@@ -45,7 +45,7 @@ pub(super) struct Targets<'a> {
 
 impl<'a> Targets<'a> {
     pub(super) fn of(view: &DeliveryView<'a>, bundle: &'a Bundle) -> Self {
-        Self { delivery: view.delivery, bundle, standings: Standings::of(view, bundle) }
+        Self { delivery: view.delivery, bundle, standings: Standings::of(view, bundle).with_newcomers(view, bundle) }
     }
 
     /// Leaves out the clusters for which no revision will do. `is_wanted` can exclude further content.
@@ -74,7 +74,7 @@ impl<'a> Targets<'a> {
                 {
                     found.insert(cluster, Target { revision, pair });
                     decided.insert(cluster);
-                } else if is_newcomer && pair.is_none() {
+                } else if is_newcomer && pair.is_none() && self.standings.has_completed(&revision.id) {
                     decided.insert(cluster);
                 }
             }

@@ -128,6 +128,8 @@ pub(super) fn roll_back(
         && bundle.goals.in_force == goal;
     if !is_repeated {
         start_rollback(handler, &mut bundle, goal, revision, &plan.stranded);
+        // It is named after its target, although some clusters may go further back.
+        bundle.rollout.iter_mut().for_each(|rollback| Arc::make_mut(rollback).release = release);
     }
     bundle.goals.pinned = Some((release, by));
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));

@@ -156,7 +156,7 @@ pub(in crate::state::delivery) fn handle_new_goal(
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
 }
 
-/// Gives the rollout the new goal. No updated cluster's goal changed, so the timers and counts stay valid.
+/// Gives the rollout the new goal. No updated cluster gets other content, so the timers and counts stay valid.
 fn continue_rollout(
     handler: &DeliveryHandler<'_>,
     bundle: &mut Bundle,
