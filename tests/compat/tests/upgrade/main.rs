@@ -285,11 +285,10 @@ impl Upgrade {
         hub.fleet.join("kube", Backend::Kube(kube.kubeconfig()))?;
         hub.fleet.join_all(&["memory", "dark"])?;
         let upgrade = Self { hub, kube, old, new };
-        upgrade.wait_until_applied(
-            &CLUSTERS,
-            "main/chart",
-            upgrade.hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim(),
-        )?;
+        let head = upgrade.hub.fleet.repo.git(&["rev-parse", "HEAD"])?;
+        for bundle in ["main/chart", "main/web"] {
+            upgrade.wait_until_applied(&CLUSTERS, bundle, head.trim())?;
+        }
         Ok(upgrade)
     }
 

@@ -103,6 +103,7 @@ fn a_rollback_has_the_release_of_its_target_although_clusters_go_further_back() 
 #[test]
 fn a_rollout_that_awaits_approval_continues_when_a_canary_leaves_the_bundle() {
     let mut hub = Hub::new();
+    hub.content("two", &[]);
     let number = pass_only_the_canary(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap().number;
     hub.overrides.insert("a", "");
     let fleet = &hub.publish(3).settle().fleet;
