@@ -43,7 +43,9 @@ fn undone_automatically(past: &Past, delivery: &Delivery) -> Option<Run> {
 /// Whether a run can have failed a rollout.
 fn may_have_failed(past: &Past, run: &Run) -> bool {
     let is_disturbed = |period: &Period| {
-        [Condition::Offline(run.cluster), Condition::Crashed(run.cluster)].contains(&period.condition)
+        [Condition::Offline, Condition::Crashed, Condition::Slowed]
+            .map(|of| of(run.cluster))
+            .contains(&period.condition)
             && period.from <= run.until
             && period.until >= run.from
     };

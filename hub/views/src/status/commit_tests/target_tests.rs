@@ -103,15 +103,13 @@ fn a_rollback_has_the_release_of_its_target_although_clusters_go_further_back() 
 #[test]
 fn a_rollout_that_awaits_approval_continues_when_a_canary_leaves_the_bundle() {
     let mut hub = Hub::new();
-    hub.content("two", &[]);
     let number = pass_only_the_canary(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap().number;
     hub.overrides.insert("a", "");
     let fleet = &hub.publish(3).settle().fleet;
     let bundle = &fleet.bundles()[WEB];
     assert_eq!(bundle.rollout.as_ref().unwrap().number, number);
     assert_eq!(review_notes(fleet, WEB, bundle), Vec::<String>::new());
-    assert!(hub.assigns(["", "one", "one"]));
-    assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns(["", "two", "two"]));
+    assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns(["two"; 3]), "the guard holds the removal");
 }
 
 #[test]

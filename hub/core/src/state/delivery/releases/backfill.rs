@@ -24,6 +24,7 @@ use super::revived;
 use crate::limits;
 use crate::state::command::Command;
 use crate::state::delivery::decisions::outside_wave::partly_passed;
+use crate::state::delivery::releases::promotion::advance::is_force_pushed;
 use crate::state::delivery::releases::rename::inherited_rollout;
 use crate::state::delivery::rollouts::approvals::{has_unapproved_proof, update_exemptions};
 use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
@@ -216,8 +217,9 @@ fn fill_goals(
     let is_unproven = bundle.goals.pinned.is_none() && bundle.is_rolling_back()
         || is_pinned_to_unproven(bundle)
         || bundle.has_only_inherited_content();
+    let is_offered = !is_unproven && !is_force_pushed(bundle);
     // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
-    let current = in_revision(bundle.current_revision()).filter(|_| !is_unproven).or(proven);
+    let current = in_revision(bundle.current_revision()).filter(|_| is_offered).or(proven);
     // What a bundle has proven may be from after the transfer that it follows back.
     let is_completed = |revision: &&Revision| bundle.past.revisions.completed().any(|done| done.id == revision.id);
     let is_later = |revision: &&Revision| bundle.current_revision().is_none_or(|current| current.id != revision.id);

@@ -82,6 +82,9 @@ pub struct Candidate {
     /// The clusters that have failed on it since its proof, and have not worked on it again. From level 11.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub failed_later: Bits,
+    /// Whether it is only another rendering of the candidate before it. From level 12.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub is_rerendering: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -146,6 +149,14 @@ impl Stage {
 
     pub(in crate::state::delivery) fn drop_contents(&mut self) {
         self.candidates.iter_mut().for_each(|candidate| candidate.content = None);
+    }
+
+    /// The waiting candidates that are only other renderings of the promoted one, oldest first.
+    pub(in crate::state::delivery) fn renderings_of_promoted(&self) -> impl Iterator<Item = &Candidate> {
+        let steps = self.candidates.iter().zip(self.candidates.iter().skip(1));
+        let later = steps.skip_while(|(earlier, _)| earlier.number != self.promoted);
+        let unedited = later.take_while(|(earlier, next)| next.is_rerendering || next.content == earlier.content);
+        unedited.map(|(_, next)| next).filter(|next| next.is_rerendering)
     }
 
     /// The interned pairs that garbage collection must keep.

@@ -97,6 +97,12 @@ pub(super) fn reject_pairs(
         let goal = bundle.goals.in_force.clone();
         keep_withdrawn(delivery, bundle, [&goal, &queued.goal], &queued.commit);
     }
+    let stage = bundle.goals.stage.clone();
+    for candidate in stage.iter().flat_map(|stage| stage.renderings_of_promoted()) {
+        let Some(content) = &candidate.content else { continue };
+        let goal = bundle.goals.in_force.clone();
+        keep_withdrawn(delivery, bundle, [&goal, &content.goal], candidate.commit());
+    }
 }
 
 pub(super) fn has_rejected_content(delivery: &Delivery, bundle: &Bundle, goal: &Column<PairId>) -> bool {

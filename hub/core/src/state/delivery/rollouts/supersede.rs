@@ -220,7 +220,13 @@ pub(super) fn begin_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, 
         bundle.rollout = Some(Arc::new(rollout));
         update_exemptions(handler.delivery, bundle);
     } else {
-        bundle.rollout.take_if(|_| bundle.goals.policy.is_none() && !is_withdrawn);
+        if bundle.goals.policy.is_none() && !is_withdrawn {
+            // The record keeps its revision, which some clusters still run.
+            if bundle.rollout.as_ref().is_some_and(|last| last.state != State::Done && !last.is_rollback) {
+                archive_rollout(handler, bundle);
+            }
+            bundle.rollout = None;
+        }
         if let Some(id) = revision.filter(|_| !is_withdrawn) {
             record_approvals(bundle, id, None);
             bundle.past.mark_completed(id);

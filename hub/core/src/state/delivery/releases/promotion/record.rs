@@ -47,7 +47,14 @@ pub(in crate::state::delivery::releases) fn publish_stages(
         contents.insert(&head.bundle, Arc::new(CandidateContent { goal: goal.clone(), guard: head.guard.clone() }));
     }
     for name in &names {
+        let newest = |stage: &Stage| stage.candidates.last().map(|newest| newest.number);
+        let before = handler.delivery.bundles.get(name).and_then(|bundle| newest(bundle.goals.stage.as_ref()?));
         record_candidate(handler, name, publish, contents.get(name), is_rewritten);
+        if heads.iter().any(|(head, _)| head.bundle == *name && head.is_rerendering)
+            && let Some(stage) = handler.stage_mut(name).filter(|stage| newest(stage) != before)
+        {
+            stage.candidates.last_mut().into_iter().for_each(|new| new.is_rerendering = true);
+        }
         if is_rewritten {
             withdraw_force_pushed(handler, name);
         }
