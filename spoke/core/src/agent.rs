@@ -233,7 +233,8 @@ impl Agent {
                     self.store.mark_inventories_complete();
                 }
             }
-            Event::Tick => {}
+            Event::LogKept { bundle, log: Some(log) } => self.reconciler.on_log_kept(&bundle, log),
+            Event::LogKept { log: None, .. } | Event::Tick => {}
         }
         if !self.session.is_open() {
             self.reconciler.cancel_diff();

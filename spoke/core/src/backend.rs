@@ -99,6 +99,7 @@ pub(crate) trait Backend: Answers + Send + Sync {
     /// The bundles whose report or live fields changed.
     fn take_changed_reports(&mut self) -> BTreeSet<String>;
     fn on_rollout_notice(&mut self, _notice: RolloutNotice, _now: u64) {}
+    fn on_log_kept(&mut self, _name: &str, _log: crate::logs::KeptLog) {}
     /// The hub repeats its notices on each stream.
     fn end_soaks(&mut self) {}
     fn define_fields(&mut self, _request: &FieldRequest) {}

@@ -104,7 +104,7 @@ impl DryRun {
                 Some("the live object belongs to another source")
             }
             _ if live.deleting => Some("the live object is being deleted"),
-            _ if live.reconcile_disabled || ObjectPolicy::read_live(manifest).create_only => {
+            _ if live.reconcile_disabled.is_some() || ObjectPolicy::read_live(manifest).create_only => {
                 Some("the live object is not updated, because of an annotation")
             }
             _ => None,

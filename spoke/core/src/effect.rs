@@ -18,7 +18,7 @@ use crate::age_keys::AgeKeys;
 use crate::compare::Comparison;
 use crate::dry_run::DryRun;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
-use crate::logs::LogJob;
+use crate::logs::{KeptLog, LogJob};
 pub use crate::now::Now;
 use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
@@ -68,6 +68,11 @@ pub enum Event {
         id: u64,
         result: Result<(), String>,
     },
+    /// Response to [`Effect::KeepLog`].
+    LogKept {
+        bundle: String,
+        log: Option<KeptLog>,
+    },
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
@@ -99,6 +104,8 @@ pub enum Effect {
     Execute { id: u64, op: Op },
     /// Answer the query with this id, and send the log to the hub on a stream of its own.
     SendLog { id: u64, job: Box<LogJob> },
+    /// Run [`KeptLog::read`].
+    KeepLog { bundle: String, job: Box<LogJob> },
     /// Run `ansible-playbook`. At most one run is in flight.
     RunPlaybook(Box<PlaybookRun>),
     /// Stop the run in flight. It still ends with [`Event::PlaybookEnded`].

@@ -95,7 +95,7 @@ pub const OUTAGE_READINESS_SECS: u64 = 40;
 pub const OUTAGE_MEMORY_SECS_MIN: u64 = 120;
 /// How long it is remembered at most: it settles, the kubelet's longest back-off ends, and the container recovers.
 pub const OUTAGE_MEMORY_SECS_MAX: u64 = 900;
-/// Replaces [`POD_START_FAILURE_SECS`] while a Service has no ready Pod.
+/// Replaces [`POD_START_FAILURE_SECS`] while a workload has no ready Pod.
 pub const OUTAGE_START_FAILURE_SECS: u64 = 20;
 /// The shortest run that can end with exit code 0 by design.
 pub const PLANNED_RUN_SECS_MIN: u64 = 10;
@@ -103,8 +103,29 @@ pub const PLANNED_RUN_SECS_MIN: u64 = 10;
 pub const PLANNED_RUN_FACTOR: u64 = 4;
 /// Pods of one StatefulSet or DaemonSet that are followed for evictions.
 pub const EVICTION_PODS_MAX: usize = 500;
-/// Interval between two reads of a changed CronJob's Jobs.
-pub const CRON_JOB_READ_MILLIS: u64 = 10_000;
+/// Interval between two scans for the workloads behind a changed resource, for each [`OWNER_SCAN_PAGES`] pages.
+pub const OWNER_SCAN_MILLIS: u64 = 10_000;
+pub const OWNER_SCAN_PAGES: usize = 10;
+/// How long an operator gets to change its workloads after its resource reads Healthy.
+pub const OWNER_SETTLE_MILLIS: u64 = 3_000;
+/// An operator's Job that is this much older than the spoke's notice of a change still belongs to it.
+pub const OWNER_JOB_SLACK_SECS: u64 = 2;
+/// Objects between a resource and its workload.
+pub const OWNER_DEPTH_MAX: usize = 4;
+/// Such objects that are read for one release.
+pub const OWNER_READS_MAX: usize = 500;
+/// Workloads that are judged for one resource.
+pub const OWNED_WORKLOADS_MAX: usize = 200;
+/// How long a Pod may be Pending before its Events are read.
+pub const POD_EVENTS_CHECK_SECS: u64 = 10;
+/// The kubelet's longest wait between two attempts to mount a volume, with a margin.
+pub const MOUNT_RETRY_SECS_MAX: u64 = 150;
+/// How long an autoscaler gets to announce a node for the Pod of a workload that is down.
+pub const OUTAGE_SCHEDULING_SECS: u64 = 40;
+/// The lines and bytes that are kept of a failed container's log, and how often it is read in one release.
+pub const KEPT_LOG_LINES: u32 = 100;
+pub const KEPT_LOG_BYTES_MAX: usize = 16 * 1024;
+pub const KEPT_LOG_READS_MAX: u32 = 5;
 /// Hooks that are named after a rollback that has not reverted them.
 pub const UNREVERTED_HOOKS_MAX: usize = 3;
 /// How long the endpoints of a Service get to follow a change.

@@ -82,6 +82,9 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         annotations::WAIT_FOR_ENDPOINTS | annotations::ALLOW_EMPTY => (!matches!(value, "true" | "false"))
             .then(|| format!("{object}: annotation {name} must be \"true\" or \"false\"")),
         STAMP_ANNOTATION => Some(format!("{object}: annotation {name} is set by Drover; remove it")),
+        "drover.dev/planned-exits" => {
+            Some(format!("{object}: annotation {name} belongs on the Pod template; move it to spec.template.metadata"))
+        }
         RECONCILE => Some(suspend_annotation_error(&object, name)),
         FLUX_RECONCILE if value.eq_ignore_ascii_case("disabled") => Some(suspend_annotation_error(&object, name)),
         FLUX_APPLY if value.eq_ignore_ascii_case("ignore") => Some(suspend_annotation_error(&object, name)),

@@ -342,6 +342,10 @@ impl EventLoop {
                 let (cluster, now) = (executor.cluster(), self.now());
                 self.hub.send(ToHub::Answer { id, result: self.logs.start(cluster, *job, now.unix_millis) });
             }
+            Effect::KeepLog { bundle, job } => {
+                let now = self.now().unix_millis;
+                self.executor.spawn_in_cluster(|cluster| super::logs::keep(cluster, bundle, job, now));
+            }
             Effect::EndSession { reason } => self.hub.close_session(&reason),
             Effect::SuspensionResponse { id, result } => self.admin.complete(id, result),
             Effect::Wake { at_mono_millis } => self.wake_at = at_mono_millis,

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use proto_model::logs::LineLimiter;
 use proto_model::query::{Answer, QueryResult};
-use spoke_core::logs::{LogError, LogJob, OpenLog};
+use spoke_core::agent::Event;
+use spoke_core::logs::{KeptLog, LogError, LogJob, OpenLog};
 use spoke_core::port::Cluster;
 use spoke_core::port::log::LogReader;
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 use tracing::info;
 
+use super::executor::Completion;
 use crate::limits;
 use upload::{Pacer, Upload};
 
@@ -68,6 +70,17 @@ impl Logs {
         });
         Ok(Answer::LogAccepted)
     }
+}
+
+pub(super) async fn keep(
+    cluster: Arc<dyn Cluster>,
+    bundle: String,
+    job: Box<LogJob>,
+    now_unix_millis: u64,
+) -> Completion {
+    let read = Box::pin(KeptLog::read(&job, &*cluster, now_unix_millis));
+    let log = timeout(Duration::from_secs(limits::LOG_OPEN_SECS_MAX), read).await.ok().flatten();
+    Event::LogKept { bundle, log }.into()
 }
 
 async fn open(job: &LogJob, cluster: Option<&dyn Cluster>, now_unix_millis: u64) -> Result<OpenLog, LogError> {

@@ -23,6 +23,7 @@ mod live_fields;
 mod local;
 mod objects;
 mod offline;
+mod operators;
 mod permit;
 mod pods;
 mod preflight;

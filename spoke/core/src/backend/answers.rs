@@ -51,7 +51,7 @@ pub(crate) trait Answers {
     }
     /// Where a bundle's log comes from. The caller checks `--ask`.
     fn log_origin(&self, store: &LedgerStore, name: &str, _query: &LogQuery) -> Result<Origin, String> {
-        self.scope(store, name).map(Origin::Pods)
+        self.scope(store, name).map(|scope| Origin::Pods(scope, None))
     }
 }
 

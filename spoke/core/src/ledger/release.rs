@@ -70,6 +70,21 @@ pub struct Baseline {
     pub job_failure: Option<Box<JobFailure>>,
     #[serde(skip_serializing_if = "is_default")]
     pub cron_job: Option<Box<CronJobRuns>>,
+    /// The workloads behind a custom resource.
+    #[serde(skip_serializing_if = "is_default")]
+    pub owned: Vec<(Identity, Self)>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub unchecked: Option<Box<Unchecked>>,
+}
+
+/// Why the workloads behind a resource have not all tried its change. It outlasts the rollout, for a note.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unchecked {
+    /// These kinds may not be read.
+    Forbidden(BTreeSet<String>),
+    TooMany,
+    /// It had workloads before the release, and has none.
+    NoneLeft,
 }
 
 /// Why a Job or hook Pod has failed. It is decided once, because the failure outlasts its cause.
@@ -80,7 +95,7 @@ pub enum JobFailure {
     Dependency(String),
 }
 
-/// The Jobs of a changed CronJob.
+/// The Jobs of a changed CronJob or custom resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CronJobRuns {
     /// Only Jobs that were created later count, in Unix seconds by the cluster's clock. `None` until they are read.
@@ -99,6 +114,9 @@ pub struct WorkloadBefore {
     /// Those of the last template that had Pods.
     pub images: BTreeSet<String>,
     pub had_pods: bool,
+    /// 0 if unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replicas: i64,
     /// Set if its containers exited with 0 by design: the shortest of those runs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub planned_run_secs: Option<u64>,

@@ -18,6 +18,7 @@ pub(super) struct Run {
     /// Whether the kubelet calls it the previous one. An ended run stays the current one until the container waits.
     pub(super) is_previous: bool,
     pub(super) has_ended: bool,
+    pub(super) has_failed: bool,
     pub(super) state: String,
 }
 
@@ -31,14 +32,18 @@ pub(super) fn full_name(pod: &BundlePod) -> String {
     format!("{}/{}", pod.status.object.namespace, pod.status.object.name)
 }
 
+/// `full_name` is `NAMESPACE/NAME`.
+pub(super) fn names_pod(query: &LogQuery, full_name: &str) -> bool {
+    let bare = ["pod/", "Pod/", "pods/"].iter().find_map(|kind| query.pod.strip_prefix(kind)).unwrap_or(&query.pod);
+    full_name == query.pod || full_name.split_once('/').is_some_and(|(_, name)| name == bare)
+}
+
 /// The worst Pod and container that have the names in the query.
 pub(super) fn container<'a>(
     all: &'a BundlePods,
     query: &LogQuery,
 ) -> Result<(&'a BundlePod, &'a ContainerSummary), LogError> {
-    let bare = ["pod/", "Pod/", "pods/"].iter().find_map(|kind| query.pod.strip_prefix(kind)).unwrap_or(&query.pod);
-    let is_named =
-        |pod: &&BundlePod| query.pod.is_empty() || pod.status.object.name == bare || full_name(pod) == query.pod;
+    let is_named = |pod: &&BundlePod| query.pod.is_empty() || names_pod(query, &full_name(pod));
     let pods: Vec<&BundlePod> = all.pods.iter().filter(is_named).collect();
     if !query.pod.is_empty() && pods.len() > 1 {
         let names = examples(pods.into_iter().map(full_name));
@@ -78,11 +83,15 @@ fn examples(names: impl ExactSizeIterator<Item = String>) -> String {
 }
 
 pub(super) fn run(pod: &Pod, container: &str, wanted: LogRun, now_secs: u64) -> Result<Run, MissingRun> {
-    let ended =
-        |exit: &ContainerExit, is_previous| Run { is_previous, has_ended: true, state: describe_exit(exit, false) };
+    let ended = |exit: &ContainerExit, is_previous| Run {
+        is_previous,
+        has_ended: true,
+        has_failed: exit.exit_code != 0,
+        state: describe_exit(exit, false),
+    };
     let running = || match wanted {
         LogRun::Previous => Err(MissingRun::NeverEnded),
-        _ => Ok(Run { is_previous: false, has_ended: false, state: "Running".into() }),
+        _ => Ok(Run { is_previous: false, has_ended: false, has_failed: false, state: "Running".into() }),
     };
     let mut statuses = pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
     let Some(status) = statuses.find(|status| status.name == container) else {

@@ -3,6 +3,7 @@
 //! **Invariant:** only Pods that [`tree::pods`] finds for the bundle are read, and only under its service account.
 
 mod choice;
+mod kept;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use crate::limits;
 use crate::port::log::{LogReader, LogRequest};
 use crate::port::{Cluster, Failure, Op, Outcome, Pod, Reason};
 use crate::tree::{self, BundlePod, Scope};
+pub use kept::KeptLog;
 
 pub(crate) const DISABLED: &str =
     "logs are off, because they can hold secrets; start the spoke with `--ask logs` (in its chart, `ask: logs`)";
@@ -30,7 +32,8 @@ pub struct LogJob {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Origin {
-    Pods(Scope),
+    /// With the log of a container that failed in the last release, if that was kept.
+    Pods(Scope, Option<KeptLog>),
     /// The masked output of a run.
     Playbook(Result<(LogSource, Vec<u8>), LogError>),
 }
@@ -63,6 +66,8 @@ pub struct OpenLog {
     pub rest: Result<Option<Box<dyn LogReader>>, LogError>,
     /// An ended run had no log. A Pod's status lags behind a restart, so another attempt may find it.
     pub may_be_stale: bool,
+    /// The run has ended with another exit code than 0.
+    pub has_failed: bool,
 }
 
 impl fmt::Debug for LogJob {
@@ -75,11 +80,18 @@ impl LogJob {
     /// The caller sets the time limit.
     pub async fn open(&self, cluster: Option<&dyn Cluster>, now_unix_millis: u64) -> Result<OpenLog, LogError> {
         match (&self.origin, cluster) {
-            (Origin::Playbook(output), _) => {
-                output.clone().map(|(source, start)| OpenLog { source, start, rest: Ok(None), may_be_stale: false })
+            (Origin::Playbook(output), _) => output.clone().map(|(source, start)| OpenLog {
+                source,
+                start,
+                rest: Ok(None),
+                may_be_stale: false,
+                has_failed: false,
+            }),
+            (Origin::Pods(scope, kept), Some(cluster)) => {
+                let live = open_container(cluster, scope, &self.query, now_unix_millis).await;
+                kept.as_ref().and_then(|kept| kept.instead_of(&live, &self.query)).map_or(live, Ok)
             }
-            (Origin::Pods(scope), Some(cluster)) => open_container(cluster, scope, &self.query, now_unix_millis).await,
-            (Origin::Pods(_), None) => Err(LogError::Failed("this spoke manages no Kubernetes cluster".into())),
+            (Origin::Pods(..), None) => Err(LogError::Failed("this spoke manages no Kubernetes cluster".into())),
         }
     }
 }
@@ -104,7 +116,8 @@ async fn open_container(
         pods: all.pods.iter().take(limits::LOG_PODS_LISTED_MAX).map(choice::full_name).collect(),
         pods_omitted: all.pods.len().saturating_sub(limits::LOG_PODS_LISTED_MAX),
     };
-    let mut log = OpenLog { source, start: Vec::new(), rest: Ok(None), may_be_stale: false };
+    let has_failed = run.as_ref().is_ok_and(|run| run.has_failed);
+    let mut log = OpenLog { source, start: Vec::new(), rest: Ok(None), may_be_stale: false, has_failed };
     let run = match run {
         Ok(run) => run,
         Err(missing) => return Ok(OpenLog { rest: Err(missing.explain(pod, container)), ..log }),

@@ -3,13 +3,15 @@
 //! An object has drifted when the fields owned by our field manager differ from those in the response to our last
 //! apply. Detecting drift therefore needs no extra requests.
 
-use proto_model::Digest;
 use proto_model::annotations::Prune;
+use proto_model::decrypted::Redactor;
+use proto_model::{Digest, GroupKind, Identity};
 
 use crate::ledger::inventory::Tracked;
 use crate::object::health::signal::Signal;
 use crate::object::health::{self, Assessment, Checks, Workload};
-use crate::object::live::{FieldPath, Live, OWNER_LABEL};
+use crate::object::live::{FieldPath, Kind, Live, OWNER_LABEL};
+use crate::object::workload_owner::WorkloadOwner;
 
 /// The last observed state of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,8 +36,8 @@ pub struct LiveSummary {
     pub managed: Option<Digest>,
     /// If the object is being deleted, its remaining finalizers.
     pub deleting: Option<Vec<String>>,
-    /// Whether an annotation on the object disables reconciliation.
-    pub reconcile_disabled: bool,
+    /// See [`Live::reconcile_disabled`].
+    pub reconcile_disabled: Option<Box<str>>,
     /// Whether an autoscaler set its replicas.
     pub scaled: bool,
     /// Whether a user's tool, such as kubectl, shares ownership of fields with a bundle.
@@ -58,12 +60,14 @@ pub struct LiveSummary {
     pub assessment: Assessment,
     /// Set if its Pods can explain its health.
     pub workload: Option<Box<Workload>>,
+    /// Set if it may have workloads behind it.
+    pub owner: Option<Box<WorkloadOwner>>,
 }
 
 /// A controller's message may quote a decrypted value of its object.
 fn redacted(mut assessment: Assessment, object: &serde_json::Value) -> Assessment {
     if !assessment.message.is_empty()
-        && let Some(redactor) = proto_model::decrypted::Redactor::of(object)
+        && let Some(redactor) = Redactor::of(object)
     {
         assessment.message = redactor.redact(&assessment.message);
     }
@@ -104,15 +108,20 @@ impl LiveSummary {
             (None, LiveState::Live(seen)) if seen.uid == live.uid => seen.signal.clone(),
             (None, _) => None,
         };
+        let owner = match (&live.object, before) {
+            (None, LiveState::Live(seen)) if seen.uid == live.uid => seen.owner.clone(),
+            (object, _) => WorkloadOwner::of(&live.identity, object.as_deref(), checks).map(Box::new),
+        };
         Self {
             signal,
+            owner,
             claim_size: claim_size(live).map(Box::from),
             uid: live.uid.clone(),
             resource_version,
             is_kept: live.prune == Prune::Keep,
             managed: live.managed.get(manager).copied(),
             deleting: live.deleting.then(|| live.finalizers.clone()),
-            reconcile_disabled: live.reconcile_disabled,
+            reconcile_disabled: live.reconcile_disabled.clone(),
             scaled: live.scaled,
             has_shared_fields: live.has_shared_fields,
             webhooks: live.webhooks.clone(),
@@ -126,6 +135,29 @@ impl LiveSummary {
             assessment,
             workload,
         }
+    }
+
+    /// Summarizes a workload behind a resource, whose `redactor` it takes. Its messages name it as `identity`. `None` if it
+    /// is being deleted.
+    pub(crate) fn of_owned(
+        identity: &Identity,
+        kind: &GroupKind,
+        object: &serde_json::Value,
+        redactor: Option<&Redactor>,
+    ) -> Option<Self> {
+        let checks = Checks::default();
+        let workload = Workload::redacted_by(kind, object, &checks, redactor.cloned())?;
+        let mut assessment = health::assess(kind, object, &checks);
+        if !assessment.message.is_empty() {
+            let message = format!("{} {}: {}", identity.kind.kind, identity.name, assessment.message);
+            assessment.message = redactor.map(|redactor| redactor.redact(&message)).unwrap_or(message);
+        }
+        let live = Live::read(&Kind { kind: kind.clone(), version: "v1".into() }, &object["metadata"], None);
+        Some(Self {
+            assessment,
+            workload: Some(Box::new(workload)),
+            ..Self::of(&live, "", &LiveState::Unknown, &checks)
+        })
     }
 }
 
@@ -204,7 +236,8 @@ mod tests {
             resource_version: 1,
             managed: Some(Digest::of(b"m")),
             deleting: None,
-            reconcile_disabled: false,
+            reconcile_disabled: None,
+            owner: None,
             scaled: false,
             owns_replicas: false,
             manual_fields: Vec::new(),

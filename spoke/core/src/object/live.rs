@@ -118,8 +118,8 @@ pub struct Live {
     /// For each `drover/` field manager that owns fields, a digest of its field set (managedFields with operation
     /// Apply).
     pub managed: BTreeMap<String, Digest>,
-    /// Whether an annotation on the object disables reconciliation.
-    pub reconcile_disabled: bool,
+    /// Set if an annotation on the object disables reconciliation: the message that names it.
+    pub reconcile_disabled: Option<Box<str>>,
     /// The prune policy in its annotations.
     pub prune: Prune,
     /// Whether an autoscaler set its replicas.
@@ -163,7 +163,7 @@ impl Live {
             finalizers: items(metadata, "finalizers").filter_map(|name| name.as_str().map(Into::into)).collect(),
             owners: marks.and_then(Json::as_str).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
             managed: digests(metadata),
-            reconcile_disabled: annotations::is_reconcile_disabled(metadata),
+            reconcile_disabled: disabled_message(metadata),
             prune: prune(metadata),
             scaled: scaler::is_autoscaled(metadata),
             has_shared_fields: managed_fields::has_shared_fields(metadata),
@@ -185,6 +185,29 @@ impl Live {
 
 fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
     metadata.get(key).and_then(Json::as_array).into_iter().flatten()
+}
+
+/// Flagger marks the objects that it controls, so that Flux leaves them alone. Drover keeps Flagger's fields by itself, and
+/// must still update the rest.
+pub(crate) fn disabled_message(metadata: &Json) -> Option<Box<str>> {
+    if !annotations::is_reconcile_disabled(metadata) {
+        return None;
+    }
+    for (map, noun) in [("annotations", "annotation"), ("labels", "label")] {
+        for (key, value) in metadata[map].as_object().into_iter().flatten() {
+            let mut flagger = managed_fields::entries_of(metadata).filter(|entry| entry.manager() == "flagger");
+            let is_from_flagger = flagger.any(|entry| {
+                entry
+                    .fields()
+                    .is_some_and(|fields| fields["f:metadata"][format!("f:{map}")][format!("f:{key}")].is_object())
+            });
+            if !is_from_flagger && annotations::is_reconcile_disabled(&json!({map: {key: value}})) {
+                let value = value.as_str().unwrap_or_default().trim();
+                return Some(format!("is not reconciled because it has the {noun} {key}: {value}").into());
+            }
+        }
+    }
+    None
 }
 
 /// From `managedFields`, because webhook configurations are watched by metadata alone.
@@ -247,11 +270,27 @@ mod tests {
         let kind = Kind { kind: GroupKind::of("v1", "Secret"), version: "v1".into() };
         let policy_of = |annotations: Json| {
             let live = Live::read(&kind, &json!({"name": "n", "annotations": annotations}), None);
-            (live.prune, live.reconcile_disabled)
+            (live.prune, live.reconcile_disabled.is_some())
         };
         assert_eq!(policy_of(Json::Null), (Prune::Delete, false));
         assert_eq!(policy_of(json!({"drover.dev/prune": "keep", "other": "x"})), (Prune::Keep, false));
         assert_eq!(policy_of(json!({"helm.sh/resource-policy": "keep"})), (Prune::Keep, false));
         assert_eq!(policy_of(json!({"drover.dev/reconcile": "disabled"})), (Prune::Delete, true));
+    }
+
+    #[test]
+    fn names_the_mark_that_disables_reconciliation_unless_flagger_has_left_it() {
+        let flux = "kustomize.toolkit.fluxcd.io/reconcile";
+        let marked_by = |manager: &str| {
+            let fields = json!({"f:metadata": {"f:annotations": {format!("f:{flux}"): {}}}});
+            let entry = json!({"manager": manager, "operation": "Update", "fieldsV1": fields});
+            json!({"annotations": {flux: "disabled"}, "managedFields": [entry]})
+        };
+        let named = format!("is not reconciled because it has the annotation {flux}: disabled");
+        assert_eq!(disabled_message(&marked_by("kubectl-annotate")), Some(named.into()));
+        let mut metadata = marked_by("flagger");
+        assert_eq!(disabled_message(&metadata), None);
+        metadata["annotations"][annotations::RECONCILE] = "disabled".into();
+        assert!(disabled_message(&metadata).is_some_and(|message| message.contains(annotations::RECONCILE)));
     }
 }

@@ -32,3 +32,4 @@ pub(crate) mod secret_variables;
 pub mod service;
 pub mod target;
 pub(crate) mod upgrade_step;
+pub mod workload_owner;

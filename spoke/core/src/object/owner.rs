@@ -129,7 +129,7 @@ mod tests {
                 .map(|(hub, bundle)| OwnerMark { hub: (*hub).into(), bundle: (*bundle).into(), incarnation: 1 })
                 .collect(),
             managed: BTreeMap::new(),
-            reconcile_disabled: false,
+            reconcile_disabled: None,
             prune: Prune::default(),
             scaled: false,
             owns_replicas: false,

@@ -104,8 +104,9 @@ impl Pod {
         self.metadata.deletion_timestamp.0.is_some()
     }
 
-    pub(crate) fn is_controlled_by(&self, uid: &str) -> bool {
-        self.metadata.owner_references.iter().any(|owner| owner.controller && owner.uid == uid)
+    /// Not every operator marks its reference as the controller.
+    pub(crate) fn is_owned_by(&self, uid: &str) -> bool {
+        self.metadata.owner_references.iter().any(|owner| owner.uid == uid)
     }
 
     /// The revision of the StatefulSet or DaemonSet that created it.
@@ -149,7 +150,6 @@ pub(crate) struct PodMetadata {
 #[serde(default)]
 struct PodOwner {
     uid: String,
-    controller: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -202,6 +202,7 @@ pub(crate) struct PodStatus {
     pub(crate) phase: String,
     pub(crate) reason: String,
     pub(crate) message: String,
+    pub(crate) nominated_node_name: String,
     conditions: Vec<PodCondition>,
     pub(crate) init_container_statuses: Vec<ContainerStatus>,
     pub(crate) container_statuses: Vec<ContainerStatus>,

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::{Digest, GroupKind, Identity, bind};
+use proto_model::{Digest, GroupKind, Identity, bind, object};
 use serde_json::{Value as Json, json};
 
 use super::target::Target;
 
 const SCALE_TO_ZERO: &str = "flagger.app/scale-to-zero";
+const CONFIG_TRACKING: &str = "flagger.app/config-tracking";
+/// Flagger adds it to the names of its copies.
+pub(crate) const PRIMARY_SUFFIX: &str = "-primary";
 const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 
 const ROLLOUT_SERVICES: [&str; 6] = [
@@ -41,6 +44,8 @@ pub struct Subject {
     pub(crate) configs: Vec<Identity>,
     /// Digest of the Pod template and the data of `configs`.
     pub(crate) revision: Digest,
+    /// Digest of that data alone.
+    pub(crate) config_revision: Digest,
     /// Whether Git suspends the Canary.
     pub(crate) is_suspended: bool,
 }
@@ -51,6 +56,19 @@ pub(crate) fn is_canary(kind: &GroupKind) -> bool {
 
 pub(crate) fn is_rollout(kind: &GroupKind) -> bool {
     kind.is("argoproj.io", "Rollout")
+}
+
+/// A digest that is the same for a Pod template and for Flagger's copy of it in the primary.
+pub(crate) fn promoted_form(template: &Json) -> Digest {
+    let without = |map: &Json, key: &str| {
+        let mut map = map.as_object().cloned().unwrap_or_default();
+        map.remove(key);
+        map
+    };
+    let annotations = without(&template["metadata"]["annotations"], "flagger-id");
+    let nodes = without(&template["spec"]["nodeSelector"], SCALE_TO_ZERO);
+    let text = json!([annotations, nodes, without(&template["spec"], "nodeSelector")]).to_string();
+    Digest::of(text.replace(PRIMARY_SUFFIX, "").as_bytes())
 }
 
 fn sibling(of: &Identity, api_version: &str, kind: &str, name: &str) -> Identity {
@@ -100,12 +118,15 @@ fn subject(identity: &Identity, targets: &BTreeMap<Identity, Target>, bound: &[J
     let workload = workload(identity, own)?;
     let manifest = manifest_of(&workload)?;
     let used = bind::used_configs(manifest, "").into_iter().map(|(kind, _, name)| sibling(identity, "v1", kind, &name));
-    let configs: Vec<Identity> = used.filter(|config| targets.contains_key(config)).collect();
+    let is_tracked =
+        |config: &Json| !object::annotation(config, CONFIG_TRACKING).is_some_and(|value| value.starts_with("disable"));
+    let configs: Vec<Identity> = used.filter(|config| manifest_of(config).is_some_and(is_tracked)).collect();
     let data = configs.iter().filter_map(manifest_of).map(|config| [&config["data"], &config["binaryData"]]);
+    let config_revision = Digest::of_json(&json!(Vec::from_iter(data)));
     // A Canary can also release a Service, which has no template.
     let template = manifest["spec"].get("template").unwrap_or(&manifest["spec"]);
-    let revision = Digest::of_json(&json!([template, Vec::from_iter(data)]));
-    Some(Subject { workload, configs, revision, is_suspended: own["spec"]["suspend"] == true })
+    let revision = Digest::of_json(&json!([template, config_revision]));
+    Some(Subject { workload, configs, revision, config_revision, is_suspended: own["spec"]["suspend"] == true })
 }
 
 /// Sets [`Target::subject`] and [`Target::delegation`].
@@ -179,7 +200,7 @@ impl Delegation {
 
 fn keep_primary_routing(manifest: &mut Json, live: &Json) -> Option<&'static str> {
     let mut values = live["spec"]["selector"].as_object()?.values().filter_map(Json::as_str);
-    values.find(|value| value.ends_with("-primary"))?;
+    values.find(|value| value.ends_with(PRIMARY_SUFFIX))?;
     // Flagger owns only the parts of a port that it changed, so omitting the list would remove the others.
     *manifest.pointer_mut("/spec/ports")? = live["spec"]["ports"].clone();
     require_unchanged(manifest, live);

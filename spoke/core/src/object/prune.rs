@@ -117,7 +117,7 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
         }
         return PruneVerdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
     }
-    if live.reconcile_disabled {
+    if live.reconcile_disabled.is_some() {
         return PruneVerdict::Disabled;
     }
     let kind = &request.identity.kind;
@@ -165,9 +165,6 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
         _ => PruneVerdict::Delete { uid: live.uid.clone(), resource_version: live.resource_version.clone() },
     }
 }
-
-/// The problem reported for an object with reconciliation disabled.
-pub const RECONCILE_DISABLED: &str = "is not reconciled because it has the annotation drover.dev/reconcile: disabled";
 
 /// If Git and the live object specify different prune policies, the safer one wins.
 fn safest_policy(policy: &ObjectPolicy, live: &Live) -> Prune {
@@ -255,7 +252,7 @@ mod tests {
             finalizers: Vec::new(),
             owners: vec![OwnerMark { hub: "h".into(), bundle: "main/web".into(), incarnation: 1 }],
             managed: BTreeMap::new(),
-            reconcile_disabled: false,
+            reconcile_disabled: None,
             prune: Prune::default(),
             scaled: false,
             owns_replicas: false,
@@ -388,7 +385,7 @@ mod tests {
 
         let mut disabled = case("ConfigMap");
         if let Some(live) = &mut disabled.live {
-            live.reconcile_disabled = true;
+            live.reconcile_disabled = Some("disabled".into());
         }
         assert!(matches!(verdict_for(&disabled), PruneVerdict::Disabled));
     }

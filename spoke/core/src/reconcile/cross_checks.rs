@@ -1,6 +1,7 @@
 //! Corrects the health of objects whose own status can mislead. It makes no requests.
 //!
 //! - A Rollout with a `workloadRef`, or a Canary, describes the previous revision until its controller notices the new one.
+//! - A Canary keeps its phase if Flagger never starts, as while the primary is not ready.
 //! - A Canary stays `Failed` after its workload has returned to the promoted revision.
 //! - A Plan is `Complete` whenever it selects no node.
 
@@ -20,6 +21,8 @@ pub(super) struct CrossCheck {
     result: Option<Assessment>,
     /// The last desired revision of a Canary's subject.
     revision: Option<Digest>,
+    /// Its `config_revision` when no analysis was awaited last.
+    analysed_configs: Option<Digest>,
     wait: Option<AnalysisWait>,
 }
 
@@ -30,6 +33,8 @@ struct AnalysisWait {
     before: Option<CanaryStatus>,
     /// `None` while Flagger cannot notice the revision.
     deadline: Option<u64>,
+    /// The deadline has passed, and the primary still lacks the revision.
+    is_overdue: bool,
 }
 
 impl<'a> Judgement<'a> {
@@ -39,6 +44,11 @@ impl<'a> Judgement<'a> {
 
     pub(super) fn awaits_analysis(self) -> bool {
         self.object.readiness.cross_check.as_ref().is_some_and(|check| check.wait.is_some())
+    }
+
+    pub(super) fn is_unanalysed(self) -> bool {
+        let wait = self.object.readiness.cross_check.as_ref().and_then(|check| check.wait);
+        wait.is_some_and(|wait| wait.is_overdue)
     }
 
     fn signal(self) -> Option<&'a Signal> {
@@ -66,7 +76,7 @@ pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u6
             object.tracked.awaits_status = wait.is_some();
             bundle.mark_unsaved(now);
         }
-        if let Some(deadline) = wait.and_then(|wait| wait.deadline) {
+        if let Some(deadline) = wait.filter(|wait| !wait.is_overdue).and_then(|wait| wait.deadline) {
             bundle.timer.wake_at(deadline);
         }
     }
@@ -121,22 +131,42 @@ fn canary(bundle: &Bundle, object: &ObjectState, subject: &Subject, now: u64) ->
         _ => (object.tracked.awaits_status || !is_applied).then(AnalysisWait::default),
     };
     let revision = Some(subject.revision);
+    let analysed_configs = object.readiness.cross_check.as_ref().and_then(|check| check.analysed_configs);
     let Some(Signal::Canary(status)) = object.judged().signal() else {
         // A live Canary without a signal has a custom check.
         let wait = wait.filter(|_| object.live().is_none()).map(|wait| AnalysisWait { deadline: None, ..wait });
-        return CrossCheck { result: None, revision, wait };
+        return CrossCheck { result: None, revision, analysed_configs, wait };
     };
-    let wait = wait.and_then(|wait| wait.advance(status, is_applied, now));
+    let has_new_configs =
+        status.tracks_configs && analysed_configs.is_some_and(|known| known != subject.config_revision);
+    // Some changes start no analysis, such as a field that gets its default.
+    let is_owed = own_health(object) == Some(Health::Healthy)
+        && !subject.is_suspended
+        && (has_new_configs || has_other_primary(bundle, object, subject));
+    let wait = wait.and_then(|wait| wait.advance(status, is_applied, is_owed, now));
+    let analysed_configs = if wait.is_none() { Some(subject.config_revision) } else { analysed_configs };
     let is_waiting = wait.is_some() && is_applied && !subject.is_suspended;
     let result = match own_health(object) {
         Some(Health::Progressing) => None,
         _ if is_waiting && status.is_suspended => {
             Some(Assessment::progressing("is suspended, so the change is not analysed; remove spec.suspend"))
         }
+        _ if wait.is_some_and(|wait| wait.is_overdue) => Some(Assessment::progressing(
+            "has not been analysed, so no Pod has tried the change; check that Flagger runs, and that all Pods of the \
+             primary are ready",
+        )),
         _ if is_waiting => Some(unnoticed(subject)),
         _ => is_reverted(status, workload_signal(bundle, subject)).then(Assessment::healthy),
     };
-    CrossCheck { result, revision, wait }
+    CrossCheck { result, revision, analysed_configs, wait }
+}
+
+/// Whether the primary is known to have another Pod template than the Canary's workload.
+fn has_other_primary(bundle: &Bundle, canary: &ObjectState, subject: &Subject) -> bool {
+    let name = subject.workload.name.clone() + progressive::PRIMARY_SUFFIX;
+    let primary = canary.owned().find(|(identity, _)| identity.name == name).and_then(|(_, object)| object.workload());
+    let wanted = bundle.objects.get(&subject.workload).and_then(ObjectState::workload);
+    primary.zip(wanted).is_some_and(|(primary, wanted)| primary.template.promoted_form != wanted.template.promoted_form)
 }
 
 /// A failed change of a ConfigMap alone leaves the same status as a revert, but its workload was applied before the failure.
@@ -149,9 +179,9 @@ fn is_reverted(status: &CanaryStatus, workload: Option<&Signal>) -> bool {
 
 impl AnalysisWait {
     /// Returns `None` when the wait is over.
-    fn advance(self, status: &CanaryStatus, is_applied: bool, now: u64) -> Option<Self> {
+    fn advance(self, status: &CanaryStatus, is_applied: bool, is_owed: bool, now: u64) -> Option<Self> {
         if !is_applied || status.is_suspended || status.is_promoting {
-            return Some(Self { before: Some(*status), deadline: None });
+            return Some(Self { before: Some(*status), ..Self::default() });
         }
         let before = self.before.unwrap_or(*status);
         let has_new_template = status.template != before.template;
@@ -163,6 +193,11 @@ impl AnalysisWait {
         };
         let millis = status.interval_secs.saturating_mul(limits::CANARY_WAIT_INTERVALS * 1000);
         let deadline = self.deadline.unwrap_or(now.saturating_add(millis));
-        (!is_noticed && now < deadline).then_some(Self { before: Some(before), deadline: Some(deadline) })
+        let is_overdue = now >= deadline;
+        (!is_noticed && (!is_overdue || is_owed)).then_some(Self {
+            before: Some(before),
+            deadline: Some(deadline),
+            is_overdue,
+        })
     }
 }

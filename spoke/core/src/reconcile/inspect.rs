@@ -11,7 +11,6 @@ use super::watches::Watches;
 use crate::ledger::Ledger;
 use crate::limits;
 use crate::object::diff::{LiveState, SyncAction};
-use crate::object::prune;
 use crate::status::local::{self, Explanation, Line, Object, Owned, State};
 use crate::status::overview::{self, retry_status, take_within};
 use crate::status::report::describe;
@@ -76,8 +75,8 @@ impl<'a> Inspector<'a> {
             let watch_failure = self.watches.failure(&identity.kind);
             let (health, reason) =
                 watch_failure.map_or(object.judged().health(), |failure| (Health::Unknown, &failure.message));
-            let is_disabled = object.is_reconcile_disabled()
-                && (object.target.is_none() || object.next_action() != SyncAction::InSync);
+            let has_work = object.target.is_none() || object.next_action() != SyncAction::InSync;
+            let disabled = object.disabled_message().filter(|_| has_work);
             let earlier_stage =
                 blockers.get(identity).map(|blocker| format!("is waiting for {blocker} in an earlier stage"));
             Object {
@@ -88,7 +87,7 @@ impl<'a> Inspector<'a> {
                 changed_by: object.drift.changed_by.clone().filter(|_| object.is_drifted()),
                 contested: object.is_contested().then(|| object.conflict_message().unwrap_or(CONTESTED).to_owned()),
                 trouble: object.requests.retry.as_ref().map(|retry| retry_status(retry, now)),
-                waits_for: earlier_stage.or_else(|| is_disabled.then(|| prune::RECONCILE_DISABLED.to_owned())),
+                waits_for: earlier_stage.or_else(|| disabled.map(str::to_owned)),
             }
         };
         let is_shown = |object: &Object| show_all || object.state != State::Applied || object.health != "Healthy";

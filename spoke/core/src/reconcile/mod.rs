@@ -5,16 +5,17 @@
 mod admission;
 mod bundle;
 mod bundle_state;
-mod cron_jobs;
 mod cross_checks;
 mod dependencies;
 mod discovery;
 mod drift;
 mod exposure;
+mod failed_logs;
 mod foreign_services;
 mod hook_effects;
 mod inspect;
 mod inventories;
+mod job_runs;
 mod leftovers;
 mod live_diff;
 mod live_fields;
@@ -25,6 +26,8 @@ mod object_list;
 mod object_state;
 mod operations;
 mod outages;
+mod owned;
+mod owner_scan;
 mod ownership;
 mod permit;
 mod pod_monitor;
@@ -44,19 +47,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::live_fields::{FieldRequest, Reading};
+use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::verdict::RolloutNotice;
 use proto_model::{Identity, Report, ansible};
 
 use crate::backend::{Answers, Backend, DiffPolicy, Env, Loaded, StrayLists};
 use crate::context::Context;
-use crate::effect::Now;
+use crate::effect::{Effect, Now};
 use crate::ledger::inventory::PermitUsage;
 use crate::ledger::release::ReleaseRecord;
 use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
 use crate::limits;
+use crate::logs::{KeptLog, LogJob, Origin};
 use crate::object::diff::LiveState;
 use crate::object::encrypted::has_encrypted;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
@@ -257,8 +262,8 @@ impl Backend for Reconciler {
             Request::Endpoints { bundle, identity, release } => {
                 self.bundle(env, &bundle).on_service_endpoints(&identity, release, outcome)
             }
-            Request::Jobs { bundle, identity, desired_digest, scan } => {
-                self.bundle(env, &bundle).monitor(|monitor| monitor.on_jobs(identity, desired_digest, scan, outcome))
+            Request::Owned { bundle, scan } => {
+                self.bundle(env, &bundle).monitor(|monitor| monitor.on_owner_scan(scan, outcome))
             }
             Request::Users { bundle, search } => {
                 self.bundle(env, &bundle).monitor(|monitor| monitor.on_users(search, outcome))
@@ -364,6 +369,13 @@ impl Backend for Reconciler {
         self.notices.insert(notice.bundle.clone(), notice);
     }
 
+    fn on_log_kept(&mut self, name: &str, log: KeptLog) {
+        if let Some(failed) = self.bundles.get_mut(name).and_then(|bundle| bundle.release.failed_log.as_mut()) {
+            failed.kept = Some(log);
+            self.queue.push(name);
+        }
+    }
+
     fn end_soaks(&mut self) {
         self.notices.values_mut().for_each(|notice| notice.is_soaking = false);
     }
@@ -447,6 +459,11 @@ impl Answers for Reconciler {
     fn scope(&self, store: &LedgerStore, name: &str) -> Result<Scope, String> {
         object_list::scope(&self.bundles, &self.watches, store, name)
     }
+
+    fn log_origin(&self, store: &LedgerStore, name: &str, _: &LogQuery) -> Result<Origin, String> {
+        let kept = self.bundles.get(name).and_then(|bundle| bundle.release.failed_log.as_ref()?.kept.clone());
+        Ok(Origin::Pods(self.scope(store, name)?, kept))
+    }
 }
 
 impl Reconciler {
@@ -490,6 +507,7 @@ impl Reconciler {
             self.live_fields.remove(name);
         }
         self.bundle(env, name).reconcile();
+        self.keep_failed_log(env, name);
         if let Some((fields, bundle)) = self.live_fields.get_mut(name).zip(self.bundles.get_mut(name))
             && fields.refresh(bundle, &self.watches, env.store.contents().get(name), env.cx.now())
         {
@@ -498,6 +516,16 @@ impl Reconciler {
         let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
         if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, &self.nodes, name, is_scan_pending) {
             self.changed_reports.insert(name.to_owned());
+        }
+    }
+
+    fn keep_failed_log(&mut self, env: &mut Env<'_>, name: &str) {
+        if self.diff_policy() == DiffPolicy::Logs
+            && let Some(pod) = self.bundles.get_mut(name).and_then(failed_logs::next_read)
+            && let Ok(scope) = self.scope(env.store, name)
+        {
+            let job = Box::new(LogJob { query: KeptLog::query(pod), origin: Origin::Pods(scope, None) });
+            env.cx.emit(Effect::KeepLog { bundle: name.to_owned(), job });
         }
     }
 

@@ -53,6 +53,8 @@ pub(super) struct ObjectState {
     /// A create-only object that already existed without our marks and is left as it is.
     pub(super) is_preexisting: bool,
     pub(super) overridden: Override,
+    /// It is not in the bundle, but a workload behind one of the bundle's objects; see [`super::owned`].
+    pub(super) is_owned: bool,
 
     pub(super) requests: Requests,
     pub(super) preflight: Preflight,
@@ -192,7 +194,11 @@ impl ObjectState {
 
     /// Whether the live object is annotated `drover.dev/reconcile: disabled`.
     pub(super) fn is_reconcile_disabled(&self) -> bool {
-        self.live().is_some_and(|live| live.reconcile_disabled)
+        self.disabled_message().is_some()
+    }
+
+    pub(super) fn disabled_message(&self) -> Option<&str> {
+        self.live()?.reconcile_disabled.as_deref()
     }
 
     /// Whether the object is blocked because it has another owner. `observed` is no guide, because the watch overwrites it.

@@ -18,7 +18,7 @@ use proto_model::{Health, Identity};
 
 use super::bundle_state::Bundle;
 use super::exposure::Exposure;
-use super::object_state::{ObjectState, Obstacle, Standing};
+use super::object_state::{Judgement, ObjectState, Obstacle, Standing};
 use crate::effect::Now;
 use crate::ledger::release::JobFailure;
 use crate::limits;
@@ -82,11 +82,11 @@ impl Outages {
         // The Jobs of a CronJob are excused one by one.
         if object.judged().is_own_fault()
             || object.judged().has_failed_for_good()
-            || object.readiness.cron_job.is_some()
+            || object.judged().job_failure().is_some()
         {
             return None;
         }
-        let failed_run = object.judged().pods().and_then(|(_, monitor)| monitor.finding()?.run_started_at);
+        let failed_run = object.judged().culprit().finding().and_then(|finding| finding.run_started_at);
         let began = failed_run.unwrap_or(now.saturating_sub(limits::OUTAGE_READINESS_SECS));
         let explains = |(outage, ended): &(&Outage, &Option<u64>)| {
             !matches!(outage, Outage::Neighbour(other) if other == identity)
@@ -108,7 +108,7 @@ impl Outages {
 /// Decides which objects are excused. `down` names the dependencies that are down.
 pub(super) fn observe(bundle: &mut Bundle, down: Vec<String>, time: Now) {
     let now = time.unix_millis / 1_000;
-    let own = bundle.targets().filter_map(|(identity, object)| own_outage(identity, object));
+    let own = bundle.targets().filter_map(|(identity, object)| own_outage(identity, object.judged().culprit().object));
     let ongoing = own.chain(down.into_iter().map(Outage::Dependency)).collect();
     let outages = &mut bundle.release.outages;
     outages.update(ongoing, now);
@@ -173,9 +173,13 @@ pub(super) fn is_down(bundle: &Bundle) -> bool {
             None if identity.kind.is("", "Service") => object.readiness.loss.is_some(),
             // An operator's database, or a workload with a custom health check.
             None => {
-                object.live().is_some()
-                    && matches!(object.judged().health().0, Health::Progressing | Health::Degraded)
-                    && (identity.kind.group == "apps" || !health::is_built_in(&identity.kind.group))
+                let judged = object.judged();
+                let is_unhealthy = object.live().is_some_and(|live| !live.assessment.is_routine)
+                    && matches!(judged.own_health().0, Health::Progressing | Health::Degraded)
+                    && judged.job_failure().is_none()
+                    && !judged.is_unanalysed();
+                is_unhealthy && (identity.kind.group == "apps" || !health::is_built_in(&identity.kind.group))
+                    || judged.behind().filter_map(Judgement::lasting_workload).any(Workload::is_down)
             }
         };
         is_down && object.judged().standing() != Standing::Unrelated(Obstacle::AlreadyBroken)

@@ -102,6 +102,8 @@ pub(super) struct MonitorInputs<'a> {
     pub(super) was_installed: bool,
     /// The release's record says that it, or a workload that it replaces, worked before.
     pub(super) has_predecessor: bool,
+    /// The release has changed which nodes can take its Pods.
+    pub(super) has_new_placement: bool,
     /// Its release has passed, and no rollout watches it.
     pub(super) is_established: bool,
     /// Someone has paused it after Pods of its template were created.
@@ -314,7 +316,7 @@ impl PodMonitor {
         let Some(finding) = finding.filter(|finding| !(cannot_create_pods && finding.cause.is_routine())) else {
             let is_outage = cannot_create_pods
                 && self.ran_before
-                && inputs.exposure == Exposure::Unserved
+                && workload.is_down()
                 && unchanged_millis >= limits::OUTAGE_START_FAILURE_SECS * 1_000;
             return (is_stalled || is_outage).then(|| own(Health::Degraded, assessment.message.clone()));
         };
@@ -360,10 +362,9 @@ fn with_missing_permission(message: &str, permission: &impl std::fmt::Display) -
 /// Whether the trouble is unlikely to pass by itself.
 fn is_lasting(finding: &Finding, inputs: &MonitorInputs<'_>, has_worked: bool) -> bool {
     let secs = finding.since.map_or(0, |since| (inputs.now.unix_millis / 1_000).saturating_sub(since));
-    let start_failure_secs = match inputs.exposure {
-        Exposure::Unserved => limits::OUTAGE_START_FAILURE_SECS,
-        Exposure::Unselected | Exposure::Served => limits::POD_START_FAILURE_SECS,
-    };
+    let start_failure_secs =
+        if inputs.workload.is_down() { limits::OUTAGE_START_FAILURE_SECS } else { limits::POD_START_FAILURE_SECS };
+    let is_misplaced = finding.fits_no_node && inputs.has_new_placement && secs >= limits::OUTAGE_SCHEDULING_SECS;
     match finding.cause {
         Cause::Evicted | Cause::Exited { .. } => false,
         // A Job's init container may rightly take long.
@@ -371,6 +372,7 @@ fn is_lasting(finding: &Finding, inputs: &MonitorInputs<'_>, has_worked: bool) -
         Cause::Stuck => !inputs.replaces_stuck_pods,
         Cause::CrashLoop { .. } if has_worked => true,
         Cause::ImagePull | Cause::Config if has_worked && secs >= start_failure_secs => true,
+        Cause::Unschedulable if has_worked && is_misplaced => true,
         _ => secs >= inputs.workload.deadline_secs,
     }
 }

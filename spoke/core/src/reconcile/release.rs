@@ -12,14 +12,17 @@ use proto_model::stored::is_default;
 use proto_model::verdict::RolloutNotice;
 
 use super::bundle_state::Bundle;
+use super::failed_logs::FailedLog;
 use super::foreign_services::ForeignServices;
 use super::hook_effects;
 use super::object_state::{Loss, ObjectState, Standing};
 use super::outages::Outages;
+use super::owner_scan::Ancestry;
 use crate::effect::Now;
 use crate::ledger::release::{Baseline, Release, ReleaseRecord, WorkloadBefore};
 use crate::limits;
 use crate::object::diff::LiveState;
+use crate::object::workload_owner::is_cron_job;
 use crate::port::Write;
 
 #[derive(Debug, Default)]
@@ -28,6 +31,10 @@ pub(super) struct ReleaseTracker {
     pub(super) is_soaking: bool,
     pub(super) outages: Outages,
     pub(super) foreign_services: ForeignServices,
+    /// A scan for the workloads behind its resources is in flight.
+    pub(super) is_scanning: bool,
+    pub(super) ancestry: Ancestry,
+    pub(super) failed_log: Option<Box<FailedLog>>,
     /// No paused Deployment is resumed before this time, after an attempt has failed.
     pub(super) resume_due_at: u64,
     baseline_deadline: Option<u64>,
@@ -133,6 +140,7 @@ impl Bundle {
         self.release.state = next;
         self.release.baseline_deadline = None;
         self.release.outages.on_new_release();
+        self.release.failed_log.take_if(|_| rollback.is_none());
         for object in self.objects.values_mut() {
             let is_healthy = object.is_healthy();
             let is_unserved = object.readiness.loss.take().is_some() || !previous.has_passed;
@@ -150,7 +158,9 @@ impl Bundle {
                 baseline.is_changed = false;
                 baseline.is_successor = false;
                 baseline.cron_job = None;
-                object.readiness.cron_job = None;
+                baseline.owned.clear();
+                baseline.unchecked = None;
+                object.readiness.owned = None;
                 // Otherwise the release after a failed one could leave the Service down, and pass.
                 baseline.served_ports.take_if(|_| !is_unserved);
             }
@@ -194,10 +204,7 @@ impl Bundle {
             return false;
         }
         for object in self.objects.values_mut() {
-            object.baseline.symptom = object.judged().lasting_symptom(time.unix_millis / 1_000).map(Box::new);
-            if !object.judged().has_lost_its_nodes() {
-                object.baseline.workload = workload_before(object);
-            }
+            record_baseline(object, time);
             object.readiness.endpoints.take_if(|check| !check.is_forbidden);
         }
         self.release.foreign_services = ForeignServices::default();
@@ -243,14 +250,24 @@ impl Bundle {
         if self.is_pruning && rollback.is_none() {
             self.follow_replaced_workloads();
         }
+        // Changing one custom resource is a way to make another one work, as a MachineConfig does with its pool.
+        let changes_resources = self
+            .targets()
+            .any(|(_, object)| object.live().is_some_and(|live| live.owner.is_some()) && self.changes(object));
         let mut is_changed = false;
         for object in self.objects.values_mut().filter(|object| object.target.is_some()) {
+            object.readiness.is_routine =
+                !changes_resources && object.live().is_some_and(|live| live.assessment.is_routine);
+            for (_, workload) in object.owned_mut() {
+                workload.readiness.has_run |= workload.is_healthy() || workload.judged().is_only_scaling_up();
+            }
             if !object.is_applied() {
                 object.baseline.is_changed |= !object.is_idle_hook();
                 object.baseline.is_unreverted = false;
                 object.baseline.must_resume = rollback.is_some() && object.judged().manually_paused().is_some();
-                object.baseline.cron_job.iter_mut().for_each(|runs| runs.restart());
-                object.readiness.cron_job = None;
+                if object.readiness.owned.is_none() {
+                    object.baseline.cron_job.iter_mut().for_each(|runs| runs.restart(None));
+                }
                 continue;
             }
             if object.workload().is_some() && (is_judging || object.readiness.loss.is_some()) {
@@ -262,7 +279,9 @@ impl Bundle {
                 && object.baseline.is_changed
                 && object.judged().has_new_template()
                 && object.judged().is_scaled_to_zero_by_hand();
-            object.readiness.has_run |= has_passed || object.is_healthy() && !object.readiness.is_stopped_by_hand;
+            object.readiness.has_run |= has_passed
+                || object.is_healthy() && !object.readiness.is_stopped_by_hand
+                || object.judged().is_only_scaling_up();
             is_changed |= forget_repaired_symptom(object, is_judging, now);
         }
         if hook_effects::record(self) || is_changed {
@@ -273,6 +292,14 @@ impl Bundle {
     /// Whether a new loss of endpoints or nodes is still the release's doing.
     pub(super) fn is_judging(&self) -> bool {
         self.release.is_soaking || !self.release.state.has_passed
+    }
+
+    /// Whether the release changes an object, or the workload that it releases.
+    pub(super) fn changes(&self, object: &ObjectState) -> bool {
+        let subject = object.target.as_ref().and_then(|target| target.subject.as_deref());
+        let inputs = subject.into_iter().flat_map(|subject| subject.configs.iter().chain([&subject.workload]));
+        let mut all = inputs.filter_map(|input| self.objects.get(input)).chain([object]);
+        all.any(|object| object.baseline.is_changed || !object.is_applied())
     }
 
     pub(super) fn only_removes(&self) -> bool {
@@ -302,10 +329,25 @@ fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool
         .judged()
         .pods()
         .is_some_and(|(workload, monitor)| workload.is_observed && !monitor.has_read() && !object.is_healthy());
+    let is_unscanned = object.readiness.owned.as_ref().is_some_and(|owned| owned.scanned_at.is_none());
     is_unobserved
+        || is_unscanned && !is_cron_job(identity)
+        || object.owned().any(|(identity, workload)| is_being_read(identity, workload))
         || object.judged().needs_read_before_update()
-        || has_unread_pods && object.target.is_some() && !object.judged().is_paused_by_hand()
+        || has_unread_pods && (object.target.is_some() || object.is_owned) && !object.judged().is_paused_by_hand()
         || object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result)
+}
+
+fn record_baseline(object: &mut ObjectState, time: Now) {
+    object.baseline.symptom = object.judged().lasting_symptom(time.unix_millis / 1_000).map(Box::new);
+    if !object.judged().has_lost_its_nodes() {
+        object.baseline.workload = workload_before(object);
+    }
+    let owned = object.owned_mut().map(|(identity, workload)| {
+        record_baseline(workload, time);
+        (identity.clone(), workload.baseline.clone())
+    });
+    object.baseline.owned = owned.collect();
 }
 
 fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
@@ -319,6 +361,7 @@ fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
         placement: workload.template.placement,
         images: earlier.map_or(&workload.template.images, |earlier| &earlier.images).clone(),
         had_pods: workload.pods.desired > 0,
+        replicas: workload.pods.desired,
     }))
 }
 

@@ -14,7 +14,7 @@ use crate::backend::Env;
 use crate::ledger::suspension::Origin;
 use crate::ledger_store::LedgerStore;
 use crate::object::diff::{LiveState, SyncAction};
-use crate::object::{manual_fields, prune};
+use crate::object::manual_fields;
 use crate::port::event::EventSubject;
 use crate::port::{Failure, Reason};
 use crate::status::recorder::EventReason;
@@ -169,12 +169,13 @@ pub(super) fn summarize_object<'a>(
     };
     if object.is_contested() {
         (message, reason) = (object.conflict_message().unwrap_or(CONTESTED), None);
-    } else if object.is_reconcile_disabled() && message.is_empty() {
-        (message, reason) = (prune::RECONCILE_DISABLED, Some(ProblemReason::ReconcileDisabled));
+    } else if let Some(disabled) = object.disabled_message().filter(|_| message.is_empty()) {
+        (message, reason) = (disabled, Some(ProblemReason::ReconcileDisabled));
     }
     let is_blocked = object.is_reconcile_disabled() && object.next_action() != SyncAction::InSync;
-    let waiting = is_blocked
-        .then_some(prune::RECONCILE_DISABLED)
+    let waiting = object
+        .disabled_message()
+        .filter(|_| is_blocked)
         .or(object.unconfirmed_override())
         .map(|message| (message, false));
     let failure = object.requests.retry.as_ref().map(|retry| (&*retry.message, retry.is_final)).or(waiting);

@@ -55,12 +55,10 @@ pub(super) enum Request {
         identity: Identity,
         release: Digest,
     },
-    /// A page of the Jobs in a CronJob's namespace.
-    Jobs {
+    /// A step in the search for the workloads behind changed resources.
+    Owned {
         bundle: String,
-        identity: Identity,
-        desired_digest: Digest,
-        scan: super::cron_jobs::JobScan,
+        scan: Box<super::owner_scan::OwnerScan>,
     },
     /// A page of the Pods that may need obsolete objects.
     Users {
@@ -85,6 +83,12 @@ pub(super) enum PodStep {
     ListEvictions {
         scan: Box<PodScan>,
         pages: usize,
+    },
+    /// Lists the Events of the Pending Pod with this uid.
+    ListPodEvents {
+        scan: Box<PodScan>,
+        pod_uid: String,
+        is_complete: bool,
     },
     /// Deletes the stuck Pod with this name.
     Delete(String),
@@ -129,7 +133,7 @@ impl Request {
             | Self::Diff(Comparison { bundle, .. })
             | Self::Pods { bundle, .. }
             | Self::Endpoints { bundle, .. }
-            | Self::Jobs { bundle, .. }
+            | Self::Owned { bundle, .. }
             | Self::StorageClass { bundle, .. }
             | Self::ChartJob { bundle, .. }
             | Self::Users { bundle, .. }

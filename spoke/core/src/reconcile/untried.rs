@@ -68,6 +68,7 @@ fn object_note(identity: &Identity, object: &ObjectState) -> Option<&'static str
             Some(runs) if runs.has_run => runs.was_failing.then_some("has failing Jobs, as it had before the release"),
             _ => Some("runs on its schedule, so no Pod has tried the change for the rollout"),
         },
+        None if object.judged().behind().next().is_some() => None,
         None => object.live().is_some_and(|live| !live.assessment.is_understood).then_some(
             "has a status that no health rule understands, so it counts as Healthy; add a HealthCheck for it",
         ),

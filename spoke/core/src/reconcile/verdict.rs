@@ -10,10 +10,10 @@ use super::bundle_state::Bundle;
 use super::hook_effects;
 use super::leftovers::Leftover;
 use super::nodes::NodeMonitor;
-use super::object_state::{ObjectState, Obstacle, Standing};
+use super::object_state::{Judgement, ObjectState, Obstacle, Standing};
 use super::outages::Outage;
 use super::untried::{UntriedChanges, is_delegated};
-use crate::ledger::release::JobFailure;
+use crate::ledger::release::{JobFailure, Unchecked};
 use crate::object::health;
 use crate::object::health::pods::Cause;
 use crate::object::hook_run::Role;
@@ -47,7 +47,10 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
         ))
     });
     let strays = bundle.strays.keys().map(|identity| (identity, STRAY.to_owned()));
-    let mut others = serving.into_iter().chain(causes).chain(overridden).chain(leftovers).chain(strays).chain(gaps);
+    let kept_log = bundle.release.failed_log.as_ref().filter(|_| untried.is_none()).and_then(|log| log.note());
+    let remarks = bundle.targets().filter_map(|(identity, object)| Some((identity, remark(object)?))).chain(kept_log);
+    let mut others =
+        serving.into_iter().chain(causes).chain(overridden).chain(leftovers).chain(strays).chain(gaps).chain(remarks);
     let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
     let notes = obstacle.into_iter().chain(hook_effects::notes(bundle)).chain(others).take(NOTES_MAX);
     let is_own_fault = bundle.release.foreign_services.has_loss()
@@ -55,7 +58,7 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
 
     // Without its Pods, an eviction looks like a crash.
     let is_blind = troubled.iter().any(|(_, object, _)| {
-        object.judged().pods().is_some_and(|(_, monitor)| monitor.missing_permission().is_some())
+        object.judged().culprit().pods().is_some_and(|(_, monitor)| monitor.missing_permission().is_some())
             && !object.judged().is_paused_by_hand()
     });
     ReleaseStatus {
@@ -121,6 +124,7 @@ fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
                 && !health::is_built_in(&identity.kind.group)
                 && object.live().is_some_and(|live| live.assessment.is_understood && !live.assessment.lacks_status)
                 || object.baseline.served_ports.is_some()
+                || object.judged().behind().any(Judgement::has_new_template)
         }
     };
     is_ordinary && object.baseline.is_changed && can_tell && object.judged().standing() == Standing::Works
@@ -128,7 +132,7 @@ fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
 
 fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Option<String> {
     let (_, message) = object.judged().health();
-    let pods = object.judged().pods().map(|(_, monitor)| monitor);
+    let pods = object.judged().culprit().pods().map(|(_, monitor)| monitor);
     let is_on_lost_node =
         pods.and_then(|monitor| monitor.finding()).is_some_and(|finding| finding.cause == Cause::NodeNotReady);
     let obstacle = match standing {
@@ -145,7 +149,7 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
         Standing::Works | Standing::Waits | Standing::Fails => return None,
     };
     Some(match obstacle {
-        Obstacle::Paused => message.to_owned(),
+        Obstacle::Paused | Obstacle::Unanalysed => message.to_owned(),
         Obstacle::ScaledToZero => {
             "is scaled to zero in the cluster, not in Git, so no Pod runs the change; scale it up, or set replicas: 0"
                 .into()
@@ -203,12 +207,37 @@ fn describe_leftover(object: &ObjectState) -> Option<String> {
     }
 }
 
+fn remark(object: &ObjectState) -> Option<String> {
+    let assessment = &object.live()?.assessment;
+    if assessment.is_routine && assessment.health == Health::Healthy {
+        return Some("is valid, and its renewal has not finished; `kubectl describe` shows why".into());
+    }
+    if object.judged().culprit().finding().is_some_and(|finding| finding.is_clean_exit) {
+        return Some(
+            "exits with 0; if it does so by design after 10 seconds or more, annotate its Pod template \
+             drover.dev/planned-exits: \"true\""
+                .into(),
+        );
+    }
+    object.readiness.owned.as_ref()?.abandoned_job_note()
+}
+
 fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<String> {
     if object.readiness.endpoints.as_ref().is_some_and(|check| check.is_forbidden) {
         return Some("is not checked for endpoints, because listing endpointslices is forbidden".into());
     }
-    if object.readiness.cron_job.as_ref().is_some_and(|check| check.is_forbidden) {
-        return Some("is not checked for failed Jobs, because listing jobs is forbidden".into());
+    if let Some(unchecked) = object.baseline.unchecked.as_deref() {
+        return Some(match unchecked {
+            Unchecked::Forbidden(kinds) => {
+                let kinds = Vec::from_iter(kinds.iter().map(String::as_str)).join(", ");
+                format!("is judged without the workloads behind it, because its account may not read {kinds}")
+            }
+            Unchecked::TooMany => "is judged without some workloads behind it, because there are too many".into(),
+            Unchecked::NoneLeft => "has lost all its workloads, so no Pod has tried the change".into(),
+        });
+    }
+    if object.readiness.owned.is_some() {
+        return object.owned().find_map(|(_, workload)| missing_permission(workload, nodes));
     }
     let (_, monitor) = object.judged().pods()?;
     if monitor.cannot_count_evictions() {

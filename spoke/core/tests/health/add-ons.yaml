@@ -208,18 +208,6 @@ kind: Agent
 metadata: {name: x, namespace: shop, generation: 2}
 status: {health: red}
 ---
-# Healthy: promoted
-apiVersion: flagger.app/v1beta1
-kind: Canary
-metadata: {name: x, namespace: shop, generation: 2}
-status: {phase: Succeeded}
----
-# Progressing: not promoted yet
-apiVersion: flagger.app/v1beta1
-kind: Canary
-metadata: {name: x, namespace: shop, generation: 2}
-status: {phase: WaitingPromotion}
----
 # Degraded: rolled back
 apiVersion: flagger.app/v1beta1
 kind: Canary

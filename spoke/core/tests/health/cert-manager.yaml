@@ -9,6 +9,41 @@ status:
   notAfter: "2025-05-30T09:00:00Z"
   renewalTime: "2025-04-30T09:00:00Z"
 ---
+# Healthy: valid certificate whose renewal waits for its issuer
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: shop-tls, namespace: shop, generation: 1}
+status:
+  conditions:
+  - {type: Ready, status: "True", reason: Ready, observedGeneration: 1}
+  - {type: Issuing, status: "True", reason: Renewing, observedGeneration: 1}
+---
+# Progressing: new certificate before its issuance starts
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: shop-tls, namespace: shop, generation: 1}
+status:
+  conditions: [{type: Ready, status: "False", reason: DoesNotExist, observedGeneration: 1}]
+---
+# Progressing: certificate with a misspelt issuer
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: shop-tls, namespace: shop, generation: 2}
+spec: {issuerRef: {name: letsencrpyt}}
+status:
+  conditions:
+  - {type: Ready, status: "False", reason: IncorrectIssuer, observedGeneration: 2}
+  - {type: Issuing, status: "True", reason: IncorrectIssuer, observedGeneration: 2}
+---
+# Degraded: certificate that expired during its renewal
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: shop-tls, namespace: shop, generation: 1}
+status:
+  conditions:
+  - {type: Ready, status: "False", reason: Expired, observedGeneration: 1}
+  - {type: Issuing, status: "True", reason: Renewing, observedGeneration: 1}
+---
 # Progressing: certificate being issued
 apiVersion: cert-manager.io/v1
 kind: Certificate

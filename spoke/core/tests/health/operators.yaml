@@ -1,14 +1,3 @@
-# Healthy: available Prometheus
-apiVersion: monitoring.coreos.com/v1
-kind: Prometheus
-metadata: {name: main, namespace: monitoring, generation: 46}
-status:
-  replicas: 2
-  availableReplicas: 2
-  conditions:
-  - {type: Available, status: "True", observedGeneration: 46}
-  - {type: Reconciled, status: "True", observedGeneration: 46}
----
 # Progressing: Prometheus with one ready pod
 apiVersion: monitoring.coreos.com/v1
 kind: Prometheus
@@ -16,15 +5,6 @@ metadata: {name: main, namespace: monitoring, generation: 46}
 status:
   conditions:
   - {type: Available, status: Degraded, reason: SomePodsNotReady, message: 'shard 0: pod prometheus-main-1: containers not ready', observedGeneration: 46}
-  - {type: Reconciled, status: "True", observedGeneration: 46}
----
-# Degraded: Prometheus without ready pods
-apiVersion: monitoring.coreos.com/v1
-kind: Prometheus
-metadata: {name: main, namespace: monitoring, generation: 46}
-status:
-  conditions:
-  - {type: Available, status: "False", reason: NoPodReady, message: 'shard 0: pod prometheus-main-0: 0/5 nodes are available', observedGeneration: 46}
   - {type: Reconciled, status: "True", observedGeneration: 46}
 ---
 # Degraded: Alertmanager with an invalid configuration

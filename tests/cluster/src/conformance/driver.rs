@@ -282,7 +282,7 @@ impl Driver {
                 });
             }
             Effect::Probe { .. } => panic!("no assignment has a revert permit"),
-            Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
+            Effect::SendLog { .. } | Effect::KeepLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } | Effect::Prepull { .. } => {
                 unreachable!("this hub asks for none of these")

@@ -168,7 +168,9 @@ impl World {
                 self.after_change(cluster);
             }
             Effect::Probe { id } => self.schedule(2, 200, SimEvent::Probe { cluster: name, boot, id }),
-            Effect::SendLog { .. } => self.record_violation("backend", format!("{cluster} sent a log unasked")),
+            Effect::SendLog { .. } | Effect::KeepLog { .. } => {
+                self.record_violation("backend", format!("{cluster} sent a log unasked"))
+            }
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }

@@ -51,6 +51,7 @@ impl World {
                 let is_cut_off = self.objects.keys().any(|one| one.name == "deny");
                 vec![Event::Probed { id, result: if is_cut_off { Err("no route".into()) } else { Ok(()) } }]
             }
+            Effect::KeepLog { .. } => Vec::new(),
             Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::EndSession { .. } => vec![Event::Disconnected],
@@ -328,7 +329,7 @@ pub(super) fn live(identity: &Identity, stored: &StoredObject) -> Live {
         finalizers: stored.finalizers.clone(),
         owners,
         managed: stored.managed.clone(),
-        reconcile_disabled: proto_model::annotations::is_reconcile_disabled(&stored.manifest["metadata"]),
+        reconcile_disabled: crate::object::live::disabled_message(&stored.manifest["metadata"]),
         prune: proto_model::ObjectPolicy::read_live(&stored.manifest).prune,
         scaled: false,
         owns_replicas: false,

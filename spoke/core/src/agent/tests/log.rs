@@ -23,6 +23,7 @@ impl World {
             }
             Effect::Execute { op, .. } => describe(op),
             Effect::Probe { .. } => "probe".into(),
+            Effect::KeepLog { job, .. } => format!("keep log {}", job.query.pod),
             Effect::SendLog { .. } => "send log".into(),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => "playbook".into(),
             Effect::Recover { .. } => "recover".into(),

@@ -191,7 +191,7 @@ fn pull_error_survives_a_back_off_without_details() {
     world.advance(75_000);
     let (health, reason, message) = world.cause();
     assert_eq!((health, reason), (Health::Degraded, Some(ProblemReason::ImagePull)));
-    assert!(message.ends_with("web:typo: 401 Unauthorized") && !world.report(WEB).has_crashing_update(), "{message}");
+    assert!(message.ends_with("web:typo: 401 Unauthorized") && world.report(WEB).has_crashing_update(), "{message}");
 }
 
 #[test]

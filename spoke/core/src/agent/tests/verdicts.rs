@@ -28,6 +28,7 @@ fn restarted_after(run_secs: u64, restarts: u32, now: u64) -> Json {
 
 fn soaking() -> Shop {
     let mut shop = Shop::new(&[deployment("web", 1), service("web")]);
+    shop.pods("web", &[ready(), ready()]);
     shop.release(&[deployment("web", 2), service("web")]).pods("web", &[ready(), starting()]).after(20).is(Pending, "");
     shop.pods("web", &[ready(), ready()]).after(5).is(Passing, "");
     shop

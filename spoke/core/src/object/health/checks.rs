@@ -52,6 +52,11 @@ impl Checks {
         self.definitions.iter().any(|check| check.applies_to_kind(kind))
     }
 
+    /// Whether one of them decides an object's health.
+    pub(crate) fn decides(&self, kind: &GroupKind, object: &Json) -> bool {
+        self.for_object(kind, object).is_some()
+    }
+
     /// The first check that selects an object.
     pub(super) fn for_object(&self, kind: &GroupKind, object: &Json) -> Option<&Check> {
         self.all.iter().find(|check| check.definition.selects(kind, object))

@@ -36,6 +36,8 @@ pub struct Assessment {
     pub lacks_status: bool,
     /// False if the object is Healthy only because no rule understands its status.
     pub is_understood: bool,
+    /// Its controller is busy with work that leaves it available, such as scaling or a renewal.
+    pub is_routine: bool,
     /// The storage class of a claim that waits for its first consumer. The claim never binds if that class does not
     /// exist.
     pub storage_class: Option<Box<str>>,
@@ -50,6 +52,7 @@ impl Assessment {
             finished: None,
             lacks_status: false,
             is_understood: true,
+            is_routine: false,
             storage_class: None,
         }
     }

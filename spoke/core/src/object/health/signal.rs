@@ -46,6 +46,7 @@ pub struct CanaryStatus {
     /// Digests of the Pod template and the configuration that Flagger saw last.
     pub(crate) template: Digest,
     pub(crate) configs: Digest,
+    pub(crate) tracks_configs: bool,
     pub(crate) is_template_promoted: bool,
     pub(crate) has_failed: bool,
     /// Flagger looks for no new revision until it has finished with the previous one.
@@ -91,6 +92,7 @@ impl CanaryStatus {
         Self {
             template: Digest::of(template.as_bytes()),
             configs: Digest::of_json(&object["status"]["trackedConfigs"]),
+            tracks_configs: object["status"]["trackedConfigs"].as_object().is_some_and(|all| !all.is_empty()),
             is_template_promoted: !template.is_empty() && template == text(object, "/status/lastPromotedSpec"),
             has_failed: text(object, "/status/phase") == "Failed",
             is_promoting: matches!(text(object, "/status/phase"), "Promoting" | "Finalising"),

@@ -43,7 +43,12 @@ impl PlannedExits {
             && !pod.has_ended()
             && status.state.waiting.as_ref().is_none_or(|waiting| waiting.reason == "CrashLoopBackOff");
         let is_clean = exit.exit_code == 0 && exit.reason != "OOMKilled";
+        // A probe may have stopped a container that never got ready. The Pod's condition changes when a ready one exits.
+        let was_ready = spec.readiness_probe.is_none()
+            || status.ready
+            || pod.is_ready()
+            || pod.not_ready_since() > exit.started_at.0;
         let secs = exit.finished_at.0?.saturating_sub(exit.started_at.0?);
-        (is_clean && will_restart && !may_be_killed && secs >= self.run_secs_min).then_some(secs)
+        (is_clean && was_ready && will_restart && !may_be_killed && secs >= self.run_secs_min).then_some(secs)
     }
 }

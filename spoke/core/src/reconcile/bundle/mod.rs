@@ -173,7 +173,6 @@ impl<'a> BundleReconciler<'a> {
         self.monitor(|monitor| monitor.find_users(&[]));
         if self.bundles.get(self.name).is_some_and(|bundle| !bundle.release.state.needs_baseline) {
             self.monitor_endpoints();
-            self.monitor(|monitor| monitor.check_cron_jobs());
         }
         self.resume_paused_deployments();
         self.release_manifests();
@@ -211,7 +210,6 @@ impl<'a> BundleReconciler<'a> {
         self.execute(steps);
         if has_baseline {
             self.monitor_endpoints();
-            self.monitor(|monitor| monitor.check_cron_jobs());
         }
 
         self.release_manifests();
@@ -337,6 +335,7 @@ impl BundleReconciler<'_> {
 
     fn monitor_pods(&mut self) {
         exposure::refresh(self.bundles, self.name);
+        self.monitor(|monitor| monitor.check_owners());
         self.monitor(|monitor| monitor.check_pods());
     }
 }

@@ -162,7 +162,8 @@ pub(super) fn check_permit(
 fn wait_while_disabled(object: &mut ObjectState, is_confirmed: bool, now: u64) -> bool {
     let must_wait = is_confirmed && object.is_reconcile_disabled() && !object.requests.needs_get();
     if must_wait {
-        let retry = RetryState::blocked(None, Operation::Delete, prune::RECONCILE_DISABLED.into(), false, "", now);
+        let message = object.disabled_message().unwrap_or_default();
+        let retry = RetryState::blocked(None, Operation::Delete, message.into(), false, "", now);
         object.requests.retry = Some(RetryState { problem: Some(ProblemReason::ReconcileDisabled), ..retry });
     } else {
         object.requests.retry.take_if(|retry| retry.problem == Some(ProblemReason::ReconcileDisabled));

@@ -1,7 +1,7 @@
 //! Reads the objects that explain a bundle's health, such as Pods and Jobs. These reads run beside the operations, and block none.
 
 pub(super) mod chart_job;
-mod cron_jobs;
+mod owned;
 mod pods;
 mod storage_classes;
 
@@ -52,12 +52,18 @@ impl<'a> Monitor<'a> {
         }
     }
 
+    /// One of the bundle's objects, or a workload behind one.
     fn object(&self, identity: &Identity) -> Option<&ObjectState> {
-        self.bundle.objects.get(identity)
+        let mut owned = self.bundle.objects.values().flat_map(ObjectState::owned);
+        self.bundle.objects.get(identity).or_else(|| Some(owned.find(|(own, _)| *own == identity)?.1))
     }
 
     fn object_mut(&mut self, identity: &Identity) -> Option<&mut ObjectState> {
-        self.bundle.objects.get_mut(identity)
+        if self.bundle.objects.contains_key(identity) {
+            return self.bundle.objects.get_mut(identity);
+        }
+        let mut owned = self.bundle.objects.values_mut().flat_map(ObjectState::owned_mut);
+        Some(owned.find(|(own, _)| *own == identity)?.1)
     }
 
     fn may_act(&self) -> bool {

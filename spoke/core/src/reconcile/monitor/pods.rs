@@ -3,9 +3,12 @@
 //! A read lists the workload's revisions, unless the current one is known, and then its Pods page by page. It runs
 //! alongside other requests for the workload, and its failure never blocks an apply.
 
+use std::collections::BTreeSet;
+
 use proto_model::{GroupKind, Identity};
 
 use super::Monitor;
+use crate::effect::Now;
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
@@ -17,6 +20,8 @@ use crate::reconcile::pod_monitor::{MonitorInputs, PodMonitor, ReadResult};
 use crate::reconcile::report;
 use crate::reconcile::request::{PodRead, PodStep, Request, into_failure};
 use crate::status::recorder::EventReason;
+
+const EVICTIONS: (&str, &str) = ("reason", "Evicted");
 
 /// Which StatefulSets have their stuck Pods replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,55 +37,81 @@ impl Replacement {
     }
 }
 
+/// The state of a bundle that the monitors of its workloads depend on.
+struct PassContext {
+    now: Now,
+    replacement: Replacement,
+    is_installed: bool,
+    is_judging: bool,
+    is_soaking: bool,
+    needs_baseline: bool,
+}
+
+/// Returns when the Pods are to be read next. `None` for an object that is no monitored workload.
+fn update_monitor<'a>(object: &'a mut ObjectState, bundle: &PassContext) -> Option<(Option<u64>, &'a PodMonitor)> {
+    let LiveState::Live(live) = &object.observed else { return None };
+    let judged = object.judged();
+    let workload = live.workload.as_deref().filter(|_| judged.is_monitored())?;
+    let inputs = MonitorInputs {
+        workload,
+        assessment: &live.assessment,
+        was_installed: object.is_from_ledger && bundle.is_installed,
+        replaces_stuck_pods: bundle.replacement.covers(object),
+        has_predecessor: judged.has_predecessor(),
+        has_new_placement: judged.has_new_placement(),
+        is_established: !bundle.is_judging,
+        runs_behind_pause: judged.manually_paused().is_some() && workload.pods.updated > 0,
+        exposure: judged.exposure(),
+        is_soaking: bundle.is_soaking && judged.has_new_template() && object.is_applied() && !bundle.needs_baseline,
+        now: bundle.now,
+    };
+    let mut due_at = object.readiness.pods.get_or_insert_default().update(&inputs);
+    let needs_read = bundle.needs_baseline && object.judged().needs_read_before_update();
+    let monitor = object.readiness.pods.as_deref()?;
+    if bundle.needs_baseline && monitor.awaits_first_read() {
+        // The release waits for this read.
+        due_at = due_at.map(|at| at.min(bundle.now.mono_millis));
+    }
+    if needs_read && !monitor.is_reading {
+        due_at = Some(bundle.now.mono_millis);
+    }
+    Some((due_at, monitor))
+}
+
 impl Monitor<'_> {
     /// Updates the health of each workload, and starts the reads that are due.
     pub(in crate::reconcile) fn check_pods(&mut self) {
-        let now = self.env.cx.time();
-        let replacement = self.stuck_pod_replacement();
+        let context = PassContext {
+            now: self.env.cx.time(),
+            replacement: self.stuck_pod_replacement(),
+            is_installed: self.bundle.installed,
+            is_judging: self.bundle.is_judging(),
+            is_soaking: self.bundle.release.is_soaking,
+            needs_baseline: self.bundle.release.state.needs_baseline,
+        };
         let bundle = &mut *self.bundle;
-        let is_established = !bundle.is_judging();
         let (mut due, mut reading) = (Vec::new(), 0);
         let mut needs_nodes = false;
-        for (identity, object) in &mut bundle.objects {
-            let is_monitored = object.target.is_some() && !object.is_preexisting && !object.is_idle_hook();
-            let is_soaking = bundle.release.is_soaking
-                && object.judged().has_new_template()
-                && object.is_applied()
-                && !bundle.release.state.needs_baseline;
-            if let LiveState::Live(live) = &object.observed
-                && let Some(workload) = live.workload.as_deref().filter(|_| is_monitored)
-            {
-                let was_installed = object.is_from_ledger && bundle.installed;
-                let inputs = MonitorInputs {
-                    workload,
-                    assessment: &live.assessment,
-                    was_installed,
-                    replaces_stuck_pods: replacement.covers(object),
-                    has_predecessor: object.judged().has_predecessor(),
-                    is_established,
-                    runs_behind_pause: object.judged().manually_paused().is_some() && workload.pods.updated > 0,
-                    exposure: object.judged().exposure(),
-                    is_soaking,
-                    now,
-                };
-                let needs_read = bundle.release.state.needs_baseline && object.judged().needs_read_before_update();
-                let monitor = object.readiness.pods.get_or_insert_default();
-                reading += usize::from(monitor.is_reading);
-                let mut due_at = monitor.update(&inputs);
-                if bundle.release.state.needs_baseline && monitor.awaits_first_read() {
-                    // The release waits for this read.
-                    due_at = due_at.map(|at| at.min(self.now));
-                }
-                if needs_read && !monitor.is_reading {
-                    due_at = Some(self.now);
-                }
-                needs_nodes |= monitor.facts().needs_nodes;
-                match due_at {
-                    Some(at) if at <= self.now => due.push((at, identity.clone())),
-                    Some(at) => bundle.timer.wake_at(at),
-                    None => {}
-                }
+        let mut check = |identity: &Identity, object: &mut ObjectState| {
+            let Some((due_at, monitor)) = update_monitor(object, &context) else { return };
+            reading += usize::from(monitor.is_reading);
+            needs_nodes |= monitor.facts().needs_nodes;
+            match due_at {
+                Some(at) if at <= self.now => due.push((at, identity.clone())),
+                Some(at) => bundle.timer.wake_at(at),
+                None => {}
             }
+        };
+        let mut seen = BTreeSet::new();
+        for (identity, object) in &mut bundle.objects {
+            check(identity, object);
+            // Responses go to the first owner that has the workload.
+            object
+                .readiness
+                .owned
+                .iter_mut()
+                .for_each(|owned| owned.workloads.retain(|own, _| seen.insert(own.clone())));
+            object.owned_mut().for_each(|(identity, workload)| check(identity, workload));
             object.remember_failure(identity);
         }
         if needs_nodes {
@@ -169,6 +200,14 @@ impl Monitor<'_> {
             (PodStep::ListEvictions { scan, pages }, outcome) => {
                 self.on_evictions(identity, read, scan, pages, outcome)
             }
+            (PodStep::ListPodEvents { mut scan, pod_uid, is_complete }, outcome) => {
+                let now = self.env.cx.time().unix_millis / 1_000;
+                if let (Some((workload, _)), Outcome::Page { items, .. }) = (self.current_read(identity, read), outcome)
+                {
+                    scan.add_events(workload, &pod_uid, &items, now);
+                }
+                self.finish_scan(identity, read, *scan, is_complete);
+            }
             (step, other) => {
                 let kind = if let PodStep::ListRevisions(kind) = &step { kind.kind.as_str() } else { "Pod" };
                 let result = self.failed_read(kind, &into_failure(other));
@@ -187,7 +226,7 @@ impl Monitor<'_> {
         let is_complete = page.next.is_none();
         if is_complete && scan.is_soaking && monitor.evictions().on_pods(std::mem::take(&mut scan.followed)) {
             let step = PodStep::ListEvictions { scan, pages: 1 };
-            return self.send_for_pods(identity, read, step, list_evictions(identity, None));
+            return self.send_for_pods(identity, read, step, list_events(identity, EVICTIONS, None));
         }
         self.finish_scan(identity, read, *scan, is_complete);
     }
@@ -199,7 +238,7 @@ impl Monitor<'_> {
             monitor.evictions().on_events(workload, &items, now);
             if next.is_some() && pages < limits::POD_PAGES_MAX {
                 let step = PodStep::ListEvictions { scan, pages: pages + 1 };
-                return self.send_for_pods(identity, read, step, list_evictions(identity, next));
+                return self.send_for_pods(identity, read, step, list_events(identity, EVICTIONS, next));
             }
             monitor.evictions().end_read(false);
         } else if into_failure(outcome).reason == Reason::Forbidden {
@@ -209,6 +248,11 @@ impl Monitor<'_> {
     }
 
     fn finish_scan(&mut self, identity: &Identity, read: PodRead, mut scan: PodScan, is_complete: bool) {
+        if let Some(pod_uid) = scan.take_unexplained_pod() {
+            let op = list_events(identity, ("involvedObject.uid", &pod_uid), None);
+            let step = PodStep::ListPodEvents { scan: Box::new(scan), pod_uid, is_complete };
+            return self.send_for_pods(identity, read, step, op);
+        }
         let now = self.env.cx.time().unix_millis / 1_000;
         let replaces_stuck_pods =
             self.object(identity).is_some_and(|object| self.stuck_pod_replacement().covers(object));
@@ -246,7 +290,8 @@ impl Monitor<'_> {
 
     fn delete_stuck_pod(&mut self, identity: &Identity, read: PodRead, pod: StuckPod) {
         let is_as_assigned = self.object(identity).is_some_and(|object| {
-            object.target.is_some() && object.is_applied() && !object.is_drifted() && !object.is_reconcile_disabled()
+            let is_in_sync = object.is_owned || object.target.is_some() && object.is_applied() && !object.is_drifted();
+            is_in_sync && !object.is_reconcile_disabled()
         });
         // A change that is being stored may want the Pod's revision again.
         if !is_as_assigned
@@ -279,7 +324,8 @@ impl Monitor<'_> {
             }
             return;
         }
-        let Some(object) = self.bundle.objects.get(identity) else { return };
+        let mut all = self.bundle.objects.iter().flat_map(|(own, object)| object.owned().chain([(own, object)]));
+        let Some((_, object)) = all.find(|(own, _)| *own == identity) else { return };
         let message = format!("deleted Pod {pod}, which was stuck on an abandoned revision");
         report::record_object_event(
             &mut self.env,
@@ -319,12 +365,12 @@ impl Monitor<'_> {
     }
 }
 
-fn list_evictions(workload: &Identity, page: Option<String>) -> Op {
+fn list_events(workload: &Identity, (field, value): (&str, &str), page: Option<String>) -> Op {
     Op::ListPage(PageQuery {
         kind: Kind { kind: GroupKind::of("v1", "Event"), version: "v1".into() },
         namespace: workload.namespace.clone(),
         labels: [].into(),
-        fields: [("reason".to_owned(), "Evicted".to_owned())].into(),
+        fields: [(field.to_owned(), value.to_owned())].into(),
         page,
     })
 }

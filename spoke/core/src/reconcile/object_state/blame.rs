@@ -15,10 +15,9 @@ impl Judgement<'_> {
         let is_canary = (progressive::is_canary(&identity.kind) || progressive::is_rollout(&identity.kind))
             && self.has_change_to_try();
         let is_known = is_canary
-            || self.keeps_crashing()
-            || self.leaves_service_down()
+            || [self, self.culprit()].into_iter().any(|object| object.keeps_crashing() || object.is_outage())
             || self.object.readiness.loss.is_some()
-            || self.object.readiness.cron_job.as_ref().is_some_and(|check| check.keeps_failing());
+            || self.job_check().is_some_and(|check| check.keeps_failing());
         is_known && self.standing() == Standing::Fails
     }
 
@@ -28,7 +27,8 @@ impl Judgement<'_> {
             && (self.has_new_template() || self.pods().is_some_and(|(_, monitor)| !monitor.facts().has_working))
     }
 
-    pub(super) fn leaves_service_down(self) -> bool {
+    /// Whether it had ready Pods and has none. Unless a Service misses them, the release must have changed them.
+    pub(super) fn is_outage(self) -> bool {
         let Some((workload, monitor)) = self.pods() else { return false };
         let facts = monitor.facts();
         let is_slow_start = match monitor.cause() {
@@ -38,18 +38,25 @@ impl Judgement<'_> {
             Some(Cause::NotReady) => facts.awaits_startup_probe || workload.controller != Controller::Deployment,
             _ => false,
         };
-        self.exposure() == Exposure::Unserved && monitor.ran_before() && !is_slow_start
+        let is_down = self.exposure() == Exposure::Unserved || workload.is_down() && self.has_new_template();
+        is_down && monitor.ran_before() && !is_slow_start
     }
 
     /// Whether no other bundle or workload can have caused its trouble.
     pub(crate) fn is_own_fault(self) -> bool {
-        match (self.object.readiness.loss, self.pods().and_then(|(_, monitor)| monitor.finding())) {
+        self.culprit().has_own_fault()
+    }
+
+    fn has_own_fault(self) -> bool {
+        match (self.object.readiness.loss, self.finding()) {
             (Some(Loss::Nodes), _) => true,
             (Some(Loss::Selection | Loss::Port), _) => self.object.baseline.is_changed,
             (_, Some(finding)) if finding.cause == Cause::ImagePull => {
                 self.object.baseline.is_changed && self.has_new_image() && !self.object.readiness.has_run
             }
-            (_, finding) => finding.is_some_and(|finding| finding.is_over_limit),
+            (_, finding) => {
+                finding.is_some_and(|finding| finding.is_over_limit || finding.fits_no_node && self.has_new_placement())
+            }
         }
     }
 
@@ -62,7 +69,7 @@ impl Judgement<'_> {
     pub(crate) fn has_failed_for_good(self) -> bool {
         self.object.is_applied()
             && self.reason() == Some(ProblemReason::JobFailed)
-            && self.object.readiness.cron_job.is_none()
+            && self.object.readiness.owned.is_none()
     }
 
     /// Whether it worked before the release, or replaces a workload that did.
@@ -71,9 +78,12 @@ impl Judgement<'_> {
         self.object.baseline.is_successor || had_pods && self.object.baseline.symptom.is_none()
     }
 
-    /// A new template may exit with 0 only as its predecessor did. What was a crash loop in the soak remains one.
+    /// Unless it declares them, a new template may exit with 0 only as its predecessor did.
+    /// What was a crash loop in the soak remains one.
     pub(crate) fn planned_exits(self, is_judging: bool) -> Option<PlannedExits> {
-        self.lasting_workload()?;
+        if self.lasting_workload()?.template.declares_planned_exits {
+            return Some(PlannedExits { run_secs_min: limits::PLANNED_RUN_SECS_MIN, is_server: false });
+        }
         let is_crashing = self.pods().is_some_and(|(_, monitor)| {
             monitor.cause().is_some_and(Cause::is_exit) && monitor.planned_run_secs().is_none()
         });
@@ -89,11 +99,11 @@ impl Judgement<'_> {
     /// Whether it is a worker that a rollout is about to change. Only its Pods show whether it exits by design.
     pub(crate) fn needs_read_before_update(self) -> bool {
         let is_unread = self.pods().is_some_and(|(workload, monitor)| {
-            monitor.is_stale && workload.is_observed && !workload.is_idle && !workload.is_job()
+            let is_stale = if self.object.is_owned { monitor.awaits_first_read() } else { monitor.is_stale };
+            is_stale && workload.is_observed && !workload.is_idle && !workload.is_job()
         });
         is_unread
-            && self.object.target.is_some()
-            && !self.object.is_applied()
+            && (self.object.is_owned || self.object.target.is_some() && !self.object.is_applied())
             && self.exposure() == Exposure::Unselected
     }
 }

@@ -9,11 +9,11 @@ use crate::object::health::Workload;
 use crate::object::order;
 use crate::port::Live;
 use crate::reconcile::bundle::reclaim::Reclaim;
-use crate::reconcile::cron_jobs::CronJobCheck;
 use crate::reconcile::cross_checks::CrossCheck;
 use crate::reconcile::exposure::Exposure;
 use crate::reconcile::monitor::chart_job::ChartJob;
 use crate::reconcile::outages::Outage;
+use crate::reconcile::owned::OwnedWorkloads;
 use crate::reconcile::pod_monitor::{Diagnosis, PodMonitor};
 use crate::reconcile::release::EndpointCheck;
 
@@ -42,8 +42,10 @@ pub(in crate::reconcile) struct Readiness {
     pub(crate) loss: Option<Loss>,
     /// Set for a workload.
     pub(crate) exposure: Option<Exposure>,
-    /// Set for a CronJob whose Jobs are being read.
-    pub(crate) cron_job: Option<Box<CronJobCheck>>,
+    /// Set for a custom resource or CronJob whose workloads are being followed.
+    pub(crate) owned: Option<Box<OwnedWorkloads>>,
+    /// Its controller is busy with routine work, which the release has not caused.
+    pub(crate) is_routine: bool,
     /// The outage that explains why it does not work.
     pub(crate) excuse: Option<Box<Outage>>,
     /// Since when an object that was broken before the release has been Healthy.
@@ -93,6 +95,11 @@ impl<'a> Judgement<'a> {
 
     /// The health of the live object, whichever content it has, and the reason.
     pub(crate) fn health(self) -> (Health, &'a str) {
+        self.culprit().own_health()
+    }
+
+    /// Without the workloads behind it.
+    pub(crate) fn own_health(self) -> (Health, &'a str) {
         if let Some((health, _, message)) = self.hidden_problem() {
             return (health, message);
         }
@@ -131,13 +138,17 @@ impl<'a> Judgement<'a> {
 
     /// The code for the message of [`Self::health`].
     pub(crate) fn reason(self) -> Option<ProblemReason> {
+        self.culprit().own_reason()
+    }
+
+    pub(super) fn own_reason(self) -> Option<ProblemReason> {
         if let Some((_, reason, _)) = self.hidden_problem() {
             return Some(reason);
         }
 
         match (self.diagnosis(), &self.object.observed) {
             (Some(diagnosis), _) => diagnosis.reason,
-            _ if self.object.is_healthy() => None,
+            _ if self.own_health().0 == Health::Healthy => None,
             (None, LiveState::Live(live)) => live.assessment.reason,
             (None, LiveState::Absent) => self.object.tracked.finished.map(|_| ProblemReason::JobFailed),
             (None, _) => None,
@@ -153,11 +164,14 @@ impl<'a> Judgement<'a> {
         self.object.readiness.exposure.unwrap_or_default()
     }
 
+    /// Whether its Pods are read, if it has any.
+    pub(crate) fn is_monitored(self) -> bool {
+        self.object.is_owned
+            || self.object.target.is_some() && !self.object.is_preexisting && !self.object.is_idle_hook()
+    }
+
     pub(super) fn diagnosis(self) -> Option<&'a Diagnosis> {
-        let monitor =
-            self.object.readiness.pods.as_ref().filter(|_| {
-                self.object.target.is_some() && !self.object.is_preexisting && !self.object.is_idle_hook()
-            })?;
+        let monitor = self.object.readiness.pods.as_ref().filter(|_| self.is_monitored())?;
         monitor.diagnosis(self.object.workload()?, &self.object.live()?.assessment)
     }
 

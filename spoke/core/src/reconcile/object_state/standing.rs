@@ -16,7 +16,7 @@ use super::Judgement;
 use crate::ledger::release::{JobFailure, Symptom};
 use crate::limits;
 use crate::object::health::Workload;
-use crate::object::health::pods::{Cause, Controller};
+use crate::object::health::pods::{Cause, Controller, Finding};
 use crate::reconcile::pod_monitor::PodMonitor;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,19 @@ pub(crate) enum Standing {
     Fails,
 }
 
+impl Standing {
+    /// Decides between a resource and the workloads behind it.
+    pub(crate) fn severity(self) -> u8 {
+        match self {
+            Self::Works => 0,
+            Self::Unrelated(_) => 1,
+            Self::Waits => 2,
+            Self::Untried(_) => 3,
+            Self::Fails => 4,
+        }
+    }
+}
+
 /// A cause in the cluster, for which no release is to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
@@ -40,6 +53,8 @@ pub(crate) enum Obstacle {
     AlreadyBroken,
     /// A Job has used up its attempts while a dependency was down.
     Dependency,
+    /// Flagger has not started on a Canary's change.
+    Unanalysed,
 }
 
 /// What a release has taken from an object whose own status looks fine.
@@ -56,7 +71,7 @@ pub(crate) enum Loss {
 impl<'a> Judgement<'a> {
     /// A problem that the object's status does not show.
     pub(super) fn hidden_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
-        if let Some(message) = self.object.readiness.cron_job.as_ref().and_then(|check| check.failure()) {
+        if let Some(message) = self.job_failure() {
             return Some((Health::Degraded, ProblemReason::JobFailed, message));
         }
         if self.is_held_by_pause() {
@@ -123,6 +138,26 @@ impl<'a> Judgement<'a> {
         self.object.workload().is_some_and(|workload| Some(workload.subject) != before)
     }
 
+    pub(crate) fn has_new_placement(self) -> bool {
+        let both = self.object.workload().zip(self.object.baseline.workload.as_ref());
+        both.is_some_and(|(workload, before)| workload.template.placement != before.placement)
+    }
+
+    /// Whether its update is done, and only the Pods that an autoscaler has added meanwhile are missing.
+    pub(crate) fn is_only_scaling_up(self) -> bool {
+        let Some((workload, before)) = self.lasting_workload().zip(self.object.baseline.workload.as_ref()) else {
+            return false;
+        };
+        let is_autoscaled = self.object.live().is_some_and(|live| live.scaled)
+            || self.object.target.as_ref().is_some_and(|target| !target.sets_replicas);
+        let is_updated = workload.is_observed && workload.pods.outdated == 0 && self.has_new_template();
+        is_autoscaled && is_updated && before.replicas > 0 && workload.pods.ready >= before.replicas
+    }
+
+    pub(crate) fn finding(self) -> Option<&'a Finding> {
+        self.pods()?.1.finding()
+    }
+
     pub(crate) fn has_lost_its_nodes(self) -> bool {
         let Some((workload, before)) = self.object.workload().zip(self.object.baseline.workload.as_ref()) else {
             return false;
@@ -150,10 +185,24 @@ impl<'a> Judgement<'a> {
     }
 
     pub(crate) fn standing_unexcused(self) -> Standing {
+        let is_unread = self
+            .object
+            .readiness
+            .owned
+            .as_ref()
+            .is_some_and(|owned| owned.current_from.is_some() && !owned.is_current());
+        match self.culprit().own_standing() {
+            Standing::Works | Standing::Unrelated(_) if is_unread => Standing::Waits,
+            standing => standing,
+        }
+    }
+
+    /// Without the workloads behind it.
+    pub(crate) fn own_standing(self) -> Standing {
         if self.object.readiness.is_stopped_by_hand {
             return Standing::Untried(Obstacle::ScaledToZero);
         }
-        let (health, _) = self.health();
+        let (health, _) = self.own_health();
         if health == Health::Healthy {
             let is_unchecked = self.object.readiness.endpoints.as_ref().is_some_and(|check| !check.has_result);
             return if is_unchecked { Standing::Waits } else { Standing::Works };
@@ -164,6 +213,12 @@ impl<'a> Judgement<'a> {
             } else {
                 Standing::Untried(Obstacle::Paused)
             };
+        }
+        if self.is_unanalysed() {
+            return Standing::Untried(Obstacle::Unanalysed);
+        }
+        if self.object.readiness.is_routine && health == Health::Progressing {
+            return Standing::Works;
         }
         if let Some(JobFailure::Dependency(_)) = self.object.baseline.job_failure.as_deref() {
             return self.held_by(Obstacle::Dependency);
@@ -219,7 +274,7 @@ impl<'a> Judgement<'a> {
             Some(Cause::CrashLoop { .. }) => Some(Standing::Fails),
             _ if facts.has_lost_readiness => (workload.pods.ready == 0).then_some(Standing::Fails),
             // The old Pods of a rolling update have stopped answering, so this is more than a slow start.
-            Some(Cause::NotReady) if workload.pods.outdated > 0 && self.leaves_service_down() => Some(Standing::Fails),
+            Some(Cause::NotReady) if workload.pods.outdated > 0 && self.is_outage() => Some(Standing::Fails),
             Some(cause) if !cause.is_routine() => None,
             _ => (stays_available && health == Health::Progressing).then_some(Standing::Works),
         }
@@ -228,20 +283,21 @@ impl<'a> Judgement<'a> {
     fn symptom(self) -> Symptom {
         // A crash loop passes through single exits.
         let reason = self
-            .reason()
+            .own_reason()
             .map(|reason| if reason == ProblemReason::ContainerExited { ProblemReason::CrashLoop } else { reason });
         let exit = self.pods().and_then(|(_, monitor)| monitor.finding()?.exit);
         Symptom {
             reason,
-            detail: exit.or_else(|| reason.is_none().then(|| Digest::of(self.health().1.as_bytes()))),
+            detail: exit.or_else(|| reason.is_none().then(|| Digest::of(self.own_health().1.as_bytes()))),
             is_partial: self.pods().is_some_and(|(_, monitor)| monitor.facts().has_working),
         }
     }
 
     /// The symptom to remember when a release begins. `None` if the object works, or is probably about to.
     pub(crate) fn lasting_symptom(self, now_unix_secs: u64) -> Option<Symptom> {
-        let is_lasting = match (self.health().0, self.pods()) {
+        let is_lasting = match (self.own_health().0, self.pods()) {
             (Health::Healthy | Health::Unknown, _) => false,
+            _ if self.object.live().is_some_and(|live| live.assessment.is_routine) => false,
             _ if self.hidden_problem().is_some()
                 || self.object.live().is_none() && self.object.tracked.finished.is_none() =>
             {
@@ -271,7 +327,8 @@ impl<'a> Judgement<'a> {
     }
 
     fn is_broken_as_before(self) -> bool {
-        let Some(before) = self.object.baseline.symptom.as_ref().filter(|_| self.health().0 != Health::Unknown) else {
+        let Some(before) = self.object.baseline.symptom.as_ref().filter(|_| self.own_health().0 != Health::Unknown)
+        else {
             return false;
         };
         let now = self.symptom();

@@ -87,7 +87,8 @@ fn decide(handler: &mut ObjectHandler<'_>, live: &Live, contents: Option<&Conten
         }
         PruneVerdict::Keep => return marks::removal(handler, live).map(Next::Orphan),
         PruneVerdict::Disabled => {
-            handler.block_for(Operation::Delete, ProblemReason::ReconcileDisabled, prune::RECONCILE_DISABLED.into());
+            let message = live.reconcile_disabled.as_deref().unwrap_or_default();
+            handler.block_for(Operation::Delete, ProblemReason::ReconcileDisabled, message.into());
         }
         PruneVerdict::Wait(message) => handler.block(Operation::Delete, message, false),
         PruneVerdict::Refuse(message) => handler.block(Operation::Delete, message, true),

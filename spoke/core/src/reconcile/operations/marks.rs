@@ -7,8 +7,8 @@ use proto_model::report::ProblemReason;
 use serde_json::{Value as Json, json};
 
 use super::{ObjectHandler, Task, read};
+use crate::object::managed_fields;
 use crate::object::owner::Ownership;
-use crate::object::{managed_fields, prune};
 use crate::port::{Live, OWNER_ANNOTATION, OWNER_LABEL, Op, Outcome};
 use crate::reconcile::ownership;
 use crate::reconcile::request::{Action, into_failure};
@@ -35,8 +35,8 @@ pub(super) async fn add(task: &Task, patch: Op) -> Option<()> {
 /// The patch also releases our managed fields, so that they have no owner.
 pub(super) fn removal(handler: &mut ObjectHandler<'_>, live: &Live) -> Option<Op> {
     let body = live.object.as_ref().filter(|_| handler.may_act())?;
-    if live.reconcile_disabled {
-        handler.block_for(Operation::Delete, ProblemReason::ReconcileDisabled, prune::RECONCILE_DISABLED.into());
+    if let Some(message) = live.reconcile_disabled.as_deref() {
+        handler.block_for(Operation::Delete, ProblemReason::ReconcileDisabled, message.into());
         return None;
     }
     let object = handler.object().filter(|object| object.target.is_none())?;

@@ -200,3 +200,25 @@ pub(super) fn volume_snapshot(object: &Json, _: &Conditions<'_>) -> Option<Asses
         error => Assessment::degraded(truncate_message(&format!("snapshot failed: {error}"))),
     })
 }
+
+/// A cert-manager Certificate. It stays valid while it is renewed, which can take weeks if its issuer is unavailable.
+pub(super) fn certificate(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+    let issuing = conditions.get("Issuing").filter(|condition| condition.is_current);
+    let Some(ready) = conditions.get("Ready") else {
+        return Some(Assessment::progressing("has no condition Ready yet"));
+    };
+    Some(match issuing {
+        _ if !ready.is_current => Assessment::progressing("condition Ready refers to an older generation"),
+        _ if ready.status == "True" => Assessment { is_routine: issuing.is_some(), ..Assessment::healthy() },
+        Some(failed) if failed.status == "False" => {
+            Assessment::degraded(truncate_message(&format!("{}; {}", ready.describe(), failed.describe())))
+        }
+        _ if ready.reason == "Expired" => Assessment::degraded(ready.describe()),
+        Some(issuing) => Assessment::progressing(match text(object, "/spec/issuerRef/name") {
+            "" => issuing.describe(),
+            issuer => truncate_message(&format!("is waiting for the issuer {issuer}: {}", issuing.describe())),
+        }),
+        // cert-manager sets Issuing in a second write.
+        None => Assessment::progressing(ready.describe()),
+    })
+}

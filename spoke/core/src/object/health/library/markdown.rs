@@ -1,6 +1,6 @@
 //! Generates the Markdown tables of the health reference from the rules.
 
-use super::rule::{FailureCondition, PauseSignal, Phase, RequiredCondition, Rule, WhenFalse};
+use super::rule::{FailureCondition, Phase, RequiredCondition, Rule, StatusSignal, WhenFalse};
 use super::table::{LIBRARY, Row};
 use super::{KindHealth, table};
 
@@ -61,6 +61,11 @@ const BUILT_IN: &[[&str; 4]] = &[
 /// Describes a kind's custom function: when it is Healthy, Degraded and paused.
 fn describe_custom(kind: &str) -> [&'static str; 3] {
     match kind {
+        "Certificate" => [
+            "condition Ready is True, also during a renewal",
+            "Ready is False, and the certificate has expired or Issuing is False",
+            "",
+        ],
         "Rollout" => [
             "all replicas are updated and available, a canary without `trafficRouting` has no old replicas, and the newest revision \
                  is stable",
@@ -137,6 +142,18 @@ pub(super) fn page() -> String {
         page.push_str(&format!("\n### {}\n\n{HEAD}", family.name));
         merged(family.rows).iter().for_each(|row| line(&mut page, row));
     }
+    page.push_str("\n### Routine states\n\n| kinds | Progressing, and still available, when |\n|---|---|\n");
+    let mut routine: Vec<(String, String)> = Vec::new();
+    for row in LIBRARY.iter().flat_map(|family| family.rows) {
+        let KindHealth::Rule(rule) = row.health else { continue };
+        let when = describe_signals(rule.routine).join(", or ");
+        match routine.last_mut() {
+            Some((earlier, same)) if *same == when => *earlier = format!("{earlier}, {}", kinds(row)),
+            _ if when.is_empty() => {}
+            _ => routine.push((kinds(row), when)),
+        }
+    }
+    routine.iter().for_each(|(kinds, when)| page.push_str(&format!("| {kinds} | {when} |\n")));
     page
 }
 
@@ -171,7 +188,12 @@ fn cells(row: &Row) -> [String; 4] {
     };
     let custom =
         rule.custom.map(|_| describe_custom(row.kinds.first().copied().unwrap_or_default())).unwrap_or_default();
-    [kinds(row), joined(healthy(rule), custom[0]), joined(degraded(rule), custom[1]), joined(paused(rule), custom[2])]
+    [
+        kinds(row),
+        joined(healthy(rule), custom[0]),
+        joined(degraded(rule), custom[1]),
+        joined(describe_signals(rule.paused), custom[2]),
+    ]
 }
 
 fn joined(mut parts: Vec<String>, custom: &str) -> String {
@@ -255,13 +277,17 @@ fn describe_phase(phase: &Phase, values: &[&str]) -> String {
     format!("`{}` is {}", phase.field_name(), values.join(", "))
 }
 
-fn paused(rule: &Rule) -> Vec<String> {
-    let describe = |rest: &PauseSignal| match rest {
-        PauseSignal::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
-        PauseSignal::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
-        PauseSignal::Annotation(name, "") => format!("annotation `{name}`"),
-        PauseSignal::Annotation(name, value) => format!("annotation `{name}: {value}`"),
-        PauseSignal::Condition(name) => format!("condition {name} is True"),
+fn describe_signals(signals: &[StatusSignal]) -> Vec<String> {
+    let describe = |rest: &StatusSignal| match rest {
+        StatusSignal::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
+        StatusSignal::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
+        StatusSignal::Annotation(name, "") => format!("annotation `{name}`"),
+        StatusSignal::Annotation(name, value) => format!("annotation `{name}: {value}`"),
+        StatusSignal::Condition(name) => format!("condition {name} is True"),
+        StatusSignal::Reason(name, reason) => format!("condition {name} has reason {reason}"),
+        StatusSignal::Positive(pointer) => {
+            format!("`{}` is above 0", pointer.trim_start_matches('/').replace('/', "."))
+        }
     };
-    rule.paused.iter().map(describe).collect()
+    signals.iter().map(describe).collect()
 }

@@ -123,10 +123,10 @@ pub(super) fn canary(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
         message => truncate_message(&format!("phase is {phase}: {message}")),
     };
     // The hashes cover only the Pod template, so they are also equal after a ConfigMap alone has failed.
-    let tracks_configs = object["status"]["trackedConfigs"].as_object().is_some_and(|all| !all.is_empty());
+    let status = CanaryStatus::of(object);
     match phase {
         "Initialized" | "Succeeded" => None,
-        "Failed" if CanaryStatus::of(object).is_template_promoted && !tracks_configs => None,
+        "Failed" if status.is_template_promoted && !status.tracks_configs => None,
         "Failed" => Some(Assessment::degraded(message)),
         "" => Some(Assessment::progressing("has no phase yet")),
         _ => Some(Assessment::progressing(message)),

@@ -1,18 +1,18 @@
 //! Declarative rules for reading health from an object's status.
 
-use proto_model::object;
 use proto_model::report::truncate_message;
+use proto_model::{Health, object};
 use serde_json::Value as Json;
 
 use super::super::conditions::{Condition, Conditions};
-use super::super::{Assessment, generation_lag, text, worst};
+use super::super::{Assessment, count, generation_lag, text, worst};
 
 /// The health rule of one kind. Its tests run in field order and the first with a result decides, except that among
 /// `phase`, `required`, `custom` and `parts` a Degraded result takes precedence. If no test has a result, the object is
 /// Healthy.
 pub(in crate::object::health) struct Rule {
     /// If any of these matches, the object is intentionally paused and counts as Healthy.
-    pub(super) paused: &'static [PauseSignal],
+    pub(super) paused: &'static [StatusSignal],
     /// Some installations never write a status, so do not wait for one.
     pub(super) status_is_optional: bool,
     /// Degraded while one of these conditions is True.
@@ -22,18 +22,18 @@ pub(in crate::object::health) struct Rule {
     pub(super) phase: Option<Phase>,
     /// All of these conditions must be True.
     pub(super) required: &'static [RequiredCondition],
-    /// Conditions that add detail to the message when a required one is not True.
-    pub(super) details: &'static [&'static str],
     /// A custom function, which must check the observed generation itself.
     pub(super) custom: Option<fn(&Json, &Conditions<'_>) -> Option<Assessment>>,
     /// Nested statuses with their own conditions.
     pub(super) parts: Option<Parts>,
     /// Progressing while one of these conditions is True, even though all required ones are True.
     pub(super) finishing: &'static [&'static str],
+    /// If any of these matches, a Progressing object is still available.
+    pub(super) routine: &'static [StatusSignal],
 }
 
-/// A sign that an object is intentionally suspended, paused or disabled.
-pub(super) enum PauseSignal {
+/// A sign that an object is in some state, such as paused.
+pub(super) enum StatusSignal {
     /// A field is true.
     Flag(&'static str),
     /// A field has this value.
@@ -42,6 +42,10 @@ pub(super) enum PauseSignal {
     Annotation(&'static str, &'static str),
     /// A condition is True.
     Condition(&'static str),
+    /// A condition has this reason.
+    Reason(&'static str, &'static str),
+    /// A count is above zero.
+    Positive(&'static str),
 }
 
 /// A condition that means Degraded when it is True.
@@ -106,10 +110,10 @@ impl Rule {
         progressing: &[],
         phase: None,
         required: &[],
-        details: &[],
         custom: None,
         parts: None,
         finishing: &[],
+        routine: &[],
     };
 
     /// Assesses an object that is not being deleted.
@@ -120,19 +124,23 @@ impl Rule {
         if !conditions.has_status {
             return Assessment { lacks_status: !self.status_is_optional, ..Assessment::healthy() };
         }
-        self.lag(object, conditions)
+        let mut found = self
+            .lag(object, conditions)
             .or_else(|| first_failure(self.failures, conditions))
             .or_else(|| first_in_progress(self.progressing, conditions))
             .or_else(|| self.worst_finding(object, conditions))
             .or_else(|| first_in_progress(self.finishing, conditions))
-            .unwrap_or_else(Assessment::healthy)
+            .unwrap_or_else(Assessment::healthy);
+        found.is_routine |=
+            found.health == Health::Progressing && self.routine.iter().any(|signal| signal.matches(object, conditions));
+        found
     }
 
     /// The reason that the object is not Healthy, preferring Degraded over Progressing.
     fn worst_finding(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
         let findings = [
             self.phase.as_ref().and_then(|phase| phase.finding(object)),
-            first_unmet(self.required, conditions).map(|found| self.with_details(found, conditions)),
+            first_unmet(self.required, conditions),
             self.custom.and_then(|assess| assess(object, conditions)),
             self.parts.as_ref().and_then(|parts| parts.finding(object)),
         ];
@@ -149,20 +157,9 @@ impl Rule {
         let is_up_to_date = deciding.is_some_and(|condition| condition.has_generation && condition.is_current);
         if is_up_to_date { None } else { generation_lag(object) }
     }
-
-    fn with_details(&self, found: Assessment, conditions: &Conditions<'_>) -> Assessment {
-        let detail =
-            self.details.iter().find_map(|name| conditions.get(name).filter(|detail| detail.status == "False"));
-        match detail {
-            Some(detail) if !detail.reason.is_empty() => {
-                Assessment { message: truncate_message(&format!("{}; {}", found.message, detail.describe())), ..found }
-            }
-            _ => found,
-        }
-    }
 }
 
-impl PauseSignal {
+impl StatusSignal {
     fn matches(&self, object: &Json, conditions: &Conditions<'_>) -> bool {
         match self {
             Self::Flag(pointer) => object.pointer(pointer).and_then(Json::as_bool).unwrap_or(false),
@@ -171,6 +168,8 @@ impl PauseSignal {
                 object::annotation(object, name).is_some_and(|found| value.is_empty() || found == *value)
             }
             Self::Condition(name) => conditions.when_true(name).is_some(),
+            Self::Reason(name, reason) => conditions.get(name).is_some_and(|condition| condition.reason == *reason),
+            Self::Positive(pointer) => count(object, pointer) > 0,
         }
     }
 }

@@ -67,7 +67,8 @@ fn sample_objects_have_the_expected_health() {
         for case in &cases {
             let identity = object::identity(&case.object).unwrap();
             let assessment = assess(&identity.kind, &case.object, &Checks::default());
-            let line = format!("{}: {}\n  {identity}: {}\n", assessment.health, case.name, assessment.message);
+            let routine = if assessment.is_routine { " (routine)" } else { "" };
+            let line = format!("{}{routine}: {}\n  {identity}: {}\n", assessment.health, case.name, assessment.message);
             if assessment.health.to_string() != case.expected {
                 mismatches.push_str(&format!("expected {} for {line}", case.expected));
             }

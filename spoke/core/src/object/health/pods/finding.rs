@@ -73,6 +73,8 @@ pub(crate) struct Finding {
     pub(crate) is_outdated: bool,
     /// Identifies the container that exited, and its exit code.
     pub(crate) exit: Option<Digest>,
+    /// That code is 0.
+    pub(crate) is_clean_exit: bool,
     /// That container has been ready for a while since.
     pub(crate) is_recovering: bool,
     /// How often it has exited.
@@ -82,6 +84,10 @@ pub(crate) struct Finding {
     pub(crate) run_ended_at: Option<u64>,
     /// The Pod was evicted for exceeding its own limits.
     pub(crate) is_over_limit: bool,
+    /// The Pod's uid, if its Events may say more.
+    pub(super) unexplained_pod: Option<String>,
+    /// The Pod is Unschedulable, and no node is down or being added.
+    pub(crate) fits_no_node: bool,
 }
 
 impl Finding {
@@ -94,11 +100,14 @@ impl Finding {
             is_vague: false,
             is_outdated: false,
             exit: None,
+            is_clean_exit: false,
             is_recovering: false,
             exits: 0,
             run_started_at: None,
             run_ended_at: None,
             is_over_limit: false,
+            unexplained_pod: None,
+            fits_no_node: false,
         }
     }
 }
@@ -289,6 +298,7 @@ impl Inspector<'_> {
         // Each restart can make the Pod ready for a moment.
         Finding {
             exit: Some(Digest::of_parts([container.status.name.as_bytes(), &exit.exit_code.to_be_bytes()])),
+            is_clean_exit: exit.exit_code == 0,
             run_started_at: exit.started_at.0.filter(|started| *started > 0).or(exit.finished_at.0),
             run_ended_at: exit.finished_at.0,
             exits: container.status.restart_count + u32::from(container.status.state.running.is_none()),

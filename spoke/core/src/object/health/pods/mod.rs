@@ -3,6 +3,7 @@
 //! A [`Workload`] says which Pods belong to an object. A [`PodScan`] goes through them page by page and keeps the worst
 //! [`Finding`], such as `Pod web-6f6, container app: CrashLoopBackOff: exit code 1`.
 
+mod events;
 mod evictions;
 mod finding;
 mod nodes;

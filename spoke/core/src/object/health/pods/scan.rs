@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use serde_json::Value as Json;
+
 use super::evictions::PodTimes;
 use super::stuck::{PodState, StuckPod, StuckSearch};
-use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, wording};
+use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, events, wording};
 use crate::limits;
 use crate::object::pod::{PlannedExits, Pod};
 
@@ -71,7 +73,7 @@ impl PodScan {
     pub(crate) fn add_page(&mut self, workload: &Workload, pods: &[Pod], now: u64) {
         self.pages += 1;
         for pod in pods {
-            if !pod.is_controlled_by(&self.revision.owner) {
+            if !pod.is_owned_by(&self.revision.owner) {
                 continue;
             }
             match self.planned_exits.and_then(|planned| planned.remove_from(pod)) {
@@ -120,7 +122,21 @@ impl PodScan {
         let Some(finding) = finding.filter(|finding| is_relevant(workload, pod, finding.cause, is_updated)) else {
             return;
         };
-        self.keep_worst(pod, Finding { is_outdated: !is_updated, ..finding });
+        let is_outage = workload.is_down() && self.facts.unusable_node.is_none();
+        let unexplained_pod = events::may_explain(pod, finding.cause, is_outage, now).then(|| pod.metadata.uid.clone());
+        self.keep_worst(pod, Finding { is_outdated: !is_updated, unexplained_pod, ..finding });
+    }
+
+    /// The uid of the Pod whose Events are to be read. It is returned once.
+    pub(crate) fn take_unexplained_pod(&mut self) -> Option<String> {
+        self.worst.as_mut()?.0.unexplained_pod.take()
+    }
+
+    pub(crate) fn add_events(&mut self, workload: &Workload, pod_uid: &str, events: &[Json], now: u64) {
+        let own = Vec::from_iter(events.iter().filter(|event| event["involvedObject"]["uid"] == pod_uid));
+        if let Some((finding, _)) = &mut self.worst {
+            events::explain(finding, &own, workload.redactor.as_ref(), now);
+        }
     }
 
     fn add_facts(&mut self, pod: &Pod, finding: Option<&Finding>, is_updated: bool, now: u64) {

@@ -13,10 +13,13 @@ use crate::object::health::conditions::Conditions;
 use crate::object::health::{Checks, number, text};
 use crate::object::live::Kind;
 use crate::object::pod::{Pod, REVISION_LABEL};
+use crate::object::progressive;
 
 const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
 const DAEMON_SET_REVISION: &str = "deprecated.daemonset.template.generation";
 const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
+/// `"true"` on a Pod template whose containers exit with 0 in order to be restarted.
+const PLANNED_EXITS: &str = "drover.dev/planned-exits";
 
 /// An object whose controller creates Pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +86,9 @@ pub(crate) struct Template {
     pub(crate) placement: Digest,
     /// Without those that depend on a secret.
     pub(crate) images: BTreeSet<String>,
+    pub(crate) declares_planned_exits: bool,
+    /// See [`progressive::promoted_form`].
+    pub(crate) promoted_form: Digest,
     /// See [`Pod::configuration`].
     configuration: Vec<(&'static str, Box<str>)>,
 }
@@ -117,6 +123,8 @@ impl Template {
             labels: serde_json::from_value(template["metadata"]["labels"].clone()).unwrap_or_default(),
             placement: Digest::of_json(&placement.cloned().collect()),
             images: images.map(str::to_owned).collect(),
+            declares_planned_exits: object::annotation(template, PLANNED_EXITS) == Some("true"),
+            promoted_form: progressive::promoted_form(template),
             configuration: Pod::read(template).map(|pod| pod.configuration()).unwrap_or_default(),
         }
     }
@@ -144,6 +152,16 @@ impl Workload {
     /// `None` for other kinds, for an object that is being deleted, and if a custom check decides its health.
     #[must_use]
     pub fn of(kind: &GroupKind, object: &Json, checks: &Checks) -> Option<Self> {
+        Self::redacted_by(kind, object, checks, None)
+    }
+
+    /// `of_owner` takes the place of the object's own redactor.
+    pub(crate) fn redacted_by(
+        kind: &GroupKind,
+        object: &Json,
+        checks: &Checks,
+        of_owner: Option<Redactor>,
+    ) -> Option<Self> {
         let controller = match (kind.group.as_str(), kind.kind.as_str()) {
             ("apps", "Deployment") => Controller::Deployment,
             ("apps", "StatefulSet") => Controller::StatefulSet,
@@ -159,7 +177,7 @@ impl Workload {
         let count = |pointer| number(object, pointer).unwrap_or(0);
         let generation = count("/metadata/generation");
         let pods = PodCounts::of(controller, object);
-        let redactor = Redactor::of(object);
+        let redactor = of_owner.or_else(|| Redactor::of(object));
         let marker = match controller {
             Controller::Deployment => object::annotation(object, DEPLOYMENT_REVISION).unwrap_or_default(),
             Controller::DaemonSet => object::annotation(object, DAEMON_SET_REVISION).unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! Rules for CloudNativePG and Strimzi.
 
 use super::super::custom;
-use super::super::rule::{FailureCondition, PauseSignal, Phase, Rule};
+use super::super::rule::{FailureCondition, Phase, Rule, StatusSignal};
 use super::{ANY, Row, must_be_true, with_rule, without_status};
 
 const APPLIED: Rule = Rule { custom: Some(custom::applied), ..Rule::NONE };
@@ -12,8 +12,8 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
         &["Cluster"],
         &Rule {
             paused: &[
-                PauseSignal::Annotation("cnpg.io/reconciliationLoop", "disabled"),
-                PauseSignal::Condition("cnpg.io/hibernation"),
+                StatusSignal::Annotation("cnpg.io/reconciliationLoop", "disabled"),
+                StatusSignal::Condition("cnpg.io/hibernation"),
             ],
             phase: Some(Phase {
                 pointer: "/status/phase",
@@ -35,6 +35,7 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
                 must_be_true("Ready").or_progressing().if_present(),
                 must_be_true("cnpg.io/hibernation").or_progressing().if_present(),
             ],
+            routine: &[StatusSignal::Is("/status/phase", "Creating a new replica")],
             ..Rule::NONE
         },
     ),
@@ -48,6 +49,11 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
                 degraded: &["failed", "walArchivingFailing"],
                 messages: &["/status/error"],
             }),
+            routine: &[
+                StatusSignal::Is("/status/phase", "pending"),
+                StatusSignal::Is("/status/phase", "started"),
+                StatusSignal::Is("/status/phase", "running"),
+            ],
             ..Rule::NONE
         },
     ),
@@ -57,9 +63,9 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
     without_status("barmancloud.cnpg.io", &["ObjectStore"]),
 ];
 
-const STRIMZI_PAUSED: &[PauseSignal] = &[
-    PauseSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
-    PauseSignal::Condition("ReconciliationPaused"),
+const STRIMZI_PAUSED: &[StatusSignal] = &[
+    StatusSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
+    StatusSignal::Condition("ReconciliationPaused"),
 ];
 const STRIMZI_FAILURES: &[FailureCondition] = &[FailureCondition { name: "NotReady", unless: &["Creating"] }];
 
@@ -81,11 +87,12 @@ pub(super) const STRIMZI: &[Row] = &[
         &["KafkaRebalance"],
         &Rule {
             paused: &[
-                PauseSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
-                PauseSignal::Condition("ReconciliationPaused"),
-                PauseSignal::Condition("ProposalReady"),
-                PauseSignal::Condition("Stopped"),
+                StatusSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
+                StatusSignal::Condition("ReconciliationPaused"),
+                StatusSignal::Condition("ProposalReady"),
+                StatusSignal::Condition("Stopped"),
             ],
+            routine: &[StatusSignal::Condition("Rebalancing")],
             failures: STRIMZI_FAILURES,
             progressing: &["NotReady"],
             required: &[must_be_true("Ready")],

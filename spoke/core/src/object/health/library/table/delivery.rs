@@ -1,15 +1,11 @@
 //! Rules for cert-manager, Argo, Flux and Flagger.
 
-use super::super::rule::{PauseSignal, Phase, RequiredCondition, Rule};
+use super::super::rule::{Phase, RequiredCondition, Rule, StatusSignal};
 use super::super::{custom, progressive};
 use super::{READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 pub(super) const CERT_MANAGER: &[Row] = &[
-    with_rule(
-        "cert-manager.io",
-        &["Certificate"],
-        &Rule { progressing: &["Issuing"], required: &[must_be_true("Ready")], details: &["Issuing"], ..Rule::NONE },
-    ),
+    with_rule("cert-manager.io", &["Certificate"], &Rule { custom: Some(custom::certificate), ..Rule::NONE }),
     with_rule(
         "cert-manager.io",
         &["CertificateRequest"],
@@ -48,7 +44,15 @@ const RUN: Rule = Rule {
 };
 
 pub(super) const ARGO: &[Row] = &[
-    with_rule("argoproj.io", &["Rollout"], &Rule { custom: Some(progressive::rollout), ..Rule::NONE }),
+    with_rule(
+        "argoproj.io",
+        &["Rollout"],
+        &Rule {
+            custom: Some(progressive::rollout),
+            routine: &[StatusSignal::Positive("/status/availableReplicas")],
+            ..Rule::NONE
+        },
+    ),
     with_rule("argoproj.io", &["AnalysisRun", "Experiment"], &RUN),
     without_status("argoproj.io", &["AnalysisTemplate", "ClusterAnalysisTemplate"]),
     with_rule("argoproj.io", &["Application"], &Rule { custom: Some(custom::application), ..Rule::NONE }),
@@ -67,7 +71,7 @@ pub(super) const ARGO: &[Row] = &[
         "argoproj.io",
         &["Workflow"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/suspend")],
+            paused: &[StatusSignal::Flag("/spec/suspend")],
             phase: Some(Phase {
                 pointer: "/status/phase",
                 healthy: &["Succeeded"],
@@ -81,7 +85,7 @@ pub(super) const ARGO: &[Row] = &[
         "argoproj.io",
         &["CronWorkflow"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/suspend")],
+            paused: &[StatusSignal::Flag("/spec/suspend")],
             status_is_optional: true,
             failures: &[degraded_if("SpecError"), degraded_if("SubmissionError")],
             ..Rule::NONE
@@ -93,14 +97,18 @@ pub(super) const ARGO: &[Row] = &[
 const FLUX_READY: &[RequiredCondition] =
     &[must_be_true("Ready").unless(&["Progressing", "ProgressingWithRetry", "DependencyNotReady"])];
 
+/// Flux shows this at every interval. After a failure, the reason is another.
+const FLUX_INTERVAL: &[StatusSignal] = &[StatusSignal::Reason("Reconciling", "Progressing")];
+
 const FLUX_RULE: Rule = Rule {
     paused: &[
-        PauseSignal::Flag("/spec/suspend"),
-        PauseSignal::Annotation("fluxcd.controlplane.io/reconcile", "disabled"),
+        StatusSignal::Flag("/spec/suspend"),
+        StatusSignal::Annotation("fluxcd.controlplane.io/reconcile", "disabled"),
     ],
     failures: &[degraded_if("Stalled")],
     required: FLUX_READY,
     finishing: &["Reconciling"],
+    routine: FLUX_INTERVAL,
     ..Rule::NONE
 };
 
@@ -112,10 +120,11 @@ pub(super) const FLUX: &[Row] = &[
         "source.toolkit.fluxcd.io",
         &["HelmRepository"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/suspend"), PauseSignal::Is("/spec/type", "oci")],
+            paused: &[StatusSignal::Flag("/spec/suspend"), StatusSignal::Is("/spec/type", "oci")],
             failures: &[degraded_if("Stalled")],
             required: FLUX_READY,
             finishing: &["Reconciling"],
+            routine: FLUX_INTERVAL,
             ..Rule::NONE
         },
     ),
@@ -129,10 +138,11 @@ pub(super) const FLUX: &[Row] = &[
         "image.toolkit.fluxcd.io",
         &["ImageRepository", "ImagePolicy", "ImageUpdateAutomation"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/suspend")],
+            paused: &[StatusSignal::Flag("/spec/suspend")],
             failures: &[degraded_if("Stalled")],
             required: &[must_be_true("Ready").unless(&["Progressing", "ProgressingWithRetry"])],
             finishing: &["Reconciling"],
+            routine: FLUX_INTERVAL,
             ..Rule::NONE
         },
     ),
@@ -142,7 +152,7 @@ pub(super) const FLUX: &[Row] = &[
         "notification.toolkit.fluxcd.io",
         &["Alert", "Provider"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/suspend")],
+            paused: &[StatusSignal::Flag("/spec/suspend")],
             status_is_optional: true,
             failures: &[degraded_if("Stalled")],
             required: &[must_be_true("Ready").if_present()],

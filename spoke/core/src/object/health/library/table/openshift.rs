@@ -1,7 +1,7 @@
 //! Rules for the Operator Lifecycle Manager, and OpenShift's Routes and DeploymentConfigs.
 
 use super::super::custom;
-use super::super::rule::{Parts, PauseSignal, Phase, Rule};
+use super::super::rule::{Parts, Phase, Rule, StatusSignal};
 use super::{Row, degraded_if, must_be_true, with_rule};
 
 const INSTALL: Phase = Phase {
@@ -40,6 +40,8 @@ pub(super) const OLM: &[Row] = &[
                 degraded: &["TRANSIENT_FAILURE"],
                 messages: &["/status/message"],
             }),
+            // A catalog is polled by replacing its Pod.
+            routine: &[StatusSignal::Is("/status/connectionState/lastObservedState", "CONNECTING")],
             ..Rule::NONE
         },
     ),
@@ -48,7 +50,12 @@ pub(super) const OLM: &[Row] = &[
 pub(super) const DEPLOYMENT_CONFIGS: &[Row] = &[with_rule(
     "apps.openshift.io",
     &["DeploymentConfig"],
-    &Rule { paused: &[PauseSignal::Flag("/spec/paused")], custom: Some(custom::deployment_config), ..Rule::NONE },
+    &Rule {
+        paused: &[StatusSignal::Flag("/spec/paused")],
+        custom: Some(custom::deployment_config),
+        routine: &[StatusSignal::Positive("/status/availableReplicas")],
+        ..Rule::NONE
+    },
 )];
 
 pub(super) const ROUTES: &[Row] = &[with_rule(

@@ -1,15 +1,18 @@
 //! Rules for Cluster API, the Prometheus operator, KEDA, External Secrets and Sealed Secrets.
 
-use super::super::rule::{PauseSignal, Phase, Rule};
+use super::super::rule::{Phase, Rule, StatusSignal};
 use super::super::{custom, upgrades};
 use super::{ANY, READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 /// Cluster API objects are paused by a field or an annotation, and report it in a condition.
-const PAUSED: &[PauseSignal] = &[
-    PauseSignal::Flag("/spec/paused"),
-    PauseSignal::Annotation("cluster.x-k8s.io/paused", ""),
-    PauseSignal::Condition("Paused"),
+const PAUSED: &[StatusSignal] = &[
+    StatusSignal::Flag("/spec/paused"),
+    StatusSignal::Annotation("cluster.x-k8s.io/paused", ""),
+    StatusSignal::Condition("Paused"),
 ];
+
+const AVAILABLE: &[StatusSignal] = &[StatusSignal::Condition("Available")];
+const HAS_MACHINES: &[StatusSignal] = &[StatusSignal::Positive("/status/readyReplicas")];
 
 pub(super) const CLUSTER_API: &[Row] = &[
     with_rule(
@@ -30,6 +33,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 messages: &["/status/failureMessage", "/status/failureReason"],
             }),
             finishing: &["RollingOut", "Updating"],
+            routine: AVAILABLE,
             ..Rule::NONE
         },
     ),
@@ -63,6 +67,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 messages: &["/status/failureMessage", "/status/failureReason"],
             }),
             custom: Some(custom::machines),
+            routine: HAS_MACHINES,
             finishing: &["RollingOut"],
             ..Rule::NONE
         },
@@ -70,13 +75,14 @@ pub(super) const CLUSTER_API: &[Row] = &[
     with_rule(
         "cluster.x-k8s.io",
         &["MachineSet"],
-        &Rule { paused: PAUSED, custom: Some(custom::machines), ..Rule::NONE },
+        &Rule { paused: PAUSED, custom: Some(custom::machines), routine: HAS_MACHINES, ..Rule::NONE },
     ),
     with_rule(
         "cluster.x-k8s.io",
         &["MachinePool"],
         &Rule {
             custom: Some(upgrades::machine_pool),
+            routine: HAS_MACHINES,
             paused: PAUSED,
             phase: Some(Phase {
                 pointer: "/status/phase",
@@ -110,6 +116,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 must_be_true("Available").or_progressing().if_present(),
             ],
             custom: Some(upgrades::kubeadm_control_plane),
+            routine: AVAILABLE,
             finishing: &["RollingOut"],
             ..Rule::NONE
         },
@@ -133,11 +140,12 @@ pub(super) const PROMETHEUS: &[Row] = &[
         "monitoring.coreos.com",
         &["Prometheus", "PrometheusAgent", "Alertmanager", "ThanosRuler"],
         &Rule {
-            paused: &[PauseSignal::Flag("/spec/paused")],
+            paused: &[StatusSignal::Flag("/spec/paused")],
             required: &[
                 must_be_true("Reconciled").if_present(),
                 must_be_true("Available").unless(&["SomePodsNotReady"]),
             ],
+            routine: &[StatusSignal::Reason("Available", "SomePodsNotReady")],
             ..Rule::NONE
         },
     ),
@@ -147,10 +155,10 @@ pub(super) const PROMETHEUS: &[Row] = &[
     ),
 ];
 
-const SCALER_PAUSED: &[PauseSignal] = &[
-    PauseSignal::Annotation("autoscaling.keda.sh/paused", "true"),
-    PauseSignal::Annotation("autoscaling.keda.sh/paused-replicas", ""),
-    PauseSignal::Condition("Paused"),
+const SCALER_PAUSED: &[StatusSignal] = &[
+    StatusSignal::Annotation("autoscaling.keda.sh/paused", "true"),
+    StatusSignal::Annotation("autoscaling.keda.sh/paused-replicas", ""),
+    StatusSignal::Condition("Paused"),
 ];
 
 pub(super) const KEDA: &[Row] = &[
@@ -161,6 +169,7 @@ pub(super) const KEDA: &[Row] = &[
             paused: SCALER_PAUSED,
             failures: &[degraded_if("Fallback")],
             required: &[must_be_true("Ready").unless(&["HPAMetricsUnavailable"])],
+            routine: &[StatusSignal::Reason("Ready", "HPAMetricsUnavailable")],
             ..Rule::NONE
         },
     ),

@@ -1,7 +1,7 @@
 //! Rules for Rook, Elastic Cloud on Kubernetes and CSI volume snapshots.
 
 use super::super::custom;
-use super::super::rule::{PauseSignal, Phase, Rule};
+use super::super::rule::{Phase, Rule, StatusSignal};
 use super::{Row, with_rule, without_status};
 
 const CEPH: Rule = Rule {
@@ -15,13 +15,24 @@ const CEPH: Rule = Rule {
 };
 
 pub(super) const ROOK: &[Row] = &[
-    with_rule("ceph.rook.io", &["CephCluster"], &Rule { custom: Some(custom::ceph_cluster), ..CEPH }),
+    with_rule(
+        "ceph.rook.io",
+        &["CephCluster"],
+        &Rule {
+            custom: Some(custom::ceph_cluster),
+            routine: &[
+                StatusSignal::Is("/status/ceph/health", "HEALTH_OK"),
+                StatusSignal::Is("/status/ceph/health", "HEALTH_WARN"),
+            ],
+            ..CEPH
+        },
+    ),
     with_rule("ceph.rook.io", &["CephBlockPool", "CephFilesystem", "CephObjectStore", "CephObjectStoreUser"], &CEPH),
 ];
 
 const COLOUR: Phase = Phase { pointer: "/status/health", healthy: &["green"], degraded: &["red"], messages: &[] };
 const STACK: Rule = Rule {
-    paused: &[PauseSignal::Annotation("eck.k8s.elastic.co/managed", "false")],
+    paused: &[StatusSignal::Annotation("eck.k8s.elastic.co/managed", "false")],
     phase: Some(COLOUR),
     ..Rule::NONE
 };
@@ -34,6 +45,7 @@ pub(super) const ELASTIC: &[Row] = &[
             // A single-node cluster stays yellow: its replica shards have no second node.
             phase: Some(Phase { healthy: &["green", "yellow"], ..COLOUR }),
             custom: Some(custom::elasticsearch),
+            routine: &[StatusSignal::Is("/status/health", "green"), StatusSignal::Is("/status/health", "yellow")],
             ..STACK
         },
     ),

@@ -1,0 +1,8 @@
+# Healthy: initialized Canary
+{"apiVersion":"flagger.app/v1beta1","kind":"Canary","metadata":{"generation":1,"name":"web","namespace":"shop"},"status":{"canaryWeight":0,"conditions":[{"lastTransitionTime":"2027-01-03T10:37:14Z","lastUpdateTime":"2027-01-03T10:37:14Z","message":"Deployment initialization completed.","reason":"Initialized","status":"True","type":"Promoted"}],"failedChecks":0,"iterations":0,"lastAppliedSpec":"85786899f4","lastPromotedSpec":"85786899f4","lastTransitionTime":"2027-01-03T10:37:14Z","phase":"Initialized","trackedConfigs":{}}}
+---
+# Progressing: Canary in its analysis
+{"apiVersion":"flagger.app/v1beta1","kind":"Canary","metadata":{"generation":1,"name":"web","namespace":"shop"},"status":{"canaryWeight":0,"conditions":[{"lastTransitionTime":"2027-01-03T10:37:33Z","lastUpdateTime":"2027-01-03T10:37:33Z","message":"New revision detected, progressing canary analysis.","reason":"Progressing","status":"Unknown","type":"Promoted"}],"failedChecks":0,"iterations":0,"lastAppliedSpec":"d47f6897d","lastPromotedSpec":"85786899f4","lastTransitionTime":"2027-01-03T10:37:33Z","phase":"Progressing","trackedConfigs":{}}}
+---
+# Healthy: promoted Canary
+{"apiVersion":"flagger.app/v1beta1","kind":"Canary","metadata":{"generation":1,"name":"web","namespace":"shop"},"status":{"canaryWeight":0,"conditions":[{"lastTransitionTime":"2027-01-03T10:38:23Z","lastUpdateTime":"2027-01-03T10:38:23Z","message":"Canary analysis completed successfully, promotion finished.","reason":"Succeeded","status":"True","type":"Promoted"}],"failedChecks":0,"iterations":0,"lastAppliedSpec":"d47f6897d","lastPromotedSpec":"d47f6897d","lastTransitionTime":"2027-01-03T10:38:23Z","phase":"Succeeded","trackedConfigs":{}}}
