@@ -47,7 +47,7 @@ BUILD = $(CARGO) build
 RELEASE = $(CARGO_TARGET_DIR)/$(TARGET)/release
 SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
-.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-sweeps test-smoke test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-sweeps test-smoke test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-operators test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and eleven in-memory clusters on this machine'
@@ -71,6 +71,7 @@ help:
 	@echo 'make test-node-matrix     good and bad releases on three disturbed nodes, with debug builds; part of test-node'
 	@echo 'make test-node-store      41 releases of a store with PostgreSQL and nginx, with debug builds; part of test-node'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
+	@echo 'make test-operators       releases beside the real Flagger, Cluster API and Prometheus operator, on kine; needs root and Go'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
 	@echo 'make test-full            run the longest sweeps, and the system, upgrade, package and arm64 tests; no node tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations, dependencies and the site'
@@ -240,6 +241,10 @@ test-node-short: build-tests
 	$(NODE_TOOLS)
 	$(if $(DROVER_TEST_KUBECONFIG),,$(CARGO_TARGET_DIR)/debug/tests-node --install store)
 	DROVER_DIST= $(NODE_TESTS)
+
+test-operators: build-tests
+	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl kustomize flagger prometheus-operator cluster-api kine >/dev/null
+	DROVER_TEST_OPERATORS=1 $(TESTKUBE) node run $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
 test-full:
 	$(REQUIRE) system

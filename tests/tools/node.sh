@@ -18,6 +18,7 @@
 # Inside it are the machines `control-plane` and `node1`. They share the network, and each has its own mount, PID and
 # cgroup namespaces. DROVER_TEST_MATRIX adds `node2` and `node3`, and shortens the timers that detect a dead node.
 # DROVER_TEST_APPLICATION adds them as small, tainted nodes, and makes room for many Pods and volumes on `node1`.
+# DROVER_TEST_OPERATORS replaces etcd with kine and SQLite.
 set -euo pipefail
 
 # A proxy cannot be reached from the node.
@@ -342,8 +343,12 @@ start_kubelet() {
 
 start_control_plane() {
   local admin=--kubeconfig=$D/admin.kubeconfig
-  supervise etcd etcd --data-dir /var/lib/etcd --unsafe-no-fsync \
-    --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
+  if [[ -n ${DROVER_TEST_OPERATORS:-} ]]; then
+    supervise kine env --chdir=/var/lib kine --listen-address 127.0.0.1:2379 --metrics-bind-address 0
+  else
+    supervise etcd etcd --data-dir /var/lib/etcd --unsafe-no-fsync \
+      --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
+  fi
   supervise kube-apiserver kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address=$IP \
     --service-cluster-ip-range=$SERVICES --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction --allow-privileged \
     --default-unreachable-toleration-seconds=$EVICTION_SECS --kubelet-preferred-address-types=InternalIP \

@@ -7,7 +7,7 @@
 //!
 //! With `DROVER_TEST_MATRIX`, it runs the [`matrix`] instead, which needs the cluster to itself. With
 //! `DROVER_TEST_APPLICATION=NAME`, it plays the releases of that [`application`]. `tests-node --install NAME` must have
-//! run outside the node before.
+//! run outside the node before. With `DROVER_TEST_OPERATORS`, it runs the scenarios of [`operators`].
 
 mod application;
 mod bundle;
@@ -16,6 +16,7 @@ mod cut_off;
 mod manifests;
 mod matrix;
 mod migration;
+mod operators;
 mod packaged;
 mod processes;
 mod scenarios;
@@ -47,6 +48,9 @@ fn main() -> Result<ExitCode> {
     let dist = std::env::var_os("DROVER_DIST").filter(|dist| !dist.is_empty()).map(PathBuf::from);
     if std::env::var_os("DROVER_TEST_MATRIX").is_some_and(|value| !value.is_empty()) {
         return matrix::run(&arguments, dist.as_deref());
+    }
+    if tests_tools::node::has_operators() {
+        return run_with_operators(arguments);
     }
     let mut scenarios = scenarios::all();
     scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
@@ -97,6 +101,19 @@ fn main() -> Result<ExitCode> {
     // `.ci/run` reads this line.
     writeln!(io::stdout(), "node tests: {passed} passed, {failed} failed")?;
     Ok(if failed == 0 && passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn run_with_operators(mut arguments: Arguments) -> Result<ExitCode> {
+    let cluster = Cluster::from_environment()?;
+    let _controllers = operators::start(&cluster)?;
+    let site = Arc::new(Site::start(cluster, None)?);
+    let trials = Vec::from_iter(operators::all().into_iter().map(|scenario| trial(&site, scenario)));
+    arguments.test_threads.get_or_insert(trials.len());
+    let conclusion = libtest_mimic::run(&arguments, trials);
+    if conclusion.has_failed() {
+        writeln!(io::stdout(), "logs of Drover and the controllers: {}", site.save_logs()?.display())?;
+    }
+    Ok(conclusion.exit_code())
 }
 
 fn trial(site: &Arc<Site>, scenario: Scenario) -> Trial {

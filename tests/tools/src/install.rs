@@ -107,7 +107,13 @@ fn download_and_unpack(download: &[&str], work: &Path, folder: &Path) -> Result<
 fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: &Path) -> Result<()> {
     let data = bin.join(DATA_DIR);
     fs::create_dir_all(&data)?;
-    compile_go(module, package, work, &bin.join(program.file_name()), &[])?;
+    // These are large and do little in a test, so they are not optimized.
+    let quick = [("CGO_ENABLED", "0"), ("GOFLAGS", "-mod=readonly '-gcflags=all=-N -l'")];
+    let env: &[_] = if Program::OPERATORS_ONLY.contains(&program) { &quick } else { &[] };
+    compile_go(module, package, work, &bin.join(program.file_name()), env)?;
+    for (_, name, folder, cached) in pins::MANIFESTS.iter().filter(|(owner, ..)| *owner == program) {
+        copy_folder(&module_source(work, name)?.join(folder), &data.join(cached))?;
+    }
     match program {
         Program::Kwok => {
             let (name, folder) = pins::STAGES;

@@ -43,6 +43,12 @@ const SYSTEM_PROGRAMS: [&str; 6] = ["bash", "ip", "nsenter", "openssl", "setpriv
 /// The node mounts its own folders over these.
 const HIDDEN_FOLDERS: [&str; 3] = ["/run", "/var/lib", "/var/log"];
 
+/// Whether the node is for `make test-operators`.
+#[must_use]
+pub fn has_operators() -> bool {
+    env::var_os("DROVER_TEST_OPERATORS").is_some_and(|value| !value.is_empty())
+}
+
 /// The reasons why this machine cannot run the node; empty if it can.
 pub fn obstacles() -> Result<Vec<String>> {
     let mut found = Vec::new();
@@ -93,7 +99,8 @@ pub fn command() -> Result<Command> {
 /// Like [`command`], with the pinned programs on `PATH`.
 pub fn command_with_programs() -> Result<Command> {
     let mut command = command()?;
-    command.env("PATH", tools::path_with(&ON_PATH)?);
+    let further: &[Program] = if has_operators() { &[Program::Kine, Program::Kustomize] } else { &[] };
+    command.env("PATH", tools::path_with(&[&ON_PATH, further].concat())?);
     Ok(command)
 }
 

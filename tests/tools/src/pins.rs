@@ -52,6 +52,10 @@ pub enum Program {
     CniPlugins,
     Iptables,
     Busybox,
+    Flagger,
+    PrometheusOperator,
+    ClusterApi,
+    Kine,
 }
 
 /// One way to obtain a program.
@@ -102,6 +106,10 @@ impl Program {
         Self::Iptables,
         Self::Busybox,
     ];
+
+    /// The programs that only `make test-operators` needs.
+    pub(crate) const OPERATORS_ONLY: [Self; 4] =
+        [Self::Flagger, Self::PrometheusOperator, Self::ClusterApi, Self::Kine];
 
     /// The programs that no test needs: those for the manual and the packages.
     pub(crate) const PUBLISHING_ONLY: [Self; 4] = [Self::Actionlint, Self::Mdbook, Self::CargoAuditable, Self::Syft];
@@ -155,6 +163,10 @@ impl Program {
             Self::CniPlugins => "host-local",
             Self::Iptables => "xtables-nft-multi",
             Self::Busybox => "busybox",
+            Self::Flagger => "flagger",
+            Self::PrometheusOperator => "prometheus-operator",
+            Self::ClusterApi => "cluster-api",
+            Self::Kine => "kine",
         }
     }
 
@@ -224,6 +236,12 @@ impl Program {
             Self::CniPlugins => &[Debian(&["containernetworking-plugins"])],
             Self::Iptables => &[IPTABLES_DEB],
             Self::Busybox => &[Debian(&["busybox-static"])],
+            Self::Flagger => &[Go(&OPERATORS, "github.com/fluxcd/flagger/cmd/flagger")],
+            Self::PrometheusOperator => {
+                &[Go(&OPERATORS, "github.com/prometheus-operator/prometheus-operator/cmd/operator")]
+            }
+            Self::ClusterApi => &[Go(&OPERATORS, "sigs.k8s.io/cluster-api/core")],
+            Self::Kine => &[Go(&KINE, "github.com/k3s-io/kine")],
         }
     }
 }
@@ -292,6 +310,25 @@ const GITEA: Module = Module {
     tags: "sqlite sqlite_unlock_notify",
 };
 
+const OPERATORS: Module =
+    Module { go_mod: include_str!("../go/operators/go.mod"), go_sum: include_str!("../go/operators/go.sum"), tags: "" };
+
+const KINE: Module =
+    Module { go_mod: include_str!("../go/kine/go.mod"), go_sum: include_str!("../go/kine/go.sum"), tags: "" };
+
+/// The folders of a controller's source that its tests apply: the module, the folder, and its name in the cache.
+pub(crate) const MANIFESTS: [(Program, &str, &str, &str); 4] = [
+    (Program::Flagger, "github.com/fluxcd/flagger", "charts/flagger/crds", "crds"),
+    (
+        Program::PrometheusOperator,
+        "github.com/prometheus-operator/prometheus-operator",
+        "example/prometheus-operator-crd",
+        "crds",
+    ),
+    (Program::ClusterApi, "sigs.k8s.io/cluster-api", "core/config/crd/bases", "crds"),
+    (Program::ClusterApi, "sigs.k8s.io/cluster-api", "core/config/webhook", "webhooks"),
+];
+
 /// The module and folder that contain kwok's stages.
 pub(crate) const STAGES: (&str, &str) = ("sigs.k8s.io/kwok", "kustomize/stage/fast");
 
@@ -325,7 +362,7 @@ impl Module {
 mod tests {
     use super::*;
 
-    const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
+    const MODULES: [&Module; 6] = [&KUBERNETES, &KWOK, &HELM, &GITEA, &OPERATORS, &KINE];
 
     #[test]
     fn programs_report_their_pinned_versions() {

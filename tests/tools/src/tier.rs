@@ -36,6 +36,7 @@ impl Tier {
             Self::System => {
                 let all = Program::value_variants().iter().copied();
                 let all = all.filter(|program| !Program::PUBLISHING_ONLY.contains(program));
+                let all = all.filter(|program| !Program::OPERATORS_ONLY.contains(program));
                 all.filter(|program| !Program::NODE_ONLY.contains(program)).collect()
             }
         }

@@ -56,7 +56,10 @@ pub fn program_for(program: Program, arch: &str) -> Result<PathBuf> {
 }
 
 /// The folder of files that a source build keeps beside a program.
-pub(crate) fn data_dir(of: Program) -> Result<PathBuf> {
+///
+/// # Errors
+/// Those of [`program`].
+pub fn data_dir(of: Program) -> Result<PathBuf> {
     Ok(program(of)?.with_file_name(install::DATA_DIR))
 }
 

@@ -4,6 +4,7 @@ mod bad_updates;
 mod charts;
 mod logs;
 mod on_call;
+mod outages;
 mod prepull;
 mod slow_starts;
 mod variables;
@@ -41,6 +42,7 @@ impl Scenario {
 pub(crate) fn all() -> Vec<Scenario> {
     let groups = [
         bad_updates::all(),
+        outages::all(),
         slow_starts::all(),
         workloads::all(),
         logs::all(),
