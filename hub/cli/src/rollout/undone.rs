@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(lines(&Preview::new("main/web".into(), response.clone())), expected);
 
         let target = wire::Commit { id: "cd".repeat(20), subject: "Ship web 2".into(), ..<_>::default() };
-        response.commit_range.as_mut().unwrap().commits.push(target.clone());
+        response.commit_range.get_or_insert_default().commits.push(target.clone());
         response.title = Some(target);
         let listed = lines(&Preview::new("main/web".into(), response.clone()));
         assert_eq!(listed[..4], [expected[0], expected[1], FURTHER_BACK, "  cdcdcdcd  Ship web 2"]);
