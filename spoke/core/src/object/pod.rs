@@ -150,6 +150,7 @@ pub(crate) struct PodMetadata {
 #[serde(default)]
 struct PodOwner {
     uid: String,
+    controller: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
