@@ -173,10 +173,6 @@ impl Program {
     /// Its sources in order of preference: a prebuilt package takes seconds, a source build minutes.
     pub(crate) fn sources(self) -> &'static [Source] {
         use Source::{Cargo, Conda, Debian, Go, GoInstall, Path, Pip};
-        const SERVER: Source = Conda("kubernetes-server=1.34.3");
-        const OLDEST_SERVER: Source = Conda("kubernetes-server=1.30.3");
-        // Some releases package promtool separately.
-        const PROMETHEUS_DEB: Source = Debian(&["prometheus", "promtool"]);
         match self {
             // The packaged etcd is 3.4.16, which is too old for streaming lists.
             Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
@@ -245,6 +241,11 @@ impl Program {
         }
     }
 }
+
+const SERVER: Source = Source::Conda("kubernetes-server=1.34.3");
+const OLDEST_SERVER: Source = Source::Conda("kubernetes-server=1.30.3");
+/// Some releases package promtool separately.
+const PROMETHEUS_DEB: Source = Source::Debian(&["prometheus", "promtool"]);
 
 /// Whether `DROVER_TEST_KUBERNETES=oldest` asks for the oldest version that Drover supports.
 pub(crate) fn wants_oldest_kubernetes() -> bool {

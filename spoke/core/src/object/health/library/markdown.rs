@@ -122,14 +122,21 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
             "`state` is UpgradeFailed; CatalogSourcesUnhealthy or InstallPlanMissing is True during an install or upgrade",
             "it is installed and an upgrade awaits manual approval",
         ],
+        _ => describe_data_kind(kind).unwrap_or(["", "a validation message has level Error", ""]),
+    }
+}
+
+/// The same for storage and databases.
+fn describe_data_kind(kind: &str) -> Option<[&'static str; 3]> {
+    Some(match kind {
         "CephCluster" => ["HEALTH_WARN is accepted", "`ceph.health` is HEALTH_ERR", ""],
         "Elasticsearch" => ["`phase` is Ready", "`phase` is Invalid, Stalled", ""],
         "VolumeSnapshot" => ["`readyToUse` is true", "it is not ready and has an `error`", ""],
         "Pooler" => ["all instances exist", "", ""],
         "Database" => ["`applied` is true", "`applied` is false", ""],
         "StrimziPodSet" => ["all pods are current and ready", "", ""],
-        _ => ["", "a validation message has level Error", ""],
-    }
+        _ => return None,
+    })
 }
 
 pub(super) fn page() -> String {
