@@ -113,7 +113,7 @@ impl OwnedWorkloads {
         })
     }
 
-    /// A Job that cannot start stays for good, and may keep its CronJob from starting another.
+    /// A Job that cannot start is never cleaned up, and can block the next run of its CronJob.
     pub(super) fn abandoned_job_note(&self) -> Option<String> {
         self.abandoned_jobs.iter().find_map(|identity| {
             let cause = &self.workloads.get(identity)?.judged().failed_attempt()?.message;

@@ -79,7 +79,7 @@ impl Judgement<'_> {
     }
 
     /// Unless it declares them, a new template may exit with 0 only as its predecessor did.
-    /// What was a crash loop in the soak remains one.
+    /// A crash loop during the soak still counts as one afterwards.
     pub(crate) fn planned_exits(self, is_judging: bool) -> Option<PlannedExits> {
         if self.lasting_workload()?.template.declares_planned_exits {
             return Some(PlannedExits { run_secs_min: limits::PLANNED_RUN_SECS_MIN, is_server: false });
