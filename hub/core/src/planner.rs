@@ -80,7 +80,7 @@ pub fn plan<'a>(
     if fleet.recovery().is_some() {
         return Moves { parent: fleet.revision(), ..Moves::default() };
     }
-    let mut plans = bundle_plans(index, fleet, facts, hub, &inputs.connectivity.offline, dirty);
+    let mut plans = bundle_plans(index, fleet, facts, hub, &inputs.connectivity, dirty);
     handover::leave_behind(fleet, &mut plans);
     handover::delay_until_owners_move(&mut plans);
     let mut again_at_millis = schedule_moves(fleet, (facts, hub), (inputs, &index.clusters), &mut plans);
@@ -107,9 +107,10 @@ fn bundle_plans<'a, 'b>(
     fleet: &'a Fleet,
     facts: &dyn Facts,
     hub: &Guard,
-    offline: &RoaringBitmap,
+    connectivity: &Connectivity,
     dirty: impl IntoIterator<Item = &'b String>,
 ) -> Vec<BundlePlan<'a>> {
+    let offline = &connectivity.offline;
     let mut plans = Vec::new();
     let mut cache = RemovalCache::new(fleet, facts);
     let mut seen = BTreeSet::new();
@@ -144,6 +145,7 @@ fn bundle_plans<'a, 'b>(
         let mut plan = BundlePlan::new(name, bundle, members, decision);
         plan.findings = application::new_findings(fleet, &links, name, bundle, offline);
         withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);
+        plan.find_taken_back(fleet, &connectivity.disconnected);
         plan.find_removals(&mut cache);
         plan.guard(fleet, facts, hub, &index.clusters.undeclared);
         names.extend(plan.removals.values().flat_map(|removals| &removals.pending_owners).cloned());

@@ -72,6 +72,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) head_start: HeadStart,
     /// The bundle whose withdrawn release the goal has turned out to repeat.
     pub(super) withdrawn_in: Option<String>,
+    /// Offline clusters whose assignment Git has taken back. It is parked unless they get another.
+    pub(super) taken_back: RoaringBitmap,
 }
 
 impl<'a> BundlePlan<'a> {
@@ -100,6 +102,7 @@ impl<'a> BundlePlan<'a> {
             fallback: Fallback::default(),
             head_start: HeadStart::default(),
             withdrawn_in: None,
+            taken_back: RoaringBitmap::new(),
         }
     }
 
@@ -151,6 +154,21 @@ impl<'a> BundlePlan<'a> {
         );
         // Do not ask for approval to delete objects that will be transferred.
         self.holds.add(Reason::Guard, held - self.holds.of(Reason::Transfer));
+    }
+
+    pub(super) fn find_taken_back(&mut self, fleet: &Fleet, disconnected: &RoaringBitmap) {
+        if !fleet.supports(Feature::Decisions) {
+            return;
+        }
+        let bundle = self.bundle;
+        let is_taken_back = |cluster: &ClusterId| {
+            let commit = bundle.assignments.commits().get(*cluster);
+            bundle.reports.unconfirmed().contains_key(cluster)
+                && commit.is_some_and(|commit| bundle.past.changes().was_taken_back(commit) == Some(true))
+        };
+        let away = (disconnected & &self.members.off_goal) - &bundle.assignments.frozen().taken_back.0;
+        let away = away - self.holds.of(Reason::Recovery) - self.holds.of(Reason::Observing);
+        self.taken_back = away.iter().filter(is_taken_back).collect();
     }
 
     pub(super) fn pull(&self, cluster: ClusterId) -> Pull {
@@ -343,7 +361,9 @@ impl<'a> BundlePlan<'a> {
             (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64))
         };
         moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
-        let proven = proven.collect();
+        let proven: Vec<_> = proven.collect();
+        let unmoved = &self.taken_back - moving.clusters() - self.head_start.clusters.clusters();
+        moves.parks = Bits(proven.iter().fold(unmoved, |unmoved, (_, admitted)| unmoved - admitted.clusters()));
         let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
         let recalls = self
             .holds

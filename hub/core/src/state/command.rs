@@ -562,6 +562,9 @@ pub struct BundleMoves {
     /// The bundle whose withdrawn release the goal repeats, with its objects in other bundles than before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn_in: Option<String>,
+    /// Offline clusters that must not get their assignment, because Git has taken it back. From level 12.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub parks: Bits,
 }
 
 impl Command {
@@ -580,6 +583,7 @@ impl BundleMoves {
         !self.fallbacks.is_empty()
             || !self.head_starts.is_empty()
             || !self.recalls.is_empty()
+            || !self.parks.is_empty()
             || self.withdrawn_in.is_some()
     }
 }

@@ -39,6 +39,7 @@ fn hub() -> (Hub, Vec<Entry>) {
         messages: vec![(7, "Failed".into())],
         head_starts: Bits([1].into()),
         recalls: Bits([1].into()),
+        parks: Bits([1].into()),
         withdrawn_in: Some("main/web".into()),
     };
     commands.push(Command::Move(moves));

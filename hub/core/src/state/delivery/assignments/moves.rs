@@ -13,7 +13,7 @@ use roaring::RoaringBitmap;
 use crate::state::command::{BundleMoves, Command};
 use crate::state::delivery::assignments::cut_off_reverts::{grant_revert, grant_revert_in_rollback};
 use crate::state::delivery::assignments::kept_objects::permit_kept_deletions;
-use crate::state::delivery::assignments::parking::catches_up_in_rollback;
+use crate::state::delivery::assignments::parking::{catches_up_in_rollback, park_taken_back};
 use crate::state::delivery::assignments::track_record::{record_failed_catch_ups, record_failures, record_unrepaired};
 use crate::state::delivery::bundle::GuardHold;
 use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
@@ -108,6 +108,7 @@ pub(in crate::state::delivery) fn apply_moves(
     apply_head_starts(handler, &mut bundle, &moves.head_starts.0, &permits, moved);
     record_catch_ups(handler, &mut bundle, &known, moves);
     recall_from_observers(handler, &mut bundle, &moves.recalls.0, moved);
+    park_taken_back(&mut bundle, &moves.parks.0, moved);
     for step in &moves.steps {
         if let Step::Fail(failed) = step {
             fail_other_parts(handler, &moves.bundle, &bundle, &failed.0);

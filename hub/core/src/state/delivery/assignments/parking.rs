@@ -10,6 +10,8 @@
 //! | the site reconnects | 2 | yes | 1 |
 //! | the freeze ends | 2 | | 2 |
 //!
+//! The planner also parks an offline site's assignment if Git takes it back and the new goal is held.
+//!
 //! **Invariant:** parking and unparking raise the cluster's generation, so the spoke gets the entry under a new fence.
 
 use std::collections::BTreeSet;
@@ -34,6 +36,9 @@ pub struct Frozen {
     pub expedited: Bits,
     /// Those whose assignment is not sent.
     pub parked: Bits,
+    /// Those of `parked` whose assignment Git has taken back. From level 12.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub taken_back: Bits,
 }
 
 impl Frozen {
@@ -43,7 +48,7 @@ impl Frozen {
 
     /// Whether an assignment is parked although its freeze has ended.
     pub(crate) fn has_leftovers(&self) -> bool {
-        !self.parked.0.is_subset(&self.clusters.0)
+        !self.parked.is_empty() && !self.parked.0.is_subset(&(&self.clusters.0 | &self.taken_back.0))
     }
 }
 
@@ -103,6 +108,7 @@ fn goes_back(bundle: &Bundle, cluster: ClusterId) -> bool {
         .get(&cluster)
         .is_some_and(|pair| bundle.proofs.rejected_in.contains(&(cluster, *pair)));
     bundle.assignments.unrestored.contains_key(&cluster)
+        && !rollback.updates.contains(cluster)
         && (is_rejected || !bundle.is_older_than(cluster, &rollback.commit))
 }
 
@@ -113,6 +119,16 @@ pub(in crate::state::delivery) fn catches_up_in_rollback(bundle: &Bundle, cluste
         && bundle.is_rolling_back()
         && bundle.assignments.unrestored.contains_key(&cluster)
         && !goes_back(bundle, cluster)
+}
+
+pub(super) fn park_taken_back(bundle: &mut Bundle, clusters: &RoaringBitmap, moved: &mut BTreeSet<u32>) {
+    if clusters.is_empty() {
+        return;
+    }
+    let frozen = Arc::make_mut(&mut bundle.assignments.frozen);
+    moved.extend(clusters - &frozen.parked.0);
+    frozen.parked.0 |= clusters;
+    frozen.taken_back.0 |= clusters;
 }
 
 impl Delivery {
@@ -173,8 +189,8 @@ impl DeliveryHandler<'_> {
         for (name, mut bundle) in
             self.delivery.bundles.clone().into_iter().filter(|(_, bundle)| bundle.assignments.frozen.has_leftovers())
         {
-            let Frozen { clusters, parked, .. } = Arc::make_mut(&mut Arc::make_mut(&mut bundle).assignments.frozen);
-            parked.0 &= &clusters.0;
+            let frozen = Arc::make_mut(&mut Arc::make_mut(&mut bundle).assignments.frozen);
+            frozen.parked.0 &= &frozen.clusters.0 | &frozen.taken_back.0;
             self.delivery.bundles.insert(name, bundle);
         }
     }
@@ -236,5 +252,6 @@ fn frozen_since(handler: &DeliveryHandler<'_>, before: &HubHolds, name: &str, bu
             bundle.reports.unconfirmed().keys().copied().filter(|one| started.contains(*one) && !is_rollback(*one)),
         );
     }
-    Frozen { clusters: Bits(clusters), expedited: Bits(expedited), parked: Bits(parked) }
+    let taken_back = Bits(&bundle.assignments.frozen.taken_back.0 & &parked);
+    Frozen { clusters: Bits(clusters), expedited: Bits(expedited), parked: Bits(parked), taken_back }
 }

@@ -19,6 +19,8 @@ pub(in crate::state::delivery) struct RollbackPlan {
     pub changes: Changes,
     /// The clusters that have nothing to return to.
     pub stranded: RoaringBitmap,
+    /// The clusters that get newer content than they have.
+    pub updated: RoaringBitmap,
     /// The revision that the rollback is shown as.
     pub revision: Option<Digest>,
     /// For an operator's rollback: whether that revision has run in every cluster, or has passed its wave.
@@ -39,6 +41,8 @@ pub struct Rollback {
     new_pairs: Vec<(ClusterId, Pair)>,
     removed: Bits,
     stranded: Bits,
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    updated: Bits,
     revision: Option<Digest>,
     is_cleared_everywhere: bool,
     shared_commit: Option<String>,
@@ -63,6 +67,7 @@ impl RollbackPlan {
         Self {
             changes,
             stranded: target.stranded,
+            updated: target.updated,
             revision: Some(target.id),
             is_cleared_everywhere: target.is_cleared_everywhere,
             shared_commit: None,
@@ -84,6 +89,7 @@ impl RollbackPlan {
     pub(super) fn to_stored(&self, delivery: &Delivery, bundle: &Bundle) -> Rollback {
         let mut stored = Rollback {
             stranded: Bits(self.stranded.clone()),
+            updated: Bits(self.updated.clone()),
             revision: self.revision,
             is_cleared_everywhere: self.is_cleared_everywhere,
             shared_commit: self.shared_commit.clone(),
@@ -134,6 +140,7 @@ impl Rollback {
         Some(RollbackPlan {
             changes,
             stranded: self.stranded.0.clone(),
+            updated: self.updated.0.clone(),
             revision: self.revision,
             is_cleared_everywhere: self.is_cleared_everywhere,
             shared_commit: self.shared_commit.clone(),

@@ -124,7 +124,21 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         };
         target.pairs.extend(pair.map(|pair| (cluster, pair)));
     }
+    target.updated = with_newer_content(view, bundle, &target);
     Some(target)
+}
+
+/// The clusters whose target is in no revision up to the one that they have.
+fn with_newer_content(view: &DeliveryView<'_>, bundle: &Bundle, target: &RollbackTarget) -> RoaringBitmap {
+    let mut behind = target.pairs.clone();
+    behind.retain(|(cluster, _)| bundle.is_older_than(*cluster, &target.commit));
+    let mut walk = view.delivery.walk_revisions(bundle);
+    while let Some(revision) = walk.step_back().filter(|_| !behind.is_empty()) {
+        behind.retain(|(cluster, pair)| {
+            walk.pair(*cluster) != Some(*pair) || bundle.is_older_than(*cluster, &revision.commit)
+        });
+    }
+    behind.into_iter().map(|(cluster, _)| cluster).collect()
 }
 
 /// What each cluster returns to when it gives up its assignment.

@@ -128,8 +128,11 @@ pub(super) fn roll_back(
         && bundle.goals.in_force == goal;
     if !is_repeated {
         start_rollback(handler, &mut bundle, goal, revision, &plan.stranded);
-        // It is named after its target, although some clusters may go further back.
-        bundle.rollout.iter_mut().for_each(|rollback| Arc::make_mut(rollback).release = release);
+        if let Some(rollback) = bundle.rollout.as_mut().map(Arc::make_mut) {
+            // It is named after its target, although some clusters may go further back.
+            rollback.release = release;
+            rollback.updates = Bits(plan.updated);
+        }
     }
     bundle.goals.pinned = Some((release, by));
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));

@@ -34,6 +34,8 @@ pub struct RollbackTarget {
     pub spared: RoaringBitmap,
     /// Clusters that get an earlier revision for either of those causes, by its commit.
     pub further_back: BTreeMap<String, RoaringBitmap>,
+    /// Clusters that get newer content than they have, because they had missed the target.
+    pub(in crate::state::delivery) updated: RoaringBitmap,
     /// Whether the target has run in every cluster, or has passed its wave.
     pub(in crate::state::delivery) is_cleared_everywhere: bool,
 }

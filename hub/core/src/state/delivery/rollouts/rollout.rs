@@ -148,6 +148,9 @@ pub struct Rollout {
     /// From level 12.
     #[serde(default, skip_serializing_if = "CatchUps::is_empty")]
     pub catch_ups: CatchUps,
+    /// For a rollback, the clusters that get newer content than they have. From level 12.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub updates: Bits,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
