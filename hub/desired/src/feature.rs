@@ -187,6 +187,7 @@ features! {
         fields: ["RolloutPolicy.watch", "RolloutPolicy.pauseAfterHooks"]
     }
     Decisions { level: 12, text: "rollbacks to each cluster's newest good revision; slots and deadlines for catch-ups; holds for relabelled clusters; new renderings of withdrawn releases" }
+    PostHooks { level: 12, rules: proto_model::variant::POST_HOOKS_RULES, text: "`postHooks`", fields: ["Bundle.postHooks"] }
 }
 
 impl Feature {

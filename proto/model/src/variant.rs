@@ -96,6 +96,9 @@ pub struct Settings {
     /// Unbound. Only the hub reads them; they are here so that they are promoted and rolled back with the objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_images: Vec<String>,
+    /// If true, post hooks do not wait until the other objects are Healthy. Set it with [`Self::run_post_hooks_after_apply`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub runs_post_hooks_after_apply: bool,
 }
 
 impl Settings {
@@ -117,6 +120,12 @@ impl Settings {
         self.apply_rules = self.apply_rules.max(POD_SETTINGS_RULES);
     }
 
+    /// Turns on `postHooks: afterApply`, and requires a spoke that can decode that setting.
+    pub fn run_post_hooks_after_apply(&mut self) {
+        self.runs_post_hooks_after_apply = true;
+        self.apply_rules = self.apply_rules.max(POST_HOOKS_RULES);
+    }
+
     /// The rules whose fields a change in Git does not reach.
     pub fn ignored_in_updates(&self) -> impl Iterator<Item = &Ignore> {
         self.ignore.iter().filter(|rule| !rule.drift_only)
@@ -131,7 +140,9 @@ impl Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 7;
+pub const APPLY_RULES: u32 = 8;
+/// The first apply rules with [`Settings::runs_post_hooks_after_apply`].
+pub const POST_HOOKS_RULES: u32 = 8;
 /// The first apply rules with [`Settings::restarts_on_any_change`] and [`Settings::replaces_stuck_pods`].
 const POD_SETTINGS_RULES: u32 = 5;
 /// The first apply rules with [`Settings::skips_preflight`].

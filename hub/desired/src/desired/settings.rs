@@ -86,6 +86,7 @@ pub(super) struct LateSettings {
     restarts_on_any_change: bool,
     replaces_stuck_pods: bool,
     extra_images: Vec<String>,
+    runs_post_hooks_after_apply: bool,
 }
 
 impl LateSettings {
@@ -100,6 +101,7 @@ impl LateSettings {
                 && has("apps", &["Deployment", "StatefulSet", "DaemonSet"]),
             replaces_stuck_pods: spec.replace_stuck_pods == Some(true) && has("apps", &["StatefulSet"]),
             extra_images: spec.extra_images.clone(),
+            runs_post_hooks_after_apply: spec.post_hooks == Some(spec::PostHooks::AfterApply),
         }
     }
 
@@ -112,6 +114,9 @@ impl LateSettings {
         }
         if self.replaces_stuck_pods {
             settings.replace_stuck_pods();
+        }
+        if self.runs_post_hooks_after_apply {
+            settings.run_post_hooks_after_apply();
         }
         if !self.extra_images.is_empty() {
             settings.extra_images = self.extra_images;

@@ -159,6 +159,19 @@ pub struct BundleSpec {
     /// Images that no Pod template of the bundle names, such as those that an operator starts. They may use variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_images: Vec<String>,
+    /// When the post hooks of an install, upgrade or rollback run. Defaults to `afterHealthy`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub post_hooks: Option<PostHooks>,
+}
+
+/// When post hooks run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum PostHooks {
+    /// Once the other objects are Healthy, as with Helm's `--wait`.
+    AfterHealthy,
+    /// Once they are applied. Use it if Pods need a post hook in order to start.
+    AfterApply,
 }
 
 /// Syntax of variable references.

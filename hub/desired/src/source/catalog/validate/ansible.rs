@@ -14,7 +14,7 @@ use crate::source::selector::check_label;
 const FIELD: &str = "spec.render.ansible";
 
 /// Fields that apply only to Kubernetes objects, with the alternative if there is one.
-const KUBERNETES_ONLY: [(&str, &str); 22] = [
+const KUBERNETES_ONLY: [(&str, &str); 23] = [
     ("namespace", ""),
     ("patches", ""),
     ("ignore", ""),
@@ -24,6 +24,7 @@ const KUBERNETES_ONLY: [(&str, &str); 22] = [
     ("takeOverHelmRelease", ""),
     ("variableSyntax", ""),
     ("preflight", ""),
+    ("postHooks", ""),
     ("report", ""),
     ("from", ""),
     ("extraImages", ""),
