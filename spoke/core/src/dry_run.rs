@@ -14,10 +14,10 @@ use serde_json::Value as Json;
 use crate::object::field_rules::{self, Replicas};
 use crate::object::owner::{self, Owner, Ownership};
 use crate::object::recreation::{self, as_new_object};
-use crate::object::{hook_run, injected_ca, kept_values, leftover_fields, target};
+use crate::object::{exported, hook_run, injected_ca, kept_values, leftover_fields, target};
 use crate::port::{Cluster, Failure, Kind, Live, Op, Outcome, Reason};
 
-const POLICY: &str = "ValidatingAdmissionPolicy";
+const POLICIES: [&str; 2] = ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct DryRun {
@@ -47,7 +47,7 @@ impl DryRun {
 
     /// Fails if the cluster cannot check any object, so that the caller tries another.
     pub async fn run(&self, cluster: &dyn Cluster) -> Result<Finding, String> {
-        let failure = match self.check(cluster).await {
+        let mut failure = match self.check(cluster).await {
             Ok(finding) => return Ok(finding),
             Err(failure) => failure,
         };
@@ -64,6 +64,11 @@ impl DryRun {
         };
         if failure.is_admission_denial && may_quote_parameter(cluster, &failure.message).await {
             return Ok(verdict.because(withheld(&failure, "the policy may read Secrets")));
+        }
+        if let Ok((identity, manifest)) = dry_run::parse(&self.query.manifest)
+            && let Some(message) = exported::with_remedy(&identity.kind, &manifest, &failure)
+        {
+            failure.message = message;
         }
         Ok(verdict.because(failure.message))
     }
@@ -216,15 +221,19 @@ fn withheld(failure: &Failure, reason: &str) -> String {
 /// Whether a denial may come from a policy whose parameter is a Secret. A truncated one has lost the policy's name.
 async fn may_quote_parameter(cluster: &dyn Cluster, denial: &str) -> bool {
     let may_name = |name: &str| denial.ends_with('…') || denial.contains(name);
-    if !may_name(POLICY) {
-        return false;
-    }
-    let kind = Kind { kind: GroupKind::of("admissionregistration.k8s.io/v1", POLICY), version: "v1".into() };
-    let list = Op::List { kind, namespace: String::new(), name: String::new(), labels: BTreeMap::new() };
-    let Outcome::Listed(policies) = cluster.execute(list).await else { return true };
-    policies.iter().any(|policy| {
+    let reads_secret = |policy: &Json| {
         policy["spec"]["paramKind"]["kind"] == "Secret" && policy["metadata"]["name"].as_str().is_some_and(may_name)
-    })
+    };
+    for name in POLICIES.into_iter().filter(|name| may_name(name)) {
+        let kind = Kind { kind: GroupKind::of("admissionregistration.k8s.io/v1", name), version: "v1".into() };
+        let list = Op::List { kind, namespace: String::new(), name: String::new(), labels: BTreeMap::new() };
+        match cluster.execute(list).await {
+            Outcome::Listed(policies) if !policies.iter().any(|policy| reads_secret(policy)) => {}
+            Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind && !denial.contains(name) => {}
+            _ => return true,
+        }
+    }
+    false
 }
 
 #[cfg(test)]

@@ -211,6 +211,8 @@ pub const CONFLICT_WINDOW_MILLIS: u64 = 600_000;
 pub const STATUS_WAIT_MILLIS: u64 = 60_000;
 /// Unexplained dry-run failures of one object after which the real write is attempted anyway.
 pub const DRY_RUNS_MAX: u32 = 3;
+/// The same for a custom resource whose CRD a controller may still be changing. With the backoff, that is about 30 seconds.
+pub const SCHEMA_DRY_RUNS_MAX: u32 = 6;
 /// Delay before a spoke requests parts that it could not decompress against their base; doubles each time.
 pub const NEED_MILLIS_MIN: u64 = 1_000;
 /// Hub messages queued while a delta is being written to the ledger.

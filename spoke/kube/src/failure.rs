@@ -140,8 +140,18 @@ fn admission(message: &str) -> Option<Admission> {
     if redact::webhook(message).is_some() {
         return quoted("webhook \"", '"').map(Admission::Webhook);
     }
-    let name = quoted("ValidatingAdmissionPolicy '", '\'')?;
-    Some(Admission::Policy { name, binding: quoted("with binding '", '\'').unwrap_or_default() })
+    let (kind, name, _) = policy(message)?;
+    Some(Admission::Policy { kind, name: name.to_owned(), binding: quoted("with binding '", '\'').unwrap_or_default() })
+}
+
+/// The kind and name of the policy that denied a request, and its sentence. The message for a mutating one names no kind.
+fn policy(message: &str) -> Option<(&'static str, &str, &str)> {
+    let (head, sentence) = message.split_once(" denied request:")?;
+    let (kind, rest) = match head.split_once("ValidatingAdmissionPolicy '") {
+        Some((_, rest)) => ("ValidatingAdmissionPolicy", rest),
+        None => ("MutatingAdmissionPolicy", head.split_once("policy '").or_else(|| head.split_once("policy \""))?.1),
+    };
+    Some((kind, rest.split_once(['\'', '"'])?.0, sentence))
 }
 
 /// Puts the policy's own sentence first and drops the repetitions of the object's name, so that it fits into a report.
@@ -149,8 +159,8 @@ fn admission_denial(message: &str) -> Option<String> {
     let (policy, sentence) = match redact::webhook(message) {
         Some(webhook) => (webhook, message.split_once(" denied the request:")?.1),
         None => {
-            let (name, rest) = message.split_once("ValidatingAdmissionPolicy '")?.1.split_once('\'')?;
-            (format!("ValidatingAdmissionPolicy {name} denied the request"), rest.split_once(" denied request:")?.1)
+            let (kind, name, sentence) = policy(message)?;
+            (format!("{kind} {name} denied the request"), sentence)
         }
     };
     // Kyverno starts with a heading that names the object.
@@ -385,6 +395,17 @@ mod tests {
         let secret = Subject { resource: "secrets".into(), ..subject() };
         let refusal = Refusal { code: 400, status: json!({"message": message}), retry_after_secs: None };
         assert!(!failure(&secret, &refusal).message.contains("label team"));
+    }
+
+    #[test]
+    fn names_the_mutating_policy_that_denied_a_request() {
+        let message =
+            "pods \"web\" is forbidden: policy 'sidecar' with binding 'all' denied request: no such key: labels";
+        let failure = of(403, json!({"message": message}));
+        assert_eq!(failure.message, "no such key: labels (MutatingAdmissionPolicy sidecar denied the request)");
+        let policy =
+            Admission::Policy { kind: "MutatingAdmissionPolicy", name: "sidecar".into(), binding: "all".into() };
+        assert_eq!(failure.admission.as_deref(), Some(&policy));
     }
 
     #[test]

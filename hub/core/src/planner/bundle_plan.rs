@@ -257,6 +257,7 @@ impl<'a> BundlePlan<'a> {
         let waits = |(cluster, removals): (&u32, &Arc<Removals>)| is_open(removals) && !self.moves_in(*cluster);
         let reasons = [Reason::Owned, Reason::Transfer, Reason::TransferLeftBehind, Reason::MissingContent];
         self.fallback.awaits_other_bundle
+            || !self.holds.of(Reason::DependencyInCluster).is_disjoint(&self.bundle.assignments.removing().0)
             || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
             || self.removals.iter().any(waits)
     }

@@ -230,7 +230,7 @@ decision_table! {
     SiteDependency: Waits, Runs, [Rollback, Transfer, Prepull];
     /// The rollout of such a dependency has gone on without the cluster or site
     DependencyLeftBehind: Defers, Runs, [Rollback, Transfer, Prepull];
-    /// The spoke waits for a dependency in its cluster
+    /// The spoke waits for a dependency in its cluster, or removes the bundle only after a dependent
     DependencyInCluster: Waits, Stops, [Wave, Rollback, AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// An older revision claims an object that another bundle has now
     Owned: Defers, Runs, [FirstInstall, CatchUp, Prepull];

@@ -15,6 +15,7 @@ mod drift;
 mod evidence;
 mod external_changes;
 mod health_checks;
+mod helm_releases;
 mod lasting_hooks;
 mod ledger;
 mod ledger_full;

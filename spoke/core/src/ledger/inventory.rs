@@ -100,7 +100,7 @@ pub struct Inventory {
     pub account: Option<ServiceAccount>,
     /// The deletions under its current entry.
     pub spent: PermitUsage,
-    /// During removal, the bundles that it depended on. Its variant is no longer in the ledger by then.
+    /// The dependencies of the content whose objects may still be in the cluster, and which the ledger may no longer have.
     pub depended_on: BTreeSet<String>,
     pub hooks: Hooks,
     pub objects: BTreeMap<Identity, Tracked>,
@@ -212,23 +212,26 @@ pub struct HookRun {
     /// The generation that started a rollback or the run after one. Unlike others, these can repeat an earlier run's content
     /// while that run's hooks still exist.
     pub attempt: Option<u64>,
+    /// In a rollback, the upgrade hooks that are state go back. False for one that a spoke before 0.5.0 has started.
+    pub restores_state: bool,
 }
 
 /// Has only the fields and events that 0.2.0 reads, because a rollback can bring that spoke back.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredHookRun {
-    /// `CONTENT`, `CONTENT/ATTEMPT` or `CONTENT/ATTEMPT/rollback`.
+    /// `CONTENT`, `CONTENT/ATTEMPT`, `CONTENT/ATTEMPT/rollback` or `CONTENT/ATTEMPT/rollback/state`.
     content: String,
     event: Option<Event>,
     phase: Phase,
 }
 
 impl From<HookRun> for StoredHookRun {
-    fn from(HookRun { content, event, phase, attempt }: HookRun) -> Self {
+    fn from(HookRun { content, event, phase, attempt, restores_state }: HookRun) -> Self {
+        let suffix = if restores_state { "/state" } else { "" };
         match (attempt, event) {
             (_, Some(Event::Rollback)) => Self {
-                content: format!("{content}/{}/rollback", attempt.unwrap_or(0)),
+                content: format!("{content}/{}/rollback{suffix}", attempt.unwrap_or(0)),
                 event: Some(Event::Upgrade),
                 phase,
             },
@@ -245,6 +248,7 @@ impl From<StoredHookRun> for HookRun {
             content: parts.next().unwrap_or_default().to_owned(),
             attempt: parts.next().and_then(|attempt| attempt.parse().ok()),
             event: parts.next().map(|_| Event::Rollback).or(stored.event),
+            restores_state: parts.next().is_some(),
             phase: stored.phase,
         }
     }

@@ -28,6 +28,20 @@ pub struct Release {
     pub can_revert_hooks: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub foreign_services: Vec<ForeignService>,
+    /// Set if the bundle has Helm hooks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub helm_release: Option<HelmRelease>,
+    /// That has replaced another release of the bundle, and has not been Healthy yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_installing: bool,
+}
+
+/// The identity that Helm would give a chart's installation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HelmRelease {
+    pub namespace: Option<String>,
+    /// `None` if the objects do not show it.
+    pub name: Option<String>,
 }
 
 /// Another bundle's Service that had ready endpoints, and that selected a workload which the release changes.
@@ -75,6 +89,9 @@ pub struct Baseline {
     pub owned: Vec<(Identity, Self)>,
     #[serde(skip_serializing_if = "is_default")]
     pub unchecked: Option<Box<Unchecked>>,
+    /// The desired state that a dry-run has rejected. A transient error in a later one does not lift that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rejected: Option<Box<Digest>>,
 }
 
 /// Why the workloads behind a resource have not all tried its change. It outlasts the rollout, for a note.

@@ -36,6 +36,8 @@ pub struct LiveSummary {
     pub managed: Option<Digest>,
     /// If the object is being deleted, its remaining finalizers.
     pub deleting: Option<Vec<String>>,
+    /// See [`Live::owner_uids`].
+    pub owner_uids: Box<[String]>,
     /// See [`Live::reconcile_disabled`].
     pub reconcile_disabled: Option<Box<str>>,
     /// Whether an autoscaler set its replicas.
@@ -121,6 +123,7 @@ impl LiveSummary {
             is_kept: live.prune == Prune::Keep,
             managed: live.managed.get(manager).copied(),
             deleting: live.deleting.then(|| live.finalizers.clone()),
+            owner_uids: live.owner_uids.clone(),
             reconcile_disabled: live.reconcile_disabled.clone(),
             scaled: live.scaled,
             has_shared_fields: live.has_shared_fields,
@@ -230,6 +233,7 @@ mod tests {
 
     fn live() -> LiveSummary {
         LiveSummary {
+            owner_uids: Box::default(),
             signal: None,
             claim_size: None,
             uid: "u".into(),

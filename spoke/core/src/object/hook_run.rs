@@ -5,7 +5,7 @@
 //! therefore never repeats a hook.
 
 use proto_model::annotations::{HOOK_ORDER_OFFSET, Prune, Replace};
-use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN};
+use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN, Timing};
 use proto_model::{Digest, GroupKind, Identity, ObjectPolicy, assign, object};
 use serde_json::Value as Json;
 
@@ -53,6 +53,7 @@ impl HookRun {
             content,
             attempt: None,
             event: Some(event),
+            restores_state: event == Event::Rollback,
             phase: if has_two_phases { Phase::Pre } else { Phase::Post },
         }
     }
@@ -73,6 +74,12 @@ impl HookRun {
         for (identity, target) in &mut desired.targets {
             let Some(manifest) = manifests.get(target.index) else { continue };
             let (role, order) = self.role(manifest);
+            if role == Role::Idle && self.restores_state && is_upgraded_state(identity, target, manifest) {
+                restore(identity, target, manifest);
+                continue;
+            }
+            target.is_post_hook =
+                hook_of(manifest).zip(self.event).is_some_and(|(hook, event)| hook.timing(event).post);
             if let Some(order) = order {
                 target.order = order;
                 target.stage = Stage::of(&identity.kind, order);
@@ -127,11 +134,37 @@ impl HookRun {
     }
 }
 
-/// Leaves every hook as it is.
-pub(crate) fn skip_all(desired: &mut DesiredObjects, manifests: &[Json]) {
-    for target in desired.targets.values_mut().filter(|target| manifests.get(target.index).and_then(hook_of).is_some())
-    {
-        (target.role, target.policy.create_only) = (Role::Idle, true);
+/// For a revert at the site: state goes back, and all other hooks stay as they are.
+pub(crate) fn schedule_revert(desired: &mut DesiredObjects, manifests: &[Json]) {
+    for (identity, target) in &mut desired.targets {
+        let Some(manifest) = manifests.get(target.index).filter(|manifest| hook_of(manifest).is_some()) else {
+            continue;
+        };
+        if is_upgraded_state(identity, target, manifest) {
+            restore(identity, target, manifest);
+        } else {
+            (target.role, target.policy.create_only) = (Role::Idle, true);
+        }
+    }
+}
+
+/// Whether a hook is state that an upgrade changes. An install hook keeps the content of its installation.
+fn is_upgraded_state(identity: &Identity, target: &Target, manifest: &Json) -> bool {
+    let is_upgraded =
+        |hook: Hook<'_>| !matches!(hook, Hook::Helm(_)) || hook.timing(Event::Upgrade) != Timing::default();
+    hook_of(manifest).is_some_and(is_upgraded) && is_lasting(identity, target, manifest)
+}
+
+/// Applies a hook like an ordinary object. Configuration goes first, because the restored Pods may need it to get Healthy.
+fn restore(identity: &Identity, target: &mut Target, manifest: &Json) {
+    let timing = hook_of(manifest).map(|hook| hook.timing(Event::Upgrade)).unwrap_or_default();
+    let is_configuration = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
+    if timing.pre || is_configuration {
+        target.order = weight(manifest) - HOOK_ORDER_OFFSET;
+        target.stage = Stage::of(&identity.kind, target.order);
+    }
+    if may_recreate(identity, target) {
+        target.policy.replace.get_or_insert(Replace::Recreate);
     }
 }
 

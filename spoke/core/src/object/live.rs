@@ -42,7 +42,12 @@ pub struct Failure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     Webhook(String),
-    Policy { name: String, binding: String },
+    /// `kind` is that of the policy.
+    Policy {
+        kind: &'static str,
+        name: String,
+        binding: String,
+    },
 }
 
 impl Failure {
@@ -113,6 +118,8 @@ pub struct Live {
     pub resource_version: String,
     pub deleting: bool,
     pub finalizers: Vec<String>,
+    /// The UIDs in its `ownerReferences`.
+    pub owner_uids: Box<[String]>,
     /// The entries of the owner annotation; empty if it is missing or invalid.
     pub owners: Vec<OwnerMark>,
     /// For each `drover/` field manager that owns fields, a digest of its field set (managedFields with operation
@@ -161,6 +168,7 @@ impl Live {
             resource_version: text("resourceVersion"),
             deleting: metadata.get("deletionTimestamp").is_some_and(|time| !time.is_null()),
             finalizers: items(metadata, "finalizers").filter_map(|name| name.as_str().map(Into::into)).collect(),
+            owner_uids: owner_uids(metadata),
             owners: marks.and_then(Json::as_str).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
             managed: digests(metadata),
             reconcile_disabled: disabled_message(metadata),
@@ -185,6 +193,10 @@ impl Live {
 
 fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
     metadata.get(key).and_then(Json::as_array).into_iter().flatten()
+}
+
+pub(crate) fn owner_uids(metadata: &Json) -> Box<[String]> {
+    items(metadata, "ownerReferences").filter_map(|owner| owner["uid"].as_str().map(Into::into)).collect()
 }
 
 /// Flagger marks the objects that it controls, so that Flux leaves them alone. Drover keeps Flagger's fields by itself, and

@@ -4,6 +4,7 @@ pub(crate) mod competing_manager;
 pub mod contents;
 pub mod diff;
 pub(crate) mod encrypted;
+pub(crate) mod exported;
 pub(crate) mod field_rules;
 pub(crate) mod foreign_owner;
 pub mod health;

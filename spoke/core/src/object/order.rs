@@ -51,6 +51,12 @@ impl Stage {
         Self { sequence, ..self }
     }
 
+    /// Whether it is the first stage of post hooks, and follows no hook that must finish first.
+    #[must_use]
+    pub fn starts_post_hooks(&self, before: &Self) -> bool {
+        self.position.class == Class::PostHooks && before.position.class < Class::PostHooks && before.sequence == 0
+    }
+
     /// Whether the previous stage must be Healthy, not just applied, before this one starts. That is the case between
     /// different order values and after a sequential hook.
     #[must_use]
@@ -121,6 +127,24 @@ pub fn has_ready_endpoint(slice: &Json) -> bool {
     let endpoints = slice.get("endpoints").and_then(Json::as_array).into_iter().flatten();
     // Kubernetes treats a missing `ready` condition as true.
     endpoints.into_iter().any(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
+}
+
+/// Whether a role or binding allows changes to CRDs, as for an operator or a hook that installs its own.
+#[must_use]
+pub fn grants_crds(kind: &GroupKind, manifest: &Json) -> bool {
+    let lists = |list: &Json, wanted: &[&str]| {
+        list.as_array().into_iter().flatten().filter_map(Json::as_str).any(|item| item == "*" || wanted.contains(&item))
+    };
+    let grants = |rule: &Json| {
+        lists(&rule["apiGroups"], &["apiextensions.k8s.io"])
+            && lists(&rule["resources"], &["customresourcedefinitions"])
+            && lists(&rule["verbs"], &["update", "patch"])
+    };
+    match (kind.group.as_str(), kind.kind.as_str()) {
+        ("rbac.authorization.k8s.io", "ClusterRole") => manifest["rules"].as_array().into_iter().flatten().any(grants),
+        ("rbac.authorization.k8s.io", "ClusterRoleBinding") => manifest["roleRef"]["name"] == "cluster-admin",
+        _ => false,
+    }
 }
 
 #[must_use]

@@ -124,6 +124,7 @@ mod tests {
             resource_version: "1".into(),
             deleting: false,
             finalizers: Vec::new(),
+            owner_uids: Box::default(),
             owners: owners
                 .iter()
                 .map(|(hub, bundle)| OwnerMark { hub: (*hub).into(), bundle: (*bundle).into(), incarnation: 1 })

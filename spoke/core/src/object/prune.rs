@@ -250,6 +250,7 @@ mod tests {
             resource_version: "1".into(),
             deleting: false,
             finalizers: Vec::new(),
+            owner_uids: Box::default(),
             owners: vec![OwnerMark { hub: "h".into(), bundle: "main/web".into(), incarnation: 1 }],
             managed: BTreeMap::new(),
             reconcile_disabled: None,

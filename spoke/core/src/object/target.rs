@@ -50,6 +50,10 @@ pub struct Target {
     pub hook_task: Option<HookTask>,
     /// An idle hook that is meant to stay in the cluster, and is recreated if it disappears.
     pub is_lasting_hook: bool,
+    /// It runs after the other objects, in this or a later phase of the current run.
+    pub is_post_hook: bool,
+    /// It lets an account change CRDs.
+    pub grants_crds: bool,
     /// JSON pointers of the fields that its bundle ignores.
     pub ignored: Vec<String>,
     /// Whether manually added fields are removed (`drift: strict`).
@@ -219,6 +223,8 @@ impl Target {
             role: Role::Ordinary,
             hook_task: HookTask::of(&identity.kind, manifest),
             is_lasting_hook: false,
+            is_post_hook: false,
+            grants_crds: order::grants_crds(&identity.kind, manifest),
             ignored: Vec::new(),
             is_strict: false,
             tolerates_drift: false,

@@ -44,8 +44,10 @@ fn is_named(identity: &Identity, object: &ObjectState, cause: &Admission) -> boo
     let Some(live) = object.live().filter(|_| is_admission(&identity.kind)) else { return false };
     match (cause, identity.kind.kind.as_str()) {
         (Admission::Webhook(name), _) => live.webhooks.contains(name),
-        (Admission::Policy { name, .. }, "ValidatingAdmissionPolicy") => *name == identity.name,
-        (Admission::Policy { binding, .. }, "ValidatingAdmissionPolicyBinding") => *binding == identity.name,
-        (Admission::Policy { .. }, _) => false,
+        (Admission::Policy { kind, name, binding }, own) => match own.strip_prefix(kind) {
+            Some("") => *name == identity.name,
+            Some("Binding") => *binding == identity.name,
+            _ => false,
+        },
     }
 }

@@ -36,9 +36,11 @@ pub(super) struct Bundle {
     pub(super) account: Option<ServiceAccount>,
     pub(super) objects: BTreeMap<Identity, ObjectState>,
     pub(super) permit_usage: PermitUsage,
-    /// Its last `dependsOn`, kept while it is being removed.
+    /// Its `dependsOn`, and earlier ones until the objects that may need them are gone.
     pub(super) depended_on: BTreeSet<String>,
     pub(super) hooks: Hooks,
+    /// `postHooks: afterApply`.
+    pub(super) runs_post_hooks_after_apply: bool,
     /// This process started the install run, so no existing object can be from an interrupted attempt.
     pub(super) is_first_attempt: bool,
     pub(super) checks: Checks,

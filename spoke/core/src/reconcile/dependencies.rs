@@ -4,15 +4,17 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::ObjectProblem;
 use proto_model::assign::Entry;
 use proto_model::variant::{Dependency, Until};
+use proto_model::{Identity, ObjectProblem};
 
 use super::bundle_state::{Bundle, Bundles};
+use super::object_state::ObjectState;
 use super::queue::WorkQueue;
 use crate::ledger::Ledger;
 use crate::ledger_store::{Commit, LedgerStore};
-use crate::status::report::{remaining_dependent, unmet_dependency};
+use crate::object::health;
+use crate::status::report::{assigned_dependent, remaining_dependent, unmet_dependency};
 
 /// One problem for each dependency that is not met.
 pub(super) fn unmet(bundles: &Bundles, ledger: &Ledger, dependencies: &[Dependency]) -> Vec<ObjectProblem> {
@@ -61,7 +63,35 @@ pub(super) fn enqueue_transitive_dependents(queue: &mut WorkQueue, store: &Ledge
     queue.push_all(store.contents().keys().filter(|other| transitive(store, other).contains(name)));
 }
 
-/// Copies the dependencies of newly removed bundles into their inventories, because the commit drops their content.
+/// A dependency that is still applying a release.
+pub(super) fn updating<'a>(bundles: &Bundles, store: &'a LedgerStore, name: &str) -> Option<&'a str> {
+    let is_updating = |bundle: &Bundle| !bundle.release.state.has_passed && !bundle.is_current();
+    let mut assigned = transitive(store, name).into_iter().filter(|other| store.ledger().is_assigned(other));
+    assigned.find(|other| bundles.get(*other).is_some_and(is_updating))
+}
+
+/// Keeps the dependencies in the inventory, because the ledger drops a bundle's content before its objects are gone.
+pub(super) fn record(bundle: &mut Bundle, dependencies: &[Dependency], now: u64) {
+    let count = bundle.depended_on.len();
+    bundle.depended_on.extend(dependencies.iter().map(|dependency| dependency.bundle.clone()));
+    if bundle.depended_on.len() > count {
+        bundle.mark_unsaved(now);
+    }
+}
+
+/// Drops the dependencies of earlier content once its custom resources are gone. Other objects need no operator for that.
+pub(super) fn forget_former(bundle: &mut Bundle, dependencies: &[Dependency], queue: &mut WorkQueue, now: u64) {
+    let is_former = |name: &String| dependencies.iter().all(|dependency| dependency.bundle != *name);
+    let needs_operator = |(identity, object): (&Identity, &ObjectState)| {
+        object.target.is_none() && !health::is_built_in(&identity.kind.group)
+    };
+    if bundle.depended_on.iter().any(is_former) && !bundle.objects.iter().any(needs_operator) {
+        bundle.depended_on.extract_if(.., is_former).for_each(|name| queue.push(&name));
+        bundle.mark_unsaved(now);
+    }
+}
+
+/// A removed bundle may never have been planned by this process.
 pub(super) fn record_for_removal(
     bundles: &mut Bundles,
     queue: &mut WorkQueue,
@@ -69,50 +99,42 @@ pub(super) fn record_for_removal(
     commit: &Commit,
     now: u64,
 ) {
-    for name in ledger.entries.keys() {
-        let is_removed = !ledger.is_assigned(name);
-        if is_removed {
-            // A dependent that it waits for may have been forgotten or assigned again.
-            queue.push(name);
-        }
-        let Some(bundle) = bundles.get_mut(name).filter(|_| commit.changed.contains(name)) else { continue };
-        let depended_on = match commit.removed_contents.get(name) {
-            _ if !is_removed => BTreeSet::new(),
-            Some(content) => {
-                content.variant().settings.depends_on.iter().map(|dependency| dependency.bundle.clone()).collect()
-            }
-            // The entry updates a removal that had already started.
-            None => continue,
-        };
-        if depended_on != bundle.depended_on {
-            bundle.depended_on = depended_on;
-            bundle.mark_unsaved(now);
+    for name in ledger.entries.keys().filter(|name| !ledger.is_assigned(name)) {
+        // A dependent that it waits for may have changed, or have been forgotten.
+        queue.push(name);
+        if let Some((bundle, content)) = bundles.get_mut(name).zip(commit.removed_contents.get(name)) {
+            record(bundle, &content.variant().settings.depends_on, now);
         }
     }
 }
 
-/// The problem to report if a dependent is also being removed and still has objects.
-pub(super) fn blocking_removal(bundles: &Bundles, ledger: &Ledger, name: &str) -> Option<ObjectProblem> {
-    let dependencies_of = |name: &str| {
-        let is_removed = matches!(ledger.entries.get(name), Some(Entry::Remove(_)));
-        bundles.get(name).filter(|_| is_removed).into_iter().flat_map(|bundle| &bundle.depended_on).map(String::as_str)
-    };
-    // Bundles in a dependency cycle do not wait for each other.
-    let is_reachable = |to: &str| {
-        let (mut visited, mut stack) = (BTreeSet::new(), vec![name]);
-        while let Some(next) = stack.pop() {
-            if visited.insert(next) {
-                stack.extend(dependencies_of(next));
-            }
+/// The problem to report while a dependent has objects in the cluster.
+pub(super) fn blocking_removal(bundles: &Bundles, store: &LedgerStore, name: &str) -> Option<ObjectProblem> {
+    let ledger = store.ledger();
+    let is_removed = |name: &str| matches!(ledger.entries.get(name), Some(Entry::Remove(_)));
+    // Removed bundles in a dependency cycle do not wait for each other.
+    let (mut reachable, mut stack) = (BTreeSet::new(), vec![name]);
+    while let Some(next) = stack.pop() {
+        if is_removed(next) && reachable.insert(next) {
+            stack.extend(bundles.get(next).into_iter().flat_map(|bundle| &bundle.depended_on).map(String::as_str));
         }
-        visited.contains(to)
-    };
-    let (dependent, _) = bundles.iter().find(|(other, bundle)| {
-        dependencies_of(other).any(|dependency| dependency == name)
-            && blocks_dependencies(bundle)
-            && !is_reachable(other)
-    })?;
-    Some(remaining_dependent(dependent))
+    }
+    // A renamed bundle goes on serving its dependents.
+    let is_renamed =
+        store.contents().values().any(|other| other.variant().settings.replaces.iter().any(|old| old == name));
+    bundles.iter().find_map(|(other, bundle)| {
+        let mut current = store.settings(other).into_iter().flat_map(|settings| &settings.depends_on);
+        let is_current = current.any(|dependency| dependency.bundle == name);
+        if !is_current && !bundle.depended_on.contains(name) {
+            None
+        } else if is_removed(other) {
+            (blocks_dependencies(bundle) && !reachable.contains(other.as_str())).then(|| remaining_dependent(other))
+        } else {
+            let has_objects =
+                bundle.objects.iter().any(|(identity, object)| !identity.kind.is_shared() && object.exists());
+            (ledger.is_assigned(other) && has_objects && !is_renamed).then(|| assigned_dependent(other, is_current))
+        }
+    })
 }
 
 /// Namespaces and CRDs do not count, because their deletion may itself wait for the dependency's objects.

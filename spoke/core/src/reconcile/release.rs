@@ -84,6 +84,7 @@ impl Bundle {
             write.deletes.extend(self.release.stored.take().map(|_| ReleaseRecord::key(name)));
         } else if self.release.stored.is_some()
             || self.release.state.rollback.is_some()
+            || self.release.state.helm_release.is_some()
             || self.has_hook_results()
             || self.objects.values().any(has_content)
         {

@@ -50,8 +50,9 @@ pub(super) fn refresh(
     add_local_suspension(ledger, name, &mut summary);
     let release = entry.assignment().map(|_| verdict::judge(bundle, &summary, nodes)).unwrap_or_default();
     let is_current = bundle.is_current() && ledger.reverted(name).is_none();
-    if is_current && !bundle.installed {
+    if is_current && (!bundle.installed || bundle.release.state.is_installing) {
         bundle.installed = true;
+        bundle.release.state.is_installing = false;
         bundle.mark_unsaved(env.cx.now());
     }
     let conditions = (bundle.installed, is_current, bundle.is_healthy());

@@ -49,6 +49,7 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
     let strays = bundle.strays.keys().map(|identity| (identity, STRAY.to_owned()));
     let kept_log = bundle.release.failed_log.as_ref().filter(|_| untried.is_none()).and_then(|log| log.note());
     let remarks = bundle.targets().filter_map(|(identity, object)| Some((identity, remark(object)?))).chain(kept_log);
+    let causes = causes.chain(waiting_post_hook(bundle));
     let mut others =
         serving.into_iter().chain(causes).chain(overridden).chain(leftovers).chain(strays).chain(gaps).chain(remarks);
     let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
@@ -170,6 +171,26 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
             None => format!("{message}; make room for it"),
         },
     })
+}
+
+/// A post hook that waits for Pods which may be waiting for it.
+fn waiting_post_hook(bundle: &Bundle) -> Option<(&Identity, String)> {
+    let is_pending = |object: &ObjectState| {
+        object.target.as_ref().is_some_and(|target| target.is_post_hook)
+            && (bundle.has_pending_hook_phase() || !object.is_applied())
+    };
+    let may_need_hook = |object: &ObjectState| {
+        let cause = object.judged().finding().map(|finding| finding.cause);
+        object.is_applied()
+            && !object.is_healthy()
+            && object.judged().lasting_workload().is_some()
+            && !matches!(cause, Some(Cause::ImagePull | Cause::Unschedulable | Cause::NodeNotReady))
+    };
+    let (hook, _) = bundle.targets().find(|(_, object)| !bundle.runs_post_hooks_after_apply && is_pending(object))?;
+    let (workload, _) = bundle.targets().find(|(_, object)| may_need_hook(object))?;
+    let (kind, name) = (&workload.kind.kind, &workload.name);
+    let remedy = "if its Pods need the hook in order to start, set postHooks: afterApply in the bundle";
+    Some((hook, format!("is a post hook, and waits until {kind} {name} is Healthy; {remedy}")))
 }
 
 /// The undone release still answers requests, so the cluster runs neither release.

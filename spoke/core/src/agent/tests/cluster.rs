@@ -327,6 +327,7 @@ pub(super) fn live(identity: &Identity, stored: &StoredObject) -> Live {
         resource_version: stored.resource_version.to_string(),
         deleting: stored.deleting,
         finalizers: stored.finalizers.clone(),
+        owner_uids: crate::object::live::owner_uids(&stored.manifest["metadata"]),
         owners,
         managed: stored.managed.clone(),
         reconcile_disabled: crate::object::live::disabled_message(&stored.manifest["metadata"]),

@@ -1,6 +1,6 @@
 //! Tests the preflight dry-run that precedes writes.
 
-use proto_model::variant::Settings;
+use proto_model::variant::{Dependency, Settings, Until};
 use serde_json::{Value as Json, json};
 
 use super::fake::{World, config, failure, manifest, permit};
@@ -434,4 +434,82 @@ fn a_claim_that_was_expanded_by_hand_is_reported_with_its_size() {
     world.drift("data");
     let summary = world.summary("main/web");
     assert!(summary.contains("raise it to 5Gi in Git, or `ignore` /spec/resources/requests/storage"), "{summary}");
+}
+
+#[test]
+fn rejection_survives_a_restart() {
+    for reason in [Reason::Server, Reason::Webhook] {
+        let mut world = rejected_update();
+        reject(&mut world, "dry-run ConfigMap shop/c", reason);
+        world.restart();
+        world.step(Event::Connected);
+        world.welcome(true);
+        assert_unchanged_until_accepted(world, &format!("{reason:?}"));
+    }
+}
+
+/// A Job in the place of an operator, a Widget, and a role for this resource.
+fn with_operator(version: u32, resource: &str, widget_order: &str) -> [Json; 3] {
+    let mut operator = manifest("batch/v1", "Job", &format!("operator-{version}"));
+    operator["metadata"]["namespace"] = "shop".into();
+    let mut widget = manifest("example.com/v1", "Widget", "w");
+    widget["metadata"]["annotations"] = json!({"drover.dev/order": widget_order});
+    widget["spec"] = json!({"size": version});
+    let mut role = manifest("rbac.authorization.k8s.io/v1", "ClusterRole", "operator");
+    role["rules"] = json!([{"apiGroups": ["*"], "resources": [resource], "verbs": ["get", "patch"]}]);
+    [operator, widget, role]
+}
+
+fn complete(world: &mut World, job: &str) {
+    world.set_status(job, json!({"conditions": [{"type": "Complete", "status": "True"}]}));
+}
+
+#[test]
+fn schema_error_is_checked_again_after_an_earlier_object_that_may_change_the_crd() {
+    let cases = [("pods", "1", true), ("customresourcedefinitions", "0", true), ("pods", "0", false)];
+    for ((resource, order, is_deferred), is_extended) in
+        cases.into_iter().flat_map(|case| [(case, true), (case, false)])
+    {
+        let mut world = World::new();
+        world.assign("main/web", in_shop(), &with_operator(1, resource, order));
+        complete(&mut world, "operator-1");
+        world.log();
+        reject(&mut world, "dry-run Widget", Reason::Invalid);
+        world.assign_with("main/web", in_shop(), &with_operator(2, resource, order), permit(1));
+        world.advance(limits::RETRY_MILLIS_MAX);
+        assert_eq!(written(&mut world, "apply").len(), usize::from(is_deferred), "{resource} {order}");
+        assert_eq!(world.summary("main/web").starts_with("Failed"), !is_deferred);
+        if !is_deferred {
+            continue;
+        }
+        complete(&mut world, "operator-2");
+        world.advance(5_000);
+        assert!(world.summary("main/web").starts_with("Waiting"), "the controller gets time to change the CRD");
+        world.failures.retain(|_, _| !is_extended);
+        world.advance(limits::RETRY_MILLIS_MAX * 2);
+        assert_eq!(world.object_mut("w").manifest["spec"]["size"], if is_extended { 2 } else { 1 });
+        assert!(world.summary("main/web").starts_with(if is_extended { "Applied Healthy" } else { "Failed" }));
+    }
+}
+
+#[test]
+fn schema_error_is_not_final_while_a_dependency_is_updating() {
+    let mut world = World::new();
+    let depends_on = vec![Dependency { bundle: "main/operator".into(), until: Until::Installed }];
+    let settings = Settings { depends_on, ..in_shop() };
+    let [operator, widget, _] = with_operator(1, "pods", "0");
+    world.assign("main/operator", in_shop(), &[operator]);
+    complete(&mut world, "operator-1");
+    world.assign("main/web", settings.clone(), &[widget, config("a", "1")]);
+
+    let [operator, widget, _] = with_operator(2, "pods", "0");
+    reject(&mut world, "dry-run Widget", Reason::Invalid);
+    world.assign_with("main/operator", in_shop(), &[operator], permit(1));
+    world.assign("main/web", settings, &[widget, config("a", "2")]);
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
+    assert!(world.summary("main/web").contains("[Widget.example.com shop/w waits for bundle main/operator"));
+    complete(&mut world, "operator-2");
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
+    assert!(world.summary("main/web").starts_with("Failed"));
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "1");
 }

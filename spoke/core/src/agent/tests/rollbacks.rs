@@ -6,7 +6,7 @@ use proto_model::{Permit, Sync};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, failure, permit};
-use super::shop::{SHOP, Shop, deployment, hook, of_kind, ready, service};
+use super::shop::{SHOP, Shop, deployment, hook, of_kind, ready, service, starting};
 use crate::object::health::pods::tests::{pod, waiting};
 use crate::port::Reason;
 
@@ -197,5 +197,37 @@ fn upgrade_during_a_stuck_rollback_replaces_no_pod() {
         shop.world.records.retain(|key, _| has_record || !key.starts_with("release/"));
         shop.notice.rollback = Some(Rollback { is_automatic: true, ..Rollback::default() });
         assert!(shop.restart().after(600).has("db-0"));
+    }
+}
+
+fn with_state_hooks(version: u32) -> Vec<Json> {
+    let state = |name: &str, events: &str| {
+        let mut hook = config(name, &version.to_string());
+        hook["metadata"]["annotations"] = json!({"helm.sh/hook": events});
+        hook
+    };
+    let hooks =
+        [state("key", "pre-install"), state("before", "pre-install,pre-upgrade"), state("after", "post-upgrade")];
+    [&with_hooks(version)[..], &hooks].concat()
+}
+
+fn state_values(shop: &mut Shop) -> [Json; 3] {
+    ["key", "before", "after"].map(|name| shop.world.object_mut(name).manifest["data"]["value"].clone())
+}
+
+#[test]
+fn hooks_that_are_state_go_back_before_the_pods_are_healthy() {
+    for is_immutable in [false, true] {
+        let mut shop = Shop::new(&with_state_hooks(1));
+        for version in [2, 3] {
+            hooks_run(shop.release(&with_state_hooks(version)));
+        }
+        assert_eq!(state_values(&mut shop), ["1", "3", "3"]);
+        shop.world.immutable.extend(is_immutable.then(|| "ConfigMap".into()));
+        shop.assign(&with_state_hooks(2), permit(0), ROLLBACK).pods("web", &[starting()]).after(5);
+        assert_eq!(state_values(&mut shop), ["1", "2", "2"]);
+        assert_eq!(hooks_run(&mut shop), ["undo"]);
+        let log = shop.restart().after(60).world.log();
+        assert!(!log.iter().any(|line| line.starts_with("apply") || line.starts_with("delete")), "{log:?}");
     }
 }

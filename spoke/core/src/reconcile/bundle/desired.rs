@@ -12,7 +12,7 @@ use crate::object::hook_run;
 use crate::object::target::{self, DesiredObjects, UnboundObjects};
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
 use crate::reconcile::object_state::ObjectState;
-use crate::reconcile::ownership;
+use crate::reconcile::{dependencies, ownership};
 
 impl BundleReconciler<'_> {
     /// Does nothing if the bundle is not assigned or already has a plan.
@@ -35,6 +35,8 @@ impl BundleReconciler<'_> {
             bundle.account.clone_from(&settings.service_account);
             bundle.mark_unsaved(self.now);
         }
+        bundle.runs_post_hooks_after_apply = settings.runs_post_hooks_after_apply;
+        dependencies::record(bundle, &settings.depends_on, self.now);
         let keys = &self.env.cx.age_keys().for_bundle(self.name);
         // A revert leaves the stored hook run and its variant to the hub's assignment.
         let is_reverted = self.ledger.reverted(self.name).is_some();
@@ -46,7 +48,7 @@ impl BundleReconciler<'_> {
             let mut objects = target::desired_objects(&manifests, settings.namespace.as_deref(), scopes)?;
             objects.apply_settings(settings, &manifests);
             if is_reverted {
-                hook_run::skip_all(&mut objects, &manifests);
+                hook_run::schedule_revert(&mut objects, &manifests);
             } else {
                 bundle.hooks.run.iter().for_each(|run| run.schedule(&mut objects, &manifests));
             }

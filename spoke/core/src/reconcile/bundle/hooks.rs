@@ -15,6 +15,7 @@ use proto_model::{Health, Identity, ObjectProblem, Permit, assign};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
+use super::helm_release::{self, Change};
 use super::prune::check_permit;
 use super::steps::{self, StepInputs};
 use crate::ledger::inventory::Hooks;
@@ -34,7 +35,7 @@ impl BundleReconciler<'_> {
         bundle.is_first_attempt &= !bundle.has_started_writing;
         if run.event == Some(Event::Install) && was_deployed_before(bundle) {
             (run.event, run.phase) = (Some(Event::Upgrade), Phase::Pre);
-        } else if bundle.has_pending_hook_phase() && bundle.are_targets_healthy() {
+        } else if bundle.has_pending_hook_phase() && is_ready_for_post_hooks(bundle) {
             run.phase = Phase::Post;
         } else {
             return;
@@ -142,6 +143,14 @@ impl BundleReconciler<'_> {
     }
 }
 
+fn is_ready_for_post_hooks(bundle: &Bundle) -> bool {
+    if !bundle.runs_post_hooks_after_apply {
+        return bundle.are_targets_healthy();
+    }
+    let is_ordinary = |object: &ObjectState| object.target.as_ref().is_some_and(|target| target.role == Role::Ordinary);
+    bundle.is_applied() && bundle.targets().all(|(_, object)| is_ordinary(object) || object.is_healthy())
+}
+
 /// Continues the stored run, or starts one for new content.
 pub(super) fn choose_run(bundle: &mut Bundle, content: &Content, manifests: &[Json], now: u64) {
     let stored = bundle.hooks.run.clone();
@@ -154,10 +163,15 @@ pub(super) fn choose_run(bundle: &mut Bundle, content: &Content, manifests: &[Js
     let event = if is_rollback { Event::Rollback } else { Event::Upgrade };
     let follows_rollback = stored.as_ref().is_some_and(|run| run.attempt.is_some());
     let attempt = (is_rollback || follows_rollback).then_some(bundle.generation);
+    let change = helm_release::follow(bundle, content, manifests, now);
+    let is_same_release = matches!(change, Change::None | Change::StillInstalling);
     let run = hook_run::content(manifests, &content.variant().objects).map(|id| match stored {
-        Some(run) if run.content == id && run.event != Some(Event::Delete) => run,
+        Some(run) if is_same_release && run.content == id && run.event != Some(Event::Delete) => run,
         None if bundle.variant == Some(content.digest()) => {
-            HookRun { content: id, event: None, phase: Phase::Post, attempt: None }
+            HookRun { content: id, event: None, phase: Phase::Post, attempt: None, restores_state: false }
+        }
+        _ if matches!(change, Change::NewRelease | Change::StillInstalling) => {
+            HookRun { attempt: Some(bundle.generation), ..HookRun::start(id, Event::Install, manifests) }
         }
         _ if bundle.installed || matches!(stored_event, Some(Event::Upgrade | Event::Rollback)) => {
             HookRun { attempt, ..HookRun::start(id, event, manifests) }

@@ -5,6 +5,7 @@
 
 mod desired;
 pub(super) mod endpoints;
+mod helm_release;
 mod hooks;
 mod namespace;
 mod paused;
@@ -152,6 +153,7 @@ impl<'a> BundleReconciler<'a> {
         problems.extend_from_slice(bundle.plan_problems());
         bundle.mark_leftovers(permit, self.now);
         begin_pass(bundle, self.now);
+        dependencies::forget_former(bundle, &settings.depends_on, self.queue, self.now);
         bundle.problems = problems;
         hooks::complete_non_job_hooks(bundle, self.now);
         if !bundle.has_started_writing && !inputs.skips_preflight {

@@ -4,8 +4,8 @@
 //! change in the bundle may resolve it. After the first write, only the real applies report errors. A change that is a
 //! [single write](super::single_write) is first tried without a dry-run.
 //!
-//! A denial is inconclusive while an object with a lower `drover.dev/order` is pending. The dry-run is repeated once that is Healthy,
-//! before anything else is written.
+//! A denial is inconclusive while an object with a lower `drover.dev/order` is pending. So is a custom resource's schema error while
+//! an earlier object may change its CRD. The dry-run is repeated once that is Healthy, before anything else is written.
 //!
 //! A bundle with `preflight: false` still reads its unknown objects first, because their owners decide between install and upgrade
 //! hooks. It keeps only the dry-runs that precede a deletion, so that rejected content deletes nothing.
@@ -16,6 +16,7 @@ use proto_model::{GroupKind, Identity, apply_order};
 
 use super::steps::StepInputs;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
+use crate::object::hook_run;
 use crate::port::Reason;
 use crate::reconcile::admission;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
@@ -74,8 +75,10 @@ pub(super) fn resume_deferred(bundle: &mut Bundle) -> bool {
     if bundle.objects.values().any(admission::goes_first) {
         return false;
     }
-    let is_due = |(identity, object): &(&Identity, &ObjectState)| {
-        object.preflight.deferral == Deferral::Waiting && pending_before(bundle, identity).next().is_none()
+    let is_due = |(identity, object): &(&Identity, &ObjectState)| match object.preflight.deferral {
+        Deferral::Waiting => pending_before(bundle, identity).next().is_none(),
+        Deferral::WaitingForSchema => !may_change_schema(bundle, identity),
+        Deferral::None | Deferral::Repeating => false,
     };
     for identity in bundle.targets().filter(is_due).map(|(identity, _)| identity.clone()).collect::<Vec<_>>() {
         if let Some(object) = bundle.objects.get_mut(&identity) {
@@ -94,10 +97,28 @@ pub(in crate::reconcile) fn pending_before<'a>(
     let order_of = |object: &ObjectState| object.target.as_ref().map_or(0, |target| target.order);
     let own = bundle.objects.get(identity).map_or(0, order_of);
     bundle.targets().filter_map(move |(other, object)| {
-        let is_pending = !object.is_applied() || object.baseline.is_changed && !object.is_healthy();
         let is_earlier = apply_order::is_declared_before((&other.kind, order_of(object)), (&identity.kind, own));
-        (is_pending && is_earlier && !object.is_idle_hook() && !object.is_reconcile_disabled()).then_some(other)
+        (is_earlier && is_pending(object)).then_some(other)
     })
+}
+
+/// Whether a pending object may change a custom resource's CRD: one with a lower order, or an earlier workload or hook of a
+/// bundle that has the permission.
+pub(in crate::reconcile) fn may_change_schema(bundle: &Bundle, identity: &Identity) -> bool {
+    let stage_of = |object: &ObjectState| object.target.as_ref().map(|target| target.stage);
+    let own = bundle.objects.get(identity).and_then(stage_of);
+    let is_earlier_program = |(other, object): (&Identity, &ObjectState)| {
+        let is_program = other.kind.group == "apps" || hook_run::runs_to_completion(&other.kind);
+        is_program && stage_of(object) < own && is_pending(object)
+    };
+    let has_permission =
+        || bundle.objects.values().filter_map(|object| object.target.as_ref()).any(|target| target.grants_crds);
+    pending_before(bundle, identity).next().is_some() || has_permission() && bundle.targets().any(is_earlier_program)
+}
+
+fn is_pending(object: &ObjectState) -> bool {
+    let is_unfinished = !object.is_applied() || object.baseline.is_changed && !object.is_healthy();
+    is_unfinished && !object.is_idle_hook() && !object.is_reconcile_disabled()
 }
 
 pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {

@@ -1,6 +1,6 @@
 //! Chooses the obsolete objects to delete, orphan or hand over, and their order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::report::ProblemReason;
 use proto_model::{Identity, ObjectProblem, Permit};
@@ -22,7 +22,8 @@ impl BundleReconciler<'_> {
     pub(super) fn reconcile_removal(&mut self, permit: &Permit) {
         self.cancel_delete_hooks_if_kept(permit);
         // Orphaning deletes nothing, so it need not wait for dependents.
-        let dependent = dependencies::blocking_removal(self.bundles, self.ledger, self.name).filter(|_| !permit.orphan);
+        let dependent =
+            dependencies::blocking_removal(self.bundles, self.env.store, self.name).filter(|_| !permit.orphan);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let may_proceed = dependent.is_none();
         bundle.problems = dependent.into_iter().collect();
@@ -65,15 +66,13 @@ impl BundleReconciler<'_> {
                 permit.orphan || is_removal && permit.keep.contains(identity),
             )
         };
-        let stage_of =
-            |identity: &Identity, object: &ObjectState| Stage::for_deletion(&identity.kind, object.tracked.order);
-        let (mut steps, mut all_confirmed, mut last_stage) = (Vec::new(), true, None);
+        let (mut steps, mut all_confirmed, mut has_deletions) = (Vec::new(), true, false);
         for (identity, object) in bundle.objects.iter_mut().filter(|(_, object)| scope.includes(object)) {
             let is_confirmed = object.live().is_some() && object.tracked.uid.is_some() && object.stored.is_current();
             let action = action_for(identity, object);
             if action == PruneAction::Delete {
                 all_confirmed &= is_confirmed;
-                last_stage = last_stage.max(Some(stage_of(identity, object)));
+                has_deletions = true;
             } else if let PruneAction::Transfer(new_owner) = action {
                 wait_for_transfer(object, identity, new_owner, now);
             }
@@ -95,15 +94,16 @@ impl BundleReconciler<'_> {
         }
         // The GETs above run even if the permit is exceeded: objects that are already gone no longer count against it.
         if all_confirmed
-            && last_stage.is_some()
+            && has_deletions
             && check_permit(bundle, permit, used, &new_owners, |object| scope.includes(object))
         {
             bundle.may_prune = true;
-            let due = bundle.objects.iter().filter(|(identity, object)| {
-                let is_idle = Phase::of(object, now) == Phase::Obsolete && !object.requests.needs_get();
-                let is_deleted = scope.includes(object) && action_for(identity, object) == PruneAction::Delete;
-                is_idle && is_deleted && Some(stage_of(identity, object)) == last_stage
+            let deleted = bundle.objects.iter().filter(|(identity, object)| {
+                scope.includes(object) && action_for(identity, object) == PruneAction::Delete
             });
+            let is_idle =
+                |object: &ObjectState| Phase::of(object, now) == Phase::Obsolete && !object.requests.needs_get();
+            let due = next_to_delete(deleted).into_iter().filter(|(_, object)| is_idle(object));
             // A removal and `prune: first` do not wait for Pods, which may be what they are meant to stop.
             let users = (!is_removal && scope == PruneScope::All).then_some(&bundle.users);
             let due = due.filter(|(identity, _)| !permit.keep.contains(identity));
@@ -128,6 +128,31 @@ impl BundleReconciler<'_> {
     pub(super) fn defer_deletions(&mut self) -> bool {
         delete::defer(self.env.store, self.queue, self.name)
     }
+}
+
+/// The objects of the last stage. One whose owner is also being deleted gives its place to that owner, whose controller
+/// may need it until the end, as Cluster API needs a Cluster's infrastructure.
+pub(super) fn next_to_delete<'a>(
+    deleted: impl Iterator<Item = (&'a Identity, &'a ObjectState)> + Clone,
+) -> BTreeMap<&'a Identity, &'a ObjectState> {
+    let stage_of =
+        |(identity, object): (&Identity, &ObjectState)| Stage::for_deletion(&identity.kind, object.tracked.order);
+    let last_stage = deleted.clone().map(stage_of).max();
+    // A workload may be the operator that finalizes the object, and a Namespace or CRD waits for its contents.
+    let may_go_first = |identity: &Identity| !identity.kind.is_shared() && identity.kind.group != "apps";
+    let owners = deleted.clone().filter(|(identity, _)| may_go_first(identity));
+    let by_uid: BTreeMap<&str, _> = owners.filter_map(|owner| Some((owner.1.live()?.uid.as_str(), owner))).collect();
+    let first_owner = |mut found: (&'a Identity, &'a ObjectState)| {
+        let mut visited = BTreeSet::from([found.0]);
+        while let Some(owner) =
+            found.1.live().and_then(|live| live.owner_uids.iter().find_map(|uid| by_uid.get(uid.as_str())))
+            && visited.insert(owner.0)
+        {
+            found = *owner;
+        }
+        found
+    };
+    deleted.filter(|object| Some(stage_of(*object)) == last_stage).map(first_owner).collect()
 }
 
 fn deletion_steps<'a>(

@@ -7,10 +7,10 @@ use proto_model::Identity;
 use proto_model::annotations::Prune;
 use proto_model::variant::Settings;
 
+use super::prune::next_to_delete;
 use super::steps::{self, StepInputs};
 use super::{BundleReconciler, begin_pass};
 use crate::ledger::trial::{Fallback, Provenance, Trial};
-use crate::object::order::Stage;
 use crate::reconcile::bundle_state::{Bundle, Step};
 use crate::reconcile::object_state::{ObjectState, Phase};
 use crate::retry_state::RetryState;
@@ -99,21 +99,21 @@ pub(in crate::reconcile) fn is_deletable(trial: &Trial, identity: &Identity, obj
 /// Reads the obsolete objects, and deletes those that the change created in reverse stage order.
 fn obsolete_steps(bundle: &mut Bundle, trial: &Trial, budget: usize, now: u64) -> Vec<Step> {
     let unknown: Vec<_> = bundle.desired().iter().flat_map(|desired| desired.unknown_kinds.keys().cloned()).collect();
-    let stage_to_delete = |identity: &Identity, object: &ObjectState| {
-        // An object of an unknown kind may turn out to be desired.
-        let is_due = is_deletable(trial, identity, object) && unknown.iter().all(|kind| kind.kind != identity.kind);
-        is_due.then(|| Stage::for_deletion(&identity.kind, object.tracked.order))
+    // An object of an unknown kind may turn out to be desired.
+    let is_deleted = |identity: &Identity, object: &ObjectState| {
+        is_deletable(trial, identity, object) && unknown.iter().all(|kind| kind.kind != identity.kind)
     };
-    let awaited = bundle.objects.iter().filter(|(_, object)| !object.is_stuck());
-    let last_stage = awaited.filter_map(|(identity, object)| stage_to_delete(identity, object)).max();
+    let next = next_to_delete(
+        bundle.objects.iter().filter(|(identity, object)| is_deleted(identity, object) && !object.is_stuck()),
+    );
     let mut steps = Vec::new();
     for (identity, object) in &bundle.objects {
         if object.target.is_some() || steps.len() >= budget {
             continue;
         }
         let is_unconfirmed = object.requests.needs_get() || object.live().is_none_or(|live| live.deleting.is_some());
-        let is_due =
-            bundle.may_prune && stage_to_delete(identity, object).is_some_and(|stage| Some(stage) >= last_stage);
+        let is_retried = object.is_stuck() && is_deleted(identity, object);
+        let is_due = bundle.may_prune && (next.contains_key(identity) || is_retried);
         match Phase::of(object, now) {
             Phase::BackingOff { until } => bundle.timer.wake_at(until),
             Phase::Obsolete if is_unconfirmed => steps.push(Step::Get(identity.clone())),

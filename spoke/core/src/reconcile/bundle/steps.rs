@@ -9,7 +9,7 @@ use crate::object::diff::{ApplyReason, LiveState};
 use crate::object::hook_run::Role;
 use crate::reconcile::admission;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
-use crate::reconcile::object_state::{ObjectState, Phase, Standing};
+use crate::reconcile::object_state::{Deferral, ObjectState, Phase, Standing};
 
 pub(super) struct StepInputs {
     pub(super) now: u64,
@@ -56,6 +56,8 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         }
         let Some(target) = &object.target else { continue };
         if let Some(previous) = stage.replace(target.stage).filter(|previous| *previous != target.stage) {
+            all_healthy |=
+                bundle.runs_post_hooks_after_apply && !inputs.is_removal && target.stage.starts_post_hooks(&previous);
             let lacks_health = !all_healthy && target.stage.requires_healthy(&previous);
             bundle.waits_for_health |= may_apply && all_finished && lacks_health;
             may_apply &= all_finished && !lacks_health;
@@ -78,7 +80,8 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
             bundle.timer.wake_at(object.readiness.in_force_at);
             all_finished = false;
         }
-        let is_due = may_apply || may_apply_first && admission::goes_first(object);
+        let awaits_schema = object.preflight.deferral == Deferral::WaitingForSchema;
+        let is_due = may_apply && !awaits_schema || may_apply_first && admission::goes_first(object);
         steps.extend(next_step(identity, object, is_due, inputs.drift, inputs.now).or_wake(&mut bundle.timer));
     }
     if inputs.may_create_namespace && !desired.namespace_exists {

@@ -8,8 +8,6 @@ use crate::object::leftover_fields::Rejection;
 pub(crate) struct Preflight {
     /// The dry-run succeeded or was inconclusive.
     pub(crate) has_passed: bool,
-    /// A dry-run has failed the bundle. A transient error in a later one does not lift that.
-    pub(crate) is_rejected: bool,
     /// An immutable field changed, so the object must be deleted and created again.
     pub(crate) recreate: bool,
     /// Whether an autoscaler outside all bundles targets it. `None` until checked.
@@ -25,12 +23,14 @@ pub(crate) struct Preflight {
     pub(crate) skipped_copy: Option<SkippedCopy>,
 }
 
-/// The progress of a dry-run that was denied while an object with a lower order was pending.
+/// The progress of a dry-run that was rejected while an earlier object was pending.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deferral {
     #[default]
     None,
     Waiting,
+    /// The earlier object may change the CRD.
+    WaitingForSchema,
     Repeating,
 }
 

@@ -4,17 +4,17 @@ use proto_model::annotations::Replace;
 use proto_model::{Digest, Identity, assign};
 use serde_json::Value as Json;
 
-use super::remedies::{add_order_hint, not_recreated, with_remedy};
+use super::remedies::{add_order_hint, is_about_schema, not_recreated, with_remedy};
 use super::update::{self, UpdateMode};
 use super::{ObjectHandler, Task, upgrade};
 use crate::limits;
 use crate::object::{kept_values, order, recreation};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
-use crate::reconcile::admission;
-use crate::reconcile::bundle::preflight::pending_before;
+use crate::reconcile::bundle::preflight::{may_change_schema, pending_before};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{Deferral, ObjectState};
 use crate::reconcile::request::{Action, into_failure};
+use crate::reconcile::{admission, dependencies};
 use crate::retry_state::Operation;
 
 pub(in crate::reconcile) async fn run(task: Task) -> Option<()> {
@@ -125,23 +125,19 @@ fn on_dry_run(handler: &mut ObjectHandler<'_>, result: Result<(), Failure>) -> O
 /// Returns the dry-run of a recreation, if that may replace the rejected update.
 fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut failure: Failure) -> Option<DryRun> {
     let identity = handler.identity;
+    if failure.reason.is_final() && defer(handler, &failure)? {
+        return None;
+    }
     let bundle = handler.bundles.get_mut(handler.name)?;
-    let awaits_admission_change =
-        failure.is_admission_denial && failure.reason.is_final() && admission::put_cause_first(bundle, &failure);
     let object = bundle.objects.get(identity)?;
     let may_recreate =
         is_update && object.tracked.uid.is_some() && object.policy().replace_policy(&identity.kind) != Replace::Never;
     let attempts = object.requests.retry.as_ref().map_or(0, |retry| retry.attempts) + 1;
+    let repeats = if is_about_schema(identity, &failure) { limits::SCHEMA_DRY_RUNS_MAX } else { limits::DRY_RUNS_MAX };
     match failure.reason {
-        Reason::Invalid | Reason::Forbidden if awaits_admission_change || may_defer(bundle, identity, &failure) => {
-            handler.update_object(|object| {
-                pass(object);
-                object.preflight.deferral = Deferral::Waiting;
-            });
-        }
-        // Admission and RBAC read from caches, which may not have the earlier stage yet.
+        // Admission and RBAC read from caches, and a controller needs time to change a CRD.
         Reason::Invalid | Reason::Forbidden
-            if object.preflight.deferral == Deferral::Repeating && attempts <= limits::DRY_RUNS_MAX =>
+            if object.preflight.deferral == Deferral::Repeating && attempts <= repeats =>
         {
             handler.block(Operation::Preflight, failure.message, false);
         }
@@ -163,9 +159,9 @@ fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut fai
                 format!("was rejected in the preflight dry-run: {}", with_remedy(bundle, identity, &failure));
             add_order_hint(bundle, identity, &mut failure);
             handler.fail(Operation::Preflight, &failure);
-            handler.update_object(|object| object.preflight.is_rejected = true);
+            record_rejection(handler);
         }
-        Reason::Server | Reason::Webhook | Reason::Conflict if object.preflight.is_rejected => {
+        Reason::Server | Reason::Webhook | Reason::Conflict if is_rejected(object) => {
             handler.fail(Operation::Preflight, &failure);
         }
         // All other objects in the namespace would get the same response.
@@ -194,19 +190,59 @@ fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut fai
     None
 }
 
+fn is_rejected(object: &ObjectState) -> bool {
+    object.baseline.rejected.as_deref() == Some(&object.desired_digest)
+}
+
+fn record_rejection(handler: &mut ObjectHandler<'_>) {
+    if let Some(object) = handler.object_mut().filter(|object| !is_rejected(object)) {
+        object.baseline.rejected = Some(Box::new(object.desired_digest));
+        handler.mark_unsaved();
+    }
+}
+
+/// Puts the dry-run off if something that comes first may make the object valid. Returns whether it has.
+fn defer(handler: &mut ObjectHandler<'_>, failure: &Failure) -> Option<bool> {
+    let identity = handler.identity;
+    let is_about_schema = is_about_schema(identity, failure);
+    let dependency =
+        dependencies::updating(handler.bundles, handler.env.store, handler.name).filter(|_| is_about_schema);
+    let dependency = dependency.map(str::to_owned);
+    let bundle = handler.bundles.get_mut(handler.name)?;
+    let awaits_admission_change = failure.is_admission_denial && admission::put_cause_first(bundle, failure);
+    // Content that may yet be rejected must not prune anything first.
+    let may_write = !bundle.objects.values().any(ObjectState::is_pruned_first);
+    let deferral = if awaits_admission_change || may_write && may_be_lifted(bundle, identity, failure) {
+        Deferral::Waiting
+    } else if may_write && is_about_schema && may_change_schema(bundle, identity) {
+        Deferral::WaitingForSchema
+    } else if let Some(dependency) = dependency {
+        let message = format!("waits for bundle {dependency}, whose update may change its CRD: {failure}");
+        handler.block(Operation::Preflight, message, false);
+        return Some(true);
+    } else {
+        return Some(false);
+    };
+    handler.update_object(|object| {
+        pass(object);
+        object.preflight.deferral = deferral;
+    });
+    Some(true)
+}
+
 fn pass(object: &mut ObjectState) {
     object.preflight.has_passed = true;
-    object.preflight.is_rejected = false;
+    object.baseline.rejected = None;
     object.requests.retry.take_if(|retry| retry.operation == Operation::Preflight);
 }
 
-/// Whether an earlier stage may lift a denial. Content that may yet be rejected must not prune anything first.
-fn may_defer(bundle: &Bundle, identity: &Identity, failure: &Failure) -> bool {
+/// Whether an earlier stage may lift a denial.
+fn may_be_lifted(bundle: &Bundle, identity: &Identity, failure: &Failure) -> bool {
     let may_lift = |other: &Identity| {
         failure.is_admission_denial
             || failure.reason == Reason::Forbidden && other.kind.group == "rbac.authorization.k8s.io"
     };
-    pending_before(bundle, identity).any(may_lift) && !bundle.objects.values().any(ObjectState::is_pruned_first)
+    pending_before(bundle, identity).any(may_lift)
 }
 
 /// Whether a rejection may be caused by another object that the bundle changes first.

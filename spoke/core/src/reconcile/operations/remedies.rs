@@ -3,7 +3,7 @@
 use proto_model::annotations::Replace;
 use proto_model::{GroupKind, Identity, assign};
 
-use crate::object::health;
+use crate::object::{exported, health};
 use crate::port::{Failure, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::ObjectState;
@@ -11,14 +11,29 @@ use crate::reconcile::object_state::ObjectState;
 /// Leaves room in a report for a second error.
 const UPDATE_ERROR_BYTES_MAX: usize = 60;
 
-/// A custom resource in the same change may be the grant that admission looks for. The hint never displaces the denial.
+/// Whether another version of the object's CRD might accept it.
+pub(super) fn is_about_schema(identity: &Identity, failure: &Failure) -> bool {
+    let is_custom = !health::is_built_in(&identity.kind.group);
+    is_custom && failure.reason == Reason::Invalid && !failure.is_admission_denial && !is_about_immutable_field(failure)
+}
+
+fn is_about_immutable_field(failure: &Failure) -> bool {
+    let phrases = ["immutable", "may not change", "updates to", "not be changed", "cannot change", "not be updated"];
+    failure.reason == Reason::Invalid && phrases.iter().any(|phrase| failure.message.contains(phrase))
+}
+
+/// A custom resource in the same change may be the grant that admission looks for, or change the schema. The hint never
+/// displaces the rejection.
 pub(super) fn add_order_hint(bundle: &Bundle, identity: &Identity, failure: &mut Failure) {
     const HINT: &str = "; if it needs another object first, give that a lower drover.dev/order";
     let may_grant = |(other, object): (&Identity, &ObjectState)| {
         other != identity && !object.is_applied() && !health::is_built_in(&other.kind.group)
     };
     let has_room = failure.message.len() + HINT.len() <= proto_model::limits::PROBLEM_BYTES_MAX;
-    if failure.is_admission_denial && has_room && bundle.targets().any(may_grant) {
+    if (failure.is_admission_denial || is_about_schema(identity, failure))
+        && has_room
+        && bundle.targets().any(may_grant)
+    {
         failure.message.push_str(HINT);
     }
 }
@@ -37,26 +52,24 @@ pub(super) fn with_remedy(bundle: &Bundle, identity: &Identity, failure: &Failur
     let is_replaced = |(other, object): &(&Identity, &ObjectState)| {
         may_conflict && other.kind == identity.kind && object.target.is_none() && object.exists()
     };
-    match bundle.objects.iter().find(is_replaced) {
-        Some((old, _)) => {
-            format!("{failure}; if {} is in the way, first deploy it with drover.dev/prune: first", old.name)
-        }
-        None if bundle
-            .objects
-            .get(identity)
-            .is_some_and(|object| object.policy().replace_policy(&identity.kind) != Replace::Never) =>
-        {
-            failure.message.clone()
-        }
-        None => with_recreate_hint(&identity.kind, failure),
+    if let Some((old, _)) = bundle.objects.iter().find(is_replaced) {
+        return format!("{failure}; if {} is in the way, first deploy it with drover.dev/prune: first", old.name);
+    }
+    let object = bundle.objects.get(identity);
+    let manifest = object.and_then(|object| bundle.desired()?.manifests.as_ref()?.get(object.target.as_ref()?.index));
+    if let Some(message) = manifest.and_then(|manifest| exported::with_remedy(&identity.kind, manifest, failure)) {
+        message
+    } else if object.is_some_and(|object| object.policy().replace_policy(&identity.kind) != Replace::Never) {
+        failure.message.clone()
+    } else {
+        with_recreate_hint(&identity.kind, failure)
     }
 }
 
 /// Adds the remedy to an error about an immutable field.
 fn with_recreate_hint(kind: &GroupKind, failure: &Failure) -> String {
     let message = &failure.message;
-    let phrases = ["immutable", "may not change", "updates to", "not be changed", "cannot change", "not be updated"];
-    if failure.reason != Reason::Invalid || !phrases.iter().any(|phrase| message.contains(phrase)) {
+    if !is_about_immutable_field(failure) {
         message.clone()
     } else if assign::is_protected(kind) {
         format!(
