@@ -21,6 +21,8 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new("hook-fails", Needs::Nothing, |bundle| {
             hook_fails(bundle, |hook| hook.set_script("exit 3"), &["container app", "exit code 3"])
         }),
+        Scenario::new("hook-config-goes-back", Needs::Nothing, hook_config_goes_back),
+        Scenario::new("hook-that-pods-need", Needs::Nothing, hook_that_pods_need),
         Scenario::new("restart-on-change", Needs::Nothing, restart_on_change),
     ]
 }
@@ -129,6 +131,39 @@ fn hook_fails(bundle: &Bundle<'_>, mistake: fn(&mut App), cause: Cause<'_>) -> R
     bundle.deploy(&release(GOOD, |_| ()))?;
     bundle.wait_failed(&bundle.commit(&release(NEXT, mistake).with_deadline(DEADLINE_SECS))?, cause)?;
     bundle.wait_rolled_back(cause)?;
+    bundle.wait_serving(GOOD, 1)
+}
+
+/// The Pods start only if a ConfigMap that is a hook has this mode.
+fn with_hook_config(bundle: &Bundle<'_>, name: &str, events: &str, mode: &str) -> Release {
+    let mut app = bundle.app(name);
+    app.set_script(&format!("[ $MODE = valid ] || exit 3; {SERVE} -f"));
+    app.container()["envFrom"] = json!([{"configMapRef": {"name": "settings"}}]);
+    // The rollback must then start a Pod.
+    app.workload["spec"]["strategy"] = json!({"type": "Recreate"});
+    let mut settings = object("v1", "ConfigMap", "settings");
+    settings["metadata"]["annotations"] = json!({"helm.sh/hook": events});
+    settings["data"] = json!({"MODE": mode});
+    let mut release = Release::of(&app);
+    release.objects.push(settings);
+    release
+}
+
+fn hook_config_goes_back(bundle: &Bundle<'_>) -> Result<()> {
+    let release = |name, mode| with_hook_config(bundle, name, "pre-install,pre-upgrade", mode);
+    let cause: Cause<'_> = &["container app", "exit code 3"];
+    bundle.deploy(&release(GOOD, "valid"))?;
+    bundle.wait_failed(&bundle.commit(&release(NEXT, "typo").with_deadline(DEADLINE_SECS))?, cause)?;
+    bundle.wait_rolled_back(cause)?;
+    bundle.wait_serving(GOOD, 1)
+}
+
+fn hook_that_pods_need(bundle: &Bundle<'_>) -> Result<()> {
+    let mut release = with_hook_config(bundle, GOOD, "post-install,post-upgrade", "valid");
+    bundle.commit(&release)?;
+    bundle.wait_explained(&["is a post hook", "postHooks: afterApply"])?;
+    release.spec["postHooks"] = "afterApply".into();
+    bundle.deploy(&release)?;
     bundle.wait_serving(GOOD, 1)
 }
 
