@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::limits;
+use serde_json::json;
 
 use crate::context::{Context, Layout, Options};
 use crate::finding::{Finding, Level};
@@ -13,7 +14,7 @@ use crate::path_variables::aligned;
 use crate::paths::STAGES;
 use crate::profiles::Profiles;
 use crate::selectors::overlap;
-use crate::unit::{Chart, Engine, Settings, Unit};
+use crate::unit::{Chart, Engine, Settings, Unit, referenced_names};
 
 /// For each unit, the index of the first unit that it can share a bundle with.
 pub(crate) fn merge(units: &[Unit], options: &Options, profiles: &Profiles) -> Vec<usize> {
@@ -40,15 +41,20 @@ pub(crate) fn merge(units: &[Unit], options: &Options, profiles: &Profiles) -> V
     firsts
 }
 
-/// Sets [`Unit::application`], and removes the differences that would split an application for no reason.
+/// Sets [`Unit::application`] and the literals, and removes the differences that would split an application for no reason.
 pub(crate) fn prepare(context: &Context<'_>, units: &mut [Unit]) {
     let mut variants: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for unit in &*units {
         variants.entry(unit.name.clone()).or_default().push(unit.variant.clone());
     }
     let keeps_groups = context.options.keeps_groups;
+    let listed: BTreeSet<String> = units.iter().flat_map(Unit::variable_names).map(str::to_owned).collect();
     let mut plain: BTreeMap<String, Vec<&mut Unit>> = BTreeMap::new();
     for unit in units {
+        // Flux's syntax leaves the same references alone as Flux does, and a bundle has it for all units or none.
+        if !(listed.is_empty() || unit.settings.has_flux_syntax) {
+            find_literals(context, unit, &listed);
+        }
         let variants = if keeps_groups { std::slice::from_ref(&unit.variant) } else { &variants[&unit.name] };
         unit.application = application(unit, variants);
         // The subfolders of a Flux root have their cluster in the middle, as in `cluster-east-monitoring`.
@@ -60,6 +66,30 @@ pub(crate) fn prepare(context: &Context<'_>, units: &mut [Unit]) {
         }
     }
     plain.into_values().for_each(|units| share_excludes(context, units));
+}
+
+/// Finds the references that a unit leaves as text, and whose names are `listed` by some unit.
+fn find_literals(context: &Context<'_>, unit: &mut Unit, listed: &BTreeSet<String>) {
+    let names = |files: &[String], inline: String| -> Vec<String> {
+        let texts = files.iter().map(|file| context.repository.text(file)).chain([inline]);
+        let found = texts.flat_map(|text| referenced_names(&text).collect::<BTreeSet<_>>());
+        found.filter(|name| listed.contains(name)).collect()
+    };
+    let in_values = names(&unit.values_files, json!([unit.values, unit.patches]).to_string());
+    unit.literals = in_values.into_iter().filter(|name| !unit.lists(name)).collect();
+    let generated = unit.engine.folder().and_then(|folder| context.generated.borrow().get(folder).cloned());
+    let in_output = names(&inspect::files(context, unit), generated.unwrap_or_default());
+    unit.output_literals = in_output.into_iter().filter(|name| !binds_in_output(unit, name)).collect();
+}
+
+fn binds_in_output(unit: &Unit, name: &str) -> bool {
+    unit.lists(name) && !unit.is_for_values_only(name)
+}
+
+/// Whether the variables of `unit` would replace a reference that `other` leaves as text. A bundle lists them for all clusters.
+fn binds_literal(unit: &Unit, other: &Unit) -> bool {
+    other.literals.iter().any(|name| unit.lists(name))
+        || other.output_literals.iter().any(|name| binds_in_output(unit, name))
 }
 
 /// A word names a cluster only if all `variants` with this name have it: `shop-web` can run in `shop-1` and `depot-1`.
@@ -129,6 +159,7 @@ fn can_share(first: &Unit, second: &Unit, options: &Options) -> bool {
         && essential(&first.settings) == essential(&second.settings)
         && first.blockers.is_empty() == second.blockers.is_empty()
         && first.fallbacks.iter().all(|(name, value)| second.fallbacks.get(name).is_none_or(|other| other == value))
+        && !(binds_literal(first, second) || binds_literal(second, first))
         && !overlap(&first.selectors, &second.selectors)
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use hub_desired::source::selector::Selector;
+use proto_model::bind::{CLUSTER, check_name};
 use serde_json::{Value as Json, json};
 
 use crate::finding::{Cause, Finding, Level, Place};
@@ -38,6 +39,10 @@ pub(crate) struct Unit {
     pub(crate) late_variables: BTreeSet<String>,
     /// The variables that have no value, and whose references have a default.
     pub(crate) unset_variables: BTreeSet<String>,
+    /// The names of the references in its values and patches that have to stay text.
+    pub(crate) literals: BTreeSet<String>,
+    /// The same for its manifests, or its chart's templates.
+    pub(crate) output_literals: BTreeSet<String>,
     /// Its variables are also bound in its chart's output, as 0.3.0 imported them.
     pub(crate) binds_chart_output: bool,
     /// The settings that 0.3.0 translated with another meaning.
@@ -266,6 +271,18 @@ impl Unit {
         let names = self.variables.keys().chain(self.supplied.keys()).map(String::as_str);
         names.chain(uses_cluster.then_some("cluster")).collect()
     }
+
+    /// Whether a bundle with this unit binds the name, wherever its value is.
+    pub(crate) fn lists(&self, name: &str) -> bool {
+        self.unknown_variables.iter().any(|own| own == name) || self.variable_names().contains(name)
+    }
+}
+
+/// The names that a bundle would have to list to bind the references in a text.
+pub(crate) fn referenced_names(text: &str) -> impl Iterator<Item = String> {
+    let names = text.split("${").skip(1).filter_map(|rest| Some(rest.split_once(['}', '|'])?.0));
+    let names = names.map(|name| if name.starts_with("cluster.") { CLUSTER } else { name });
+    names.filter(|name| check_name(name).is_ok()).map(str::to_owned)
 }
 
 /// Whether a text has a reference that Drover binds if the name is listed.

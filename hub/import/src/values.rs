@@ -51,6 +51,22 @@ pub(crate) fn parse(text: &str) -> Option<Values> {
     Some(values)
 }
 
+/// Like [`parse`], as Flux reads a ConfigMap. Unlike Helm, it adds no line break to a block scalar that ends the text.
+pub(crate) fn parse_unterminated(text: &str) -> Option<Values> {
+    const MARK: char = '\u{e000}';
+    let mut values = Json::from(parse(text)?);
+    if text.rsplit('\n').next().is_some_and(|line| !line.trim().is_empty()) {
+        let mut marked = Json::from(parse(&format!("{text}{MARK}")).unwrap_or_default());
+        visit_strings(&mut marked, "", &mut |pointer, scalar| {
+            let content = scalar.as_str().and_then(|text| text.strip_suffix('\n')?.strip_suffix(MARK));
+            if let (Some(content), Some(value)) = (content, values.pointer_mut(pointer)) {
+                *value = content.into();
+            }
+        });
+    }
+    values.as_object().cloned()
+}
+
 /// Adds a key to a JSON pointer.
 pub(crate) fn step(pointer: &str, key: &str) -> String {
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
@@ -112,6 +128,14 @@ pub(crate) fn quote_large_integers(value: &mut Json) -> Option<&'static str> {
     }
     *value = value.as_i64().filter(|number| number.unsigned_abs() >= 1_000_000)?.to_string().into();
     Some("the number is quoted, so that a template prints no exponent; unquote it if the chart passes it to toYaml")
+}
+
+/// A `--set` path up to its first list, as a JSON pointer, and the index in that list.
+pub(crate) fn until_list(path: &str) -> (String, Option<usize>) {
+    let (keys, rest) = path.split_once('[').unwrap_or((path, ""));
+    let keys = keys.replace("\\.", "\0");
+    let pointer = keys.split('.').fold(String::new(), |pointer, key| step(&pointer, &key.replace('\0', ".")));
+    (pointer, rest.split_once(']').and_then(|(index, _)| index.parse().ok()))
 }
 
 /// Sets a value at a `--set` path such as `a.b\.c[0].d`. `None` if the path is invalid.
