@@ -128,6 +128,8 @@ pub trait Programs {
     fn render(&self, snapshot: Snapshot, bundle: &str, cluster: &str) -> Result<Vec<Json>, String>;
     /// Evaluates a tree as `drover lint` does.
     fn lint(&self, snapshot: Snapshot) -> Linted;
+    /// Adds the content of these files. One that cannot be read stays without.
+    fn read(&self, snapshot: &mut Snapshot, paths: BTreeSet<String>);
     /// The newest version of a chart within the range that `origin` names.
     fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String>;
 }
@@ -150,6 +152,8 @@ pub(crate) struct Context<'a> {
     pub(crate) units: RefCell<Vec<Unit>>,
     pub(crate) image_policies: RefCell<Vec<ImagePolicy>>,
     pub(crate) clusters: RefCell<BTreeMap<String, Labels>>,
+    /// By cluster, the name that its root's folder gives it, if that is another one: `east` for `clusters/prod/east`.
+    pub(crate) aliases: RefCell<BTreeMap<String, String>>,
     /// The text of new kustomizations, by folder.
     pub(crate) overlays: RefCell<BTreeMap<String, String>>,
     /// The text of `objects.yaml` in those folders that have one.
@@ -178,6 +182,7 @@ impl<'a> Context<'a> {
             units: RefCell::default(),
             image_policies: RefCell::default(),
             clusters: RefCell::default(),
+            aliases: RefCell::default(),
             overlays: RefCell::default(),
             generated: RefCell::default(),
             findings: RefCell::default(),
@@ -285,17 +290,23 @@ impl<'a> Context<'a> {
         Err(field.skip(&advice).because(Cause::File))
     }
 
-    /// A published chart. A version range becomes the version that the old tool would install now.
-    pub(crate) fn published(&self, unit: &mut Unit, at: &Field<'_>, chart: Chart) -> Chart {
+    /// A published chart. A version range becomes the version that the old tool would install now. `at` has the version.
+    pub(crate) fn published(&self, unit: &mut Unit, url_at: &Field<'_>, at: &Field<'_>, chart: Chart) -> Chart {
         let Chart::Published { url: full_url, name, mut version, credentials } = chart else { return chart };
         let url = public_url(&full_url);
         let (repo, oci) = if url.starts_with("oci://") { (None, Some(url.clone())) } else { (Some(url.clone()), None) };
         let spec = HelmSpec { repo, oci, chart: name.clone(), version: Some("0".into()), ..HelmSpec::default() };
         match Origin::of(&spec) {
             _ if url != full_url => {
-                unit.block(at, "the chart's URL has credentials, which were left out; set `render.helm.credentials`");
+                unit.block(
+                    url_at,
+                    "the chart's URL has credentials, which were left out; set `render.helm.credentials`",
+                );
             }
-            Err((_, message)) => unit.block(at, &format!("{message}; correct it in `render.helm`")),
+            Err((field, message)) => {
+                let place = if matches!(field, "repo" | "oci") { url_at } else { at };
+                unit.block(place, &format!("{message}; correct it in `render.helm`"));
+            }
             Ok(Some(origin)) if is_range(&version) => {
                 let range = if version.is_empty() { "*".to_owned() } else { version.clone() };
                 let origin = Origin { version: range.clone(), ..origin };
@@ -315,6 +326,20 @@ impl<'a> Context<'a> {
             Ok(_) => {}
         }
         Chart::Published { url, name, version, credentials }
+    }
+
+    /// The text of files of any type, also of new kustomizations. A file that cannot be read is left out.
+    pub(crate) fn texts(&self, files: &[String]) -> BTreeMap<String, String> {
+        let mut snapshot = self.snapshot();
+        let paths: Vec<String> = files.iter().map(|file| self.repository.real(file)).collect();
+        let is_unread = |path: &&String| snapshot.files.get(*path).is_some_and(|file| file.bytes.is_none());
+        let unread = paths.iter().filter(is_unread).cloned().collect();
+        self.programs.read(&mut snapshot, unread);
+        let text = |path: &String| {
+            let bytes = snapshot.files.get(path).filter(|file| file.mode.is_file())?.bytes.as_deref()?;
+            Some(String::from_utf8_lossy(bytes).into_owned())
+        };
+        files.iter().zip(&paths).filter_map(|(file, path)| Some((file.clone(), text(path)?))).collect()
     }
 
     /// The tree with the new kustomizations.

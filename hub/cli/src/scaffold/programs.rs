@@ -1,6 +1,7 @@
 //! Runs Helm and Kustomize for an import, with the hub's own code and sandbox.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use hub_desired::desired::lock::Origin;
@@ -82,6 +83,13 @@ impl hub_import::Programs for Programs<'_> {
         let worktree = self.evaluate(snapshot).ok();
         let defects = worktree.as_ref().map(Worktree::lint).unwrap_or_default();
         Linted { defects, objects: Box::new(move |bundle, cluster| worktree.as_ref()?.render(bundle, cluster).ok()) }
+    }
+
+    fn read(&self, snapshot: &mut Snapshot, paths: BTreeSet<String>) {
+        for path in paths {
+            // The caller sees that the content is missing.
+            tree::read(self.root, snapshot, BTreeSet::from([path])).ok();
+        }
     }
 
     fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String> {

@@ -6,6 +6,7 @@
 mod application;
 mod build_variables;
 mod clusters;
+mod discover_command;
 mod generators;
 mod git;
 mod glob;

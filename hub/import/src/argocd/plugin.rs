@@ -3,6 +3,7 @@
 use hub_desired::source::yaml;
 use serde_json::Value as Json;
 
+use super::discover_command;
 use crate::context::{Context, Plugin};
 use crate::finding::{Cause, Level};
 use crate::object::Field;
@@ -24,8 +25,7 @@ pub(super) fn check_discovery(context: &Context<'_>, source: &Field<'_>, folder:
     if !["directory", "helm", "kustomize"].iter().all(|key| source.get(key).is_off()) {
         return;
     }
-    let may_render =
-        |plugin: &&Plugin| !is_plain_build(&plugin.spec) && may_match(context, &plugin.spec["discover"], folder);
+    let may_render = |plugin: &&Plugin| !is_plain_build(&plugin.spec) && may_match(context, plugin, folder);
     for Plugin { name, file, .. } in defined(context).iter().filter(may_render) {
         let advice = format!(
             "the `discover` rule of the plugin {name} in {file} may match it; enable the bundle unless the Application's \
@@ -36,16 +36,33 @@ pub(super) fn check_discovery(context: &Context<'_>, source: &Field<'_>, folder:
     }
 }
 
-/// The import runs no command and reads no remote folder, so those can always match.
-fn may_match(context: &Context<'_>, rule: &Json, folder: Option<&str>) -> bool {
+/// The import reads no remote folder, so any rule can match one.
+fn may_match(context: &Context<'_>, plugin: &Plugin, folder: Option<&str>) -> bool {
+    let rule = &plugin.spec["discover"];
     let mut patterns = [&rule["fileName"], &rule["find"]["glob"]].into_iter().filter_map(Json::as_str);
-    let Some(pattern) = patterns.find(|pattern| !pattern.is_empty()) else { return rule["find"]["command"].is_array() };
+    let Some(pattern) = patterns.find(|pattern| !pattern.is_empty()) else {
+        return rule["find"]["command"].is_array()
+            && folder.and_then(|folder| command_matches(context, plugin, folder)).unwrap_or(true);
+    };
     let matcher = join("", pattern).and_then(|pattern| glob(&pattern));
     let Some((folder, matcher)) = folder.zip(matcher).filter(|_| !matches!(pattern, "." | "./")) else { return true };
     context.repository.below(folder).iter().any(|(_, name)| {
         let mut paths = std::iter::successors(Some(*name), |path| path.contains('/').then(|| parent(path)));
         paths.any(|path| matcher.is_match(path))
     })
+}
+
+/// `None` if only running the command could tell.
+fn command_matches(context: &Context<'_>, plugin: &Plugin, folder: &str) -> Option<bool> {
+    // The lines with a template's actions were left out.
+    let text = context.repository.text(&plugin.file);
+    let is_template = context.repository.chart_of_template(&plugin.file).is_some();
+    if is_template && text.split_once("discover:").is_some_and(|(_, rest)| rest.contains("{{")) {
+        return None;
+    }
+    let find = &plugin.spec["discover"]["find"];
+    let words = ["command", "args"].into_iter().filter_map(|key| find[key].as_array()).flatten();
+    discover_command::prints(context, &words.map(Json::as_str).collect::<Option<Vec<_>>>()?, folder)
 }
 
 fn defined<'a>(context: &'a Context<'_>) -> &'a [Plugin] {

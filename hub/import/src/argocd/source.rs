@@ -33,7 +33,7 @@ pub(super) fn read(
         source.get("path").text();
         let url = if url.contains("://") { url } else { format!("oci://{url}") };
         let chart = Chart::Published { url, name, version: revision.text().unwrap_or_default(), credentials: None };
-        let chart = context.published(unit, &revision, chart);
+        let chart = context.published(unit, &url_field, &revision, chart);
         helm(context, &source.get("helm"), all, chart, unit);
         plugin::check_discovery(context, source, None, unit);
         return Ok(());
@@ -117,7 +117,7 @@ fn elsewhere(context: &Context<'_>, source: &Field<'_>, all: &[Field<'_>], url: 
         source.get("path").text();
         let version = revision.text().unwrap_or_default();
         let chart = Chart::Published { url: registry.into(), name: name.into(), version, credentials: None };
-        let chart = context.published(unit, &revision, chart);
+        let chart = context.published(unit, &source.get("repoURL"), &revision, chart);
         return helm(context, &options, all, chart, unit);
     }
     let from = remote::from(context, source, url, unit);
@@ -194,12 +194,13 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
     unit.settings.skips_crds = options.get("skipCrds").is_true();
     capabilities(options, unit);
     let may_be_missing = options.get("ignoreMissingValueFiles").is_true();
+    let mut lists_defaults = false;
     for field in options.get("valueFiles").items() {
         match values_file(context, &field, all, unit) {
             Ok(Some(file)) if context.repository.has_file(&file) || file.starts_with("$from/") => {
                 unit.values_files.push(file)
             }
-            Ok(None) => {}
+            Ok(None) => lists_defaults = true,
             Ok(Some(file)) if may_be_missing || field.peek().as_str().is_some_and(|text| text.contains("://?")) => {
                 context.note(
                     &field,
@@ -229,7 +230,7 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
         context.report(advice.map(|advice| parameter.finding(Level::Untranslated, advice).because(Cause::Values)));
         if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
             unit.block(&parameter, "Argo CD's build variables do not exist; set the value in `render.helm.values`");
-        } else if name.contains('[') && !unit.values_files.is_empty() {
+        } else if name.contains('[') && (lists_defaults || !unit.values_files.is_empty()) {
             unit.block(&parameter, "values replace a list from a file; set the whole list in `render.helm.values`");
         } else if values::set(&mut unit.values, &name, typed).is_none() {
             unit.block(&parameter, "the name is not a valid path; set the value in `render.helm.values`");

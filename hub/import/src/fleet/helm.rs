@@ -63,15 +63,17 @@ pub(super) fn read(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -
 
 fn chart(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -> Option<Chart> {
     let context = reader.context;
-    let [(name, name_field), (repo, _), (version, version_field)] =
+    let [(name, name_field), (repo, repo_field), (version, version_field)] =
         ["helm.chart", "helm.repo", "helm.version"].map(|path| last(layers, path));
     let is_oci = |url: &&String| url.starts_with("oci://");
+    let name_is_url = name.as_ref().is_some_and(|name| is_oci(&name));
     let whole_url = name.as_ref().filter(is_oci).or(repo.as_ref().filter(is_oci).filter(|_| name.is_none()));
     let split = whole_url.and_then(|url| url.trim_end_matches('/').rsplit_once('/'));
     let published = split.map(|(url, name)| (url.to_owned(), name.to_owned())).or(repo.clone().zip(name.clone()));
     if let Some((url, name)) = published {
         let chart = Chart::Published { url, name, version: version.unwrap_or_default(), credentials: None };
-        return Some(context.published(unit, &version_field, chart));
+        let url_field = if name_is_url { &name_field } else { &repo_field };
+        return Some(context.published(unit, url_field, &version_field, chart));
     }
     let folder = join(reader.folder, name.as_deref().unwrap_or_default());
     if let Some(folder) = folder.filter(|folder| context.repository.has_chart(folder)) {

@@ -157,7 +157,10 @@ fn chart(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut Unit) 
                 Some(digest) => Chart::Exact(
                     json!({"oci": public_url(&url), "chart": name, "digest": digest, "credentials": credentials}),
                 ),
-                None => context.published(unit, at, Chart::Published { url, name, version, credentials }),
+                None => {
+                    let chart = Chart::Published { url, name, version, credentials };
+                    context.published(unit, &source.get("spec.url"), at, chart)
+                }
             }
         }
         _ => return Err(reference.skip("only an OCIRepository or a HelmChart is translated; write the bundle")),
@@ -218,7 +221,7 @@ fn chart_from_template(
     let credentials = credentials(context, source);
     sources::finish(context, source, unit);
     let chart = Chart::Published { url, name, version: version.text().unwrap_or_default(), credentials };
-    Ok(context.published(unit, &version, chart))
+    Ok(context.published(unit, &source.get("spec.url"), &version, chart))
 }
 
 /// Flux's values files are paths from the root of the chart's repository.
