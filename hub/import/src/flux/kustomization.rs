@@ -2,6 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
+use super::readiness::Readiness;
 use super::remote::Remote;
 use super::sources::{Location, Pool, key_at, key_of};
 use super::substitute::Substitution;
@@ -20,7 +21,11 @@ use crate::{comments, ignore_file, inspect, overlay};
 const RULES: &[Rule] = &[
     Rule(&["spec.interval", "spec.retryInterval", "spec.validation"], Note, "not needed"),
     Rule(&["spec.timeout"], Note, "a RolloutPolicy's `deadline` limits the time to become Healthy"),
-    Rule(&["spec.healthChecks"], Note, "all objects of a bundle are checked, and no others"),
+    Rule(
+        &["spec.healthChecks"],
+        Note,
+        "all objects of a bundle are checked; dependents also wait for the bundles of these",
+    ),
     Rule(&["spec.healthCheckExprs"], Untranslated, "write them as `health.checks`, with object.status for status"),
     Rule(&["readyExpr"], Untranslated, "the bundle waits until its dependency is Healthy"),
     Rule(&["spec.force"], Untranslated, "annotate the objects to recreate with drover.dev/replace: recreate"),
@@ -76,7 +81,12 @@ pub(super) fn common(applied: &Applied) -> Unit {
 }
 
 /// Returns the objects that it applies and that Flux reads.
-pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Result<Vec<Applied>, Finding> {
+pub(super) fn read(
+    context: &Context<'_>,
+    pool: &Pool,
+    applied: &Applied,
+    readiness: &mut Readiness,
+) -> Result<Vec<Applied>, Finding> {
     let Applied { object, parent, .. } = applied;
     let (spec, mut base) = (object.get("spec"), common(applied));
     if object.name() == SYSTEM {
@@ -90,7 +100,8 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
         Some("Orphan") => true,
         _ => !prunes,
     };
-    let waits = spec.get("wait").is_true() || spec.get("healthChecks").exists();
+    // `readiness` translates it.
+    spec.get("wait").flag();
     let substitution = Substitution::read(context, pool, applied);
     let config_maps = substitution.as_ref().map(|values| values.documents.clone()).unwrap_or_default();
     base.documents.splice(0..0, config_maps.clone());
@@ -113,12 +124,13 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
     let mut inherited =
         Unit { needs: base.needs.clone(), blockers: [&base.blockers[..], &blockers].concat(), ..parent.clone() };
     inherited.settings.orphans |= !prunes;
-    inherited.provides.extend(waits.then(|| key_of(object)));
     let mut children = Vec::new();
     for (mut unit, folders) in units.into_iter().zip(built) {
         unit.blockers.extend_from_slice(&blockers);
         let namespace = unit.settings.namespace.clone();
-        for one in add(context, object, substitution.as_ref(), unit).iter().filter(|one| is_own(one) || is_data(one)) {
+        let objects = add(context, object, substitution.as_ref(), unit);
+        readiness.add_objects(object, &objects);
+        for one in objects.iter().filter(|one| is_own(one) || is_data(one)) {
             let mut documents = config_maps.clone();
             if !one.group().starts_with("image.") {
                 documents.extend(layers::of(context, one, &folders, &applied.documents));

@@ -7,6 +7,7 @@ mod images;
 mod kept;
 mod kustomization;
 mod layers;
+mod readiness;
 mod release;
 mod release_values;
 mod remote;
@@ -27,6 +28,7 @@ use crate::inspect::OwnObjects;
 use crate::object::{Document, Object};
 use crate::unit::Unit;
 use bootstrap::Bootstrap;
+use readiness::Readiness;
 use sources::{Pool, key_at, key_of};
 use substitute::Substitution;
 use supplied::Unresolved;
@@ -99,7 +101,9 @@ pub(crate) fn read(context: &Context<'_>) {
         return;
     }
     artifact::detect(context, &own);
-    for (name, paths) in roots::find(context, &own) {
+    let roots = roots::find(context, &own);
+    context.aliases.replace(roots::aliases(context, &roots));
+    for (name, paths) in roots {
         let mut reader = Reader::new(context, &name);
         paths.iter().for_each(|path| reader.start(&own, path));
         reader.run();
@@ -182,6 +186,8 @@ impl<'a> Reader<'a> {
 
     fn run(mut self) {
         let (context, mut count) = (self.context, 0);
+        let first_unit = context.units.borrow().len();
+        let mut readiness = Readiness::default();
         while !self.parents.is_empty() {
             // Another Kustomization may provide a source or ConfigMap that this one needs.
             let missing = self.parents.iter().map(|parent| self.pool.missing_inputs(&parent.object));
@@ -198,16 +204,21 @@ impl<'a> Reader<'a> {
             } else if parent.object.kind() == "ResourceSet" {
                 resource_set::read(context, &self.pool, &parent)
             } else {
-                kustomization::read(context, &self.pool, &parent)
+                kustomization::read(context, &self.pool, &parent, &mut readiness)
             };
             match children {
-                Ok(children) => children.into_iter().for_each(|child| self.add(child)),
+                Ok(children) => {
+                    readiness.add(&parent, &children);
+                    children.into_iter().for_each(|child| self.add(child));
+                }
                 Err(finding) => parent.skip(context, finding),
             }
         }
         for applied in &self.releases {
             release::read(context, &self.pool, applied).unwrap_or_else(|finding| applied.skip(context, finding));
+            readiness.add(applied, &[]);
         }
+        readiness.assign(&mut context.units.borrow_mut()[first_unit..]);
         images::read(context, &self.pool, &self.images);
         self.pool.report_unused(context);
     }

@@ -48,12 +48,12 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
         let advice = "it is suspended; enable the bundle when it should be deployed";
         unit.blockers.push(set.finding(Disabled, advice).because(Cause::Suspended));
     }
-    let waits = spec.get("wait").is_true();
+    // `readiness` translates it.
+    spec.get("wait").flag();
     unit.blockers.extend(context.unread(set, RULES));
     let text = "it was expanded with today's inputs; after a change, run the import with --update";
     context.report([set.finding(Note, text).because(Cause::Generator)]);
-    let mut parent = Unit { needs: unit.needs.clone(), blockers: unit.blockers.clone(), ..applied.parent.clone() };
-    parent.provides.extend(waits.then(|| key_of(set)));
+    let parent = Unit { needs: unit.needs.clone(), blockers: unit.blockers.clone(), ..applied.parent.clone() };
     let documents = std::mem::take(&mut unit.documents);
     let plain: Vec<&Object> = objects.iter().filter(|one| !is_own(one)).collect();
     if !plain.is_empty() {

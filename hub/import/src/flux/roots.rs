@@ -8,13 +8,21 @@ use super::sources::local_folder;
 use crate::context::Context;
 use crate::finding::{Cause, Finding, Level};
 use crate::object::{Document, Field, Object};
-use crate::paths::{base_name, child, free_name, label, parent, within};
+use crate::paths::{base_name, child, common_folder, declaration_path, free_name, label, parent, within};
+use crate::profiles::declared_labels;
 use crate::repository::is_kustomization;
 
 /// The files and folders of each cluster.
 pub(super) type Roots = BTreeMap<String, Vec<String>>;
 
 const OPTION: &str = "give each cluster's root with --cluster NAME=PATH";
+
+/// The names of clusters follow these in a path.
+const SITE_FOLDERS: [&str; 5] = ["clusters", "env", "envs", "environments", "sites"];
+
+/// These folders are a part of a cluster, and not its name.
+const PART_FOLDERS: [&str; 12] =
+    ["apps", "base", "bootstrap", "cluster", "config", "flux", SYSTEM, "fluxcd", "gitops", "root", "sync", "system"];
 
 /// `own` are all documents of Flux.
 pub(super) fn find(context: &Context<'_>, own: &[&Rc<Document>]) -> Roots {
@@ -33,6 +41,30 @@ pub(super) fn find(context: &Context<'_>, own: &[&Rc<Document>]) -> Roots {
         return search.outermost();
     }
     search.named(&folders)
+}
+
+/// See [`Context::aliases`].
+pub(super) fn aliases(context: &Context<'_>, roots: &Roots) -> BTreeMap<String, String> {
+    let mut folders: Vec<(&String, &str)> = Vec::new();
+    for (cluster, path) in roots.iter().filter_map(|(cluster, paths)| Some((cluster, paths.first()?))) {
+        folders.push((cluster, if context.repository.has_file(path) { parent(path) } else { path }));
+    }
+    let has_several = folders.len() > 1;
+    let is_in_all =
+        |name: &str| has_several && folders.iter().all(|(_, other)| other.split('/').any(|own| own == name));
+    let alias = |(cluster, folder): &(&String, &str)| {
+        let names: Vec<&str> = below_site_folder(folder).or(has_several.then_some(*folder))?.split('/').collect();
+        let alias = names.iter().rfind(|name| !(name.is_empty() || PART_FOLDERS.contains(name) || is_in_all(name)))?;
+        (!names.contains(&cluster.as_str())).then(|| ((*cluster).clone(), (*alias).to_owned()))
+    };
+    folders.iter().filter_map(alias).collect()
+}
+
+/// Such as `prod/east` for `flux/clusters/prod/east`.
+fn below_site_folder(folder: &str) -> Option<&str> {
+    let mut splits = folder.match_indices('/').map(|(end, _)| (base_name(&folder[..end]), &folder[end + 1..]));
+    let below_clusters = folder.rsplit_once("clusters/");
+    below_clusters.or_else(|| splits.find(|(outer, _)| SITE_FOLDERS.contains(outer))).map(|(_, rest)| rest)
 }
 
 /// The `sync` of a FluxInstance, or of a release of the chart that creates one.
@@ -228,13 +260,47 @@ impl<'a> Search<'a> {
     fn named(&self, folders: &BTreeSet<String>) -> Roots {
         let mut roots = Roots::new();
         for folder in folders {
-            let name = match folder.rsplit_once("clusters/") {
-                Some((_, name)) => label(name),
-                None if folder.is_empty() || folders.len() == 1 && !self.is_bootstrapped(folder) => "default".into(),
-                None => label(folder),
-            };
+            let name = self.name(folder, folders);
             roots.insert(free_name(&name, |name| !roots.contains_key(name)), vec![folder.clone()]);
         }
         roots
+    }
+
+    /// New clusters get their own paths only if those have the cluster's name, so `clusters/east/base` is `east`.
+    fn name(&self, folder: &str, all: &BTreeSet<String>) -> String {
+        let whole = match folder.rsplit_once("clusters/") {
+            Some((_, name)) => label(name),
+            None if folder.is_empty() || all.len() == 1 && !self.is_bootstrapped(folder) => return "default".into(),
+            None => label(folder),
+        };
+        // 0.4.0 and earlier versions gave it this name, under which it may have joined.
+        let was_imported = self.context.options.earlier.contains_key(&declaration_path("clusters", &whole));
+        if was_imported || declared_labels(self.context, &whole).is_some() {
+            return whole;
+        }
+        let common = all.iter().map(String::as_str).reduce(common_folder).unwrap_or_default();
+        let Some(mut own) = below_site_folder(folder).or(within(common, folder)).filter(|own| !own.is_empty()) else {
+            return whole;
+        };
+        let mut home = folder;
+        while own.contains('/') && self.is_part(home, folder, all) {
+            (own, home) = (parent(own), parent(home));
+        }
+        label(own)
+    }
+
+    /// Whether the folder above `inner` belongs to the cluster of `root` alone, as `clusters/east` does with `base` in it.
+    fn is_part(&self, inner: &str, root: &str, all: &BTreeSet<String>) -> bool {
+        let outer = parent(inner);
+        if all.iter().any(|other| other != root && within(outer, other).is_some()) {
+            return false;
+        }
+        let files = self.files(root);
+        let is_beside = |path: &str| {
+            let sibling = within(outer, path).and_then(|rest| rest.split('/').next());
+            within(inner, path).is_none() && sibling.is_some_and(|name| !matches!(name, "base" | "common"))
+        };
+        PART_FOLDERS.contains(&base_name(inner))
+            || self.paths().iter().any(|(document, path)| files.contains(&document.file) && is_beside(path))
     }
 }

@@ -203,7 +203,8 @@ pub(super) const SECTIONS: &[Section] = &[
                 settings: "dependsOn wait",
                 becomes: "`dependsOn` with `until: current`",
                 commit: "Drover always waits until the dependency is Healthy; Flux waits for a Kustomization's \
-                    health only with `wait` or `healthChecks`",
+                    health only with `wait` or `healthChecks`. A dependent also waits for the bundles of the \
+                    objects that these cover",
                 drift: NO_EFFECT,
             },
             Row { settings: "serviceAccountName", becomes: "`serviceAccount`", commit: SAME, drift: NO_EFFECT },
