@@ -24,7 +24,7 @@ type Values = BTreeMap<String, String>;
 pub(crate) struct ClusterValues {
     /// By cluster.
     pub(crate) own: BTreeMap<String, Values>,
-    shared: Values,
+    pub(crate) shared: Values,
 }
 
 /// Whether the import writes the cluster's declaration, with a profile.

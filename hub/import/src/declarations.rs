@@ -370,7 +370,12 @@ impl Writer<'_> {
     fn report(&self) {
         self.context.report(self.blockers.iter().flatten().chain(&self.findings).cloned());
         let enabled: Vec<&Bundle<'_>> = self.enabled().map(|(_, bundle)| bundle).collect();
-        self.context.report(newcomers::findings(self.context, &enabled, &self.sites.profiles));
+        self.context.report(newcomers::findings(
+            self.context,
+            &enabled,
+            &self.sites.profiles,
+            &self.sites.values.shared,
+        ));
         self.context.report(self.images.values().flat_map(|policy| policy.blockers.clone()));
         for (_, bundle) in self.enabled() {
             self.context.report(merging::findings(&bundle.name, &bundle.units));

@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** the imported clusters render the same with and without this module.
 
+mod leftover_names;
 mod own_paths;
 mod own_values;
 mod report;
@@ -26,6 +27,8 @@ struct Comparison<'a> {
     context: &'a Context<'a>,
     unit: &'a Unit,
     cluster: &'a str,
+    /// See [`Context::aliases`].
+    alias: Option<String>,
     others: Vec<&'a Unit>,
     /// Starts the names of its new variables.
     prefix: String,
@@ -66,7 +69,8 @@ fn comparisons<'a>(context: &'a Context<'a>, units: &[&'a Unit]) -> Vec<Option<C
         let id = unit.id();
         let earlier = context.options.earlier.values().find(|file| file.applications.contains(&id));
         let earlier = earlier.filter(|_| !context.options.keeps_groups && has_followers(context, cluster));
-        Some(Comparison { context, unit, cluster, others, prefix, followed: earlier.map(|file| &*file.text) })
+        let alias = context.aliases.borrow().get(cluster).cloned();
+        Some(Comparison { context, unit, cluster, alias, others, prefix, followed: earlier.map(|file| &*file.text) })
     };
     units.iter().copied().map(compare).collect()
 }
@@ -82,7 +86,8 @@ impl Comparison<'_> {
     }
 
     fn names_cluster(&self, text: &str) -> bool {
-        !STOCK_NAMES.contains(&self.cluster) && find_word(text, self.cluster).is_some()
+        let mut names = std::iter::once(self.cluster).chain(self.alias.as_deref());
+        names.any(|name| !STOCK_NAMES.contains(&name) && find_word(text, name).is_some())
     }
 
     /// For a text that no other imported cluster has. `variable` would replace it.

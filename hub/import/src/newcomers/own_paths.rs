@@ -2,7 +2,7 @@
 
 use super::{Comparison, find_word, is_version};
 use crate::path_variables::{self, CLUSTER_NAME, FOLDER, content_path, set_content_path};
-use crate::paths::within;
+use crate::paths::{base_name, within};
 use crate::unit::{Chart, Engine, Unit};
 
 /// The same path of the application in another cluster.
@@ -57,10 +57,12 @@ impl<'a> Comparison<'a> {
             pairs.filter(|(_, (theirs, own))| theirs != own).map(|(index, _)| index).collect()
         };
         let alike = others.iter().filter(|other| other.path.split('/').count() == segments.len());
-        let positions = alike.map(differences).min_by_key(Vec::len).unwrap_or_else(|| vec![segments.len() - 1]);
+        let with_alias = self.alias_position(path, role != FOLDER);
+        let positions = alike.map(differences).min_by_key(Vec::len);
+        let positions = positions.unwrap_or_else(|| vec![with_alias.unwrap_or(segments.len() - 1)]);
         // A new kustomization stands for the folders and settings in it.
         let wraps_particular = self.context.overlays.borrow().get(path).is_some_and(|text| self.names_cluster(text));
-        if self.others.is_empty() && !wraps_particular {
+        if self.others.is_empty() && !wraps_particular && with_alias.is_none() {
             return None;
         }
         for (count, position) in positions.into_iter().enumerate() {
@@ -75,6 +77,14 @@ impl<'a> Comparison<'a> {
             }
         }
         Some(segments.join("/")).filter(|template| template != path)
+    }
+
+    /// The folder that is named after the cluster's root, or else the file that has that name in its own.
+    fn alias_position(&self, path: &str, is_file: bool) -> Option<usize> {
+        let alias = self.alias.as_deref()?;
+        let is_in_file_name = is_file && find_word(base_name(path), alias).is_some();
+        let folder = path.split('/').position(|segment| segment == alias);
+        folder.or(is_in_file_name.then(|| path.matches('/').count()))
     }
 
     /// The path with a reference for the cluster's name. Within a folder's name, as `home` in `home-assistant`, that can be
@@ -98,6 +108,6 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn patch_files(unit: &Unit) -> Vec<&str> {
+pub(super) fn patch_files(unit: &Unit) -> Vec<&str> {
     unit.patches.iter().filter_map(|patch| patch["path"].as_str()).collect()
 }

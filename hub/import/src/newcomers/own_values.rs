@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::{Comparison, is_version};
 use crate::path_variables;
+use crate::paths::{base_name, parent};
 use crate::unit::Unit;
 use crate::values::step;
 use crate::yaml_text;
@@ -15,6 +16,21 @@ const VERSION_KEYS: [&str; 4] = ["digest", "image", "tag", "version"];
 const IDENTITY_KEYS: [&str; 4] = ["apiVersion", "kind", "name", "namespace"];
 /// A patch finds a list item by these keys.
 const MERGE_KEYS: [&str; 4] = ["containerPort", "mountPath", "name", "port"];
+/// A strategic merge patch finds items in these lists. It replaces others, or only adds to them.
+const MERGED_LISTS: [&str; 12] = [
+    "claims",
+    "containers",
+    "env",
+    "ephemeralContainers",
+    "initContainers",
+    "matchConditions",
+    "ports",
+    "resourceClaims",
+    "variables",
+    "volumeMounts",
+    "volumes",
+    "webhooks",
+];
 
 impl Comparison<'_> {
     pub(super) fn replace_values(&self, newcomer: &mut Unit) {
@@ -81,7 +97,7 @@ fn has_version(key: &str, text: &str) -> bool {
         || text.starts_with('v') && is_version(text)
 }
 
-fn visit_scalars(value: &mut Json, pointer: &str, visit: &mut impl FnMut(&str, &mut Json)) {
+pub(super) fn visit_scalars(value: &mut Json, pointer: &str, visit: &mut impl FnMut(&str, &mut Json)) {
     match value {
         Json::Array(items) => {
             for (index, item) in items.iter_mut().enumerate() {
@@ -108,7 +124,7 @@ fn visit_patch(patch: &Json, visit: &mut impl FnMut(&str, &mut Json)) -> Vec<Jso
         };
         for operation in operations.iter_mut().filter(|operation| operation["op"] != "test") {
             let pointer = operation["path"].as_str().unwrap_or_default().to_owned();
-            if let Some(value) = operation.get_mut("value").filter(|_| !is_address(&pointer)) {
+            if let Some(value) = operation.get_mut("value").filter(|_| !is_identity(&pointer)) {
                 visit_scalars(value, &pointer, visit);
             }
         }
@@ -116,10 +132,15 @@ fn visit_patch(patch: &Json, visit: &mut impl FnMut(&str, &mut Json)) -> Vec<Jso
     documents
 }
 
+/// Such a field takes no ordinary variable.
+fn is_identity(pointer: &str) -> bool {
+    matches!(parent(pointer), "" | "/metadata") && IDENTITY_KEYS.contains(&base_name(pointer))
+}
+
+/// Whether a field of a strategic merge patch selects its place. Variables are bound only after the patch.
 fn is_address(pointer: &str) -> bool {
-    let (parent, key) = pointer.rsplit_once('/').unwrap_or_default();
-    let is_list_item = crate::paths::base_name(parent).parse::<usize>().is_ok();
-    key.starts_with('$')
-        || matches!(parent, "" | "/metadata") && IDENTITY_KEYS.contains(&key)
-        || is_list_item && MERGE_KEYS.contains(&key)
+    let key = base_name(pointer);
+    let item = parent(pointer);
+    let is_merged_item = base_name(item).parse::<usize>().is_ok() && MERGED_LISTS.contains(&base_name(parent(item)));
+    key.starts_with('$') || is_identity(pointer) || is_merged_item && MERGE_KEYS.contains(&key)
 }

@@ -62,8 +62,13 @@ impl Caveat {
     }
 }
 
-/// `bundles` are the enabled ones.
-pub(crate) fn findings(context: &Context<'_>, bundles: &[&Bundle<'_>], profiles: &Profiles) -> Vec<Finding> {
+/// `bundles` are the enabled ones. `shared_values` are the variables that every profile gets.
+pub(crate) fn findings(
+    context: &Context<'_>,
+    bundles: &[&Bundle<'_>],
+    profiles: &Profiles,
+    shared_values: &BTreeMap<String, String>,
+) -> Vec<Finding> {
     let members = bundles.iter().flat_map(|bundle| bundle.units.iter().map(move |unit| (*bundle, *unit)));
     let (owners, units): (Vec<&Bundle<'_>>, Vec<&Unit>) = members.unzip();
     let mut found: BTreeMap<(&str, Caveat), BTreeSet<&str>> = BTreeMap::new();
@@ -75,20 +80,26 @@ pub(crate) fn findings(context: &Context<'_>, bundles: &[&Bundle<'_>], profiles:
             found.entry((cluster, Caveat::Literals)).or_default().insert(&bundle.name);
         }
     }
+    let mut findings = Vec::new();
     for (bundle, comparison) in owners.into_iter().zip(comparisons(context, &units)) {
         let Some(comparison) =
             comparison.filter(|one| profiles.is_first(one.unit) && profiles.can_select(&bundle.units))
         else {
             continue;
         };
-        for caveat in comparison.caveats() {
+        let caveats = comparison.caveats();
+        if !caveats.contains(&Caveat::Inherited) {
+            let reported = if caveats.contains(&Caveat::SameName) { names(comparison.unit) } else { Vec::new() };
+            findings.extend(comparison.leftover_names(&bundle.name, shared_values, &reported));
+        }
+        for caveat in caveats {
             found.entry((comparison.cluster, caveat)).or_default().insert(&bundle.name);
         }
     }
-    found
-        .into_iter()
-        .map(|((cluster, caveat), names)| caveat.finding(cluster, &Vec::from_iter(names).join(", ")))
-        .collect()
+    for ((cluster, caveat), names) in found {
+        findings.push(caveat.finding(cluster, &Vec::from_iter(names).join(", ")));
+    }
+    findings
 }
 
 /// The variables of a bundle that only new clusters take from their Cluster.
