@@ -5,7 +5,7 @@ use std::path::Path;
 
 use proto_model::printable;
 
-use super::import_causes::Cause;
+use super::import_causes::{ApplicationState, Cause};
 use super::scaffold::{Finding, Imported, Level, steps_text};
 use super::table::DisplayOptions;
 use super::wrap::wrap;
@@ -22,7 +22,7 @@ const EXAMPLES_MAX: usize = 3;
 #[must_use]
 pub fn text(result: &Imported, details: &Path, display: DisplayOptions) -> String {
     let mut findings: Vec<&Finding> = result.findings.iter().filter(|finding| finding.level != Level::Note).collect();
-    findings.sort_by_key(|finding| (rank(finding.cause), finding.level));
+    findings.sort_by_key(|finding| (rank(result, finding), finding.level));
     let mut text = files(result) + &causes(&findings);
     let mut end = new_cluster_notes(result);
     push_line(&mut end, &format!("Details: {}", details.display()));
@@ -65,12 +65,23 @@ fn new_cluster_notes(result: &Imported) -> String {
     }
 }
 
-/// Causes that need a decision come first, and those that usually need none last.
-fn rank(cause: Cause) -> u8 {
-    match cause {
+/// Findings that need a decision come first, then those that cost an application, and those that usually need nothing last.
+fn rank(result: &Imported, finding: &Finding) -> u8 {
+    let mut skipped = result.applications.iter().filter(|application| application.state == ApplicationState::Skipped);
+    let costs_application = match finding.level {
+        Level::Disabled => true,
+        Level::Skipped => {
+            skipped.any(|application| application.cause == Some(finding.cause) && application.file == finding.file)
+        }
+        Level::Untranslated | Level::Note => false,
+    };
+    match finding.cause {
         Cause::Conflict => 0,
         Cause::Mistranslated => 1,
-        Cause::Unreached | Cause::Excluded | Cause::OldTool => 3,
+        Cause::Unreached | Cause::Excluded | Cause::OldTool => 5,
+        _ if !costs_application => 4,
+        // An import without --offline resolves most of these.
+        Cause::Version => 3,
         _ => 2,
     }
 }
