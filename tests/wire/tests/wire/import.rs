@@ -213,7 +213,7 @@ fn a_long_result_fits_one_screen_and_names_the_file_with_all_of_it() -> Result<(
     let screen = String::from_utf8([output.stdout, output.stderr].concat())?;
     ensure!(screen.lines().count() <= 24 && !screen.contains("not needed"), "{screen}");
     ensure!(screen.lines().all(|line| line.chars().count() <= 120), "{screen}");
-    ensure!([": skipped: ", "Details: ", "Next steps:"].iter().all(|part| screen.contains(part)), "{screen}");
+    ensure!([": disabled: ", "Details: ", "Next steps:"].iter().all(|part| screen.contains(part)), "{screen}");
     Ok(())
 }
 

@@ -425,3 +425,205 @@ fn skipped_crds_stay_skipped() -> Result<()> {
     }
     Ok(())
 }
+
+const USERS: &str = "users: [{name: reader, role: read-only}, {name: writer}]";
+const VALUES_FILE: &str = "{kind: ConfigMap, name: web-values}";
+const PASSWORD: &str = "{kind: Secret, name: login, valuesKey: password, targetPath: 'users[0].password'}";
+
+/// The release `web`, and a generator for `web-values` with [`USERS`].
+fn with_values_file(generator: &str, fields: &str) -> Result<Checkout> {
+    let generated = "{name: web-values, files: [values.yaml], options: {disableNameSuffixHash: true}}";
+    checkout(&[
+        ("clusters/east/apps.yaml", &kustomization("apps", "apps", "")),
+        ("apps/kustomization.yaml", &format!("{{namespace: shop, resources: [web.yaml], {generator}: [{generated}]}}")),
+        ("apps/values.yaml", USERS),
+        ("apps/web.yaml", &release("web", fields)),
+    ])
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_target_path_in_a_list_keeps_the_rest_of_the_list() -> Result<()> {
+    let checkout = with_values_file("configMapGenerator", &format!("valuesFrom: [{VALUES_FILE}, {PASSWORD}]"))?;
+    ensure!(checkout.exits(0, IMPORT)?.contains("the values of ConfigMap shop/web-values were copied"));
+    let users = json!([{"name": "reader", "role": "read-only", "password": "***"}, {"name": "writer"}]);
+    assert_eq!(values(&checkout, "web", "east")?["users"], users);
+
+    let own_list = format!("valuesFrom: [{VALUES_FILE}, {PASSWORD}]\nvalues: {{users: [{{name: admin}}]}}");
+    let checkout = with_values_file("configMapGenerator", &own_list)?;
+    checkout.exits(0, IMPORT)?;
+    has(&checkout, "bundles/web", &["valuesFiles"])?;
+    assert_eq!(values(&checkout, "web", "east")?["users"], json!([{"name": "admin", "password": "***"}]));
+
+    let from_secret = format!("valuesFrom: [{{kind: Secret, name: web-values}}, {PASSWORD}]");
+    let checkout = with_values_file("secretGenerator", &from_secret)?;
+    let output = checkout.exits(0, IMPORT)?;
+    ensure!(output.contains("web.drover.yaml (disabled)") && output.contains("a list in a Secret's file"), "{output}");
+    ensure!(checkout.new_files()?.values().all(|text| !text.contains("read-only")));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_target_path_that_a_later_merge_replaces_is_left_out_or_reported() -> Result<()> {
+    let checkout = with_values_file("configMapGenerator", &format!("valuesFrom: [{PASSWORD}, {VALUES_FILE}]"))?;
+    ensure!(checkout.exits(0, IMPORT)?.contains("a later entry replaces the value at its targetPath"));
+    let users = json!([{"name": "reader", "role": "read-only"}, {"name": "writer"}]);
+    assert_eq!(values(&checkout, "web", "east")?["users"], users);
+
+    for (path, is_reported) in [("token", true), ("auth.token", false)] {
+        let from = format!("valuesFrom: [{}]", PASSWORD.replace("users[0].password", path));
+        let checkout = with_values_file("configMapGenerator", &(from + "\nvalues: {token: a, auth: {token: a}}"))?;
+        let output = checkout.exits(0, IMPORT)?;
+        assert_eq!(output.contains("Flux does not always prefer this entry"), is_reported, "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_block_scalar_at_the_end_of_a_config_map_gets_no_line_break() -> Result<()> {
+    let checkout = checkout(&[
+        ("clusters/east/web.yaml", &release("web", &format!("valuesFrom: [{VALUES_FILE}]"))),
+        ("clusters/east/map.yaml", &map("web-values", r#"values.yaml: "a: |\n  x\nb: |\n  y\n  z""#)),
+    ])?;
+    checkout.exits(0, IMPORT)?;
+    assert_eq!(values(&checkout, "web", "east")?, json!({"a": "x\n", "b": "y\nz"}));
+    Ok(())
+}
+
+const DIR: &str = "postBuild: {substitute: {DIR: cache}}";
+
+/// The values of `web` in a cluster, from whichever namesake has it.
+fn web_values(checkout: &Checkout, cluster: &str) -> Result<Json> {
+    let result = checkout.json(&format!("{IMPORT} --check"))?;
+    let mut applications = result["applications"].as_array().context("no applications")?.iter();
+    let web = applications.find(|web| web["name"] == "web" && web["cluster"] == cluster).context("no release")?;
+    let data = checkout.data(web["bundle"].as_str().context("no bundle")?, cluster)?;
+    Ok(serde_json::from_str(data["web"]["values"].as_str().context("no values")?)?)
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_reference_that_one_cluster_leaves_as_text_stays_text() -> Result<()> {
+    let web = release("web", "values: {path: '/data/${DIR}'}");
+    let disabled =
+        web.replacen("name: web,", "name: web, labels: {kustomize.toolkit.fluxcd.io/substitute: disabled},", 1);
+    let from_secret = "postBuild: {substituteFrom: [{kind: Secret, name: site}]}";
+    for (substitution, lab_substitution, lab_release) in
+        [(DIR, "", &web), (from_secret, "", &web), (DIR, DIR, &disabled), (DIR, DIR, &web.replace("${DIR}", "$${DIR}"))]
+    {
+        let checkout = checkout(&[
+            ("clusters/east/apps.yaml", &kustomization("apps", "apps", substitution)),
+            ("clusters/west/apps.yaml", &kustomization("apps", "apps", &substitution.replace("cache", "spool"))),
+            ("clusters/lab/apps.yaml", &kustomization("apps", "lab", lab_substitution)),
+            ("apps/web.yaml", &web),
+            ("lab/web.yaml", lab_release),
+        ])?;
+        assert_eq!(import(&checkout, "")?, ["web east imported", "web lab imported", "web west imported"]);
+        checkout.exits(0, "lint")?;
+        assert_eq!(web_values(&checkout, "lab")?["path"], "/data/${DIR}", "{lab_release}");
+        let expected = if substitution == DIR { "/data/cache" } else { "***" };
+        ensure!(web_values(&checkout, "east")?["path"].to_string().contains(expected));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_config_map_without_substitution_keeps_a_reference_that_its_release_substitutes() -> Result<()> {
+    let checkout = checkout(&[
+        ("clusters/east/apps.yaml", &kustomization("apps", "apps", DIR)),
+        ("clusters/east/map.yaml", &map("web-values", "values.yaml: 'script: rm /data/${DIR}'")),
+        ("apps/web.yaml", &release("web", &format!("valuesFrom: [{VALUES_FILE}]\nvalues: {{path: '/${{DIR}}'}}"))),
+    ])?;
+    checkout.exits(0, IMPORT)?;
+    assert_eq!(values(&checkout, "web", "east")?, json!({"path": "/cache", "script": "rm /data/${DIR}"}));
+    Ok(())
+}
+
+fn dependencies(checkout: &Checkout, bundle: &str) -> Result<Vec<String>> {
+    let text = checkout.read(&format!("drover/bundles/{bundle}.drover.yaml"))?;
+    ensure!(text.contains("\nkind: Bundle\n"), "{text}");
+    let mut names: Vec<String> =
+        text.lines().filter_map(|line| line.trim().strip_prefix("- bundle: ")).map(str::to_owned).collect();
+    names.sort();
+    Ok(names)
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn dependents_wait_only_for_the_objects_that_health_checks_name() -> Result<()> {
+    let after_parent = "dependsOn: [{name: parent}]";
+    let children = kustomization("rules", "rules", after_parent)
+        + &kustomization("boards", "boards", after_parent)
+        + &kustomization("store", "store", "")
+        + &release("operator", "targetNamespace: operators")
+        + &release("other", "");
+    for (check, expected) in [
+        ("kind: ConfigMap, name: parent, namespace: flux-system", &["parent"][..]),
+        ("kind: HelmRelease, name: other, namespace: flux-system", &["other", "parent"]),
+        ("kind: ConfigMap, name: store, namespace: flux-system", &["parent", "store"]),
+        ("kind: Deployment, name: manager, namespace: operators", &["operator", "parent"]),
+        ("kind: Deployment, name: manager, namespace: unknown", &["operator", "other", "parent", "store"]),
+    ] {
+        let checkout = checkout(&[
+            ("clusters/east/parent.yaml", &kustomization("parent", "parent", &format!("healthChecks: [{{{check}}}]"))),
+            ("parent/a.yaml", &(map("parent", "") + &children)),
+            ("rules/a.yaml", &map("rules", "")),
+            ("boards/a.yaml", &map("boards", "")),
+            ("store/a.yaml", &map("store", "")),
+        ])?;
+        checkout.exits(0, IMPORT)?;
+        for child in ["rules", "boards"] {
+            assert_eq!(dependencies(&checkout, child)?, expected, "{check}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn wait_reaches_grandchildren_only_through_a_child_that_waits() -> Result<()> {
+    for (middle, inner, expected) in
+        [("", "dependsOn: [{name: top}]", &["middle"][..]), ("wait: true", "", &["first", "middle", "second"])]
+    {
+        let checkout = checkout(&[
+            ("clusters/east/top.yaml", &kustomization("top", "top", "wait: true")),
+            ("clusters/east/web.yaml", &kustomization("web", "web", "dependsOn: [{name: top}]")),
+            ("top/a.yaml", &kustomization("middle", "middle", middle)),
+            ("middle/a.yaml", &(map("middle", "") + &kustomization("first", "first", inner))),
+            ("middle/b.yaml", &kustomization("second", "second", inner)),
+            ("first/a.yaml", &map("first", "")),
+            ("second/a.yaml", &map("second", "")),
+            ("web/a.yaml", &map("web", "")),
+        ])?;
+        ensure!(import(&checkout, "")?.iter().all(|line| line.ends_with(" imported")));
+        assert_eq!(dependencies(&checkout, "web")?, expected);
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn an_invalid_chart_repository_is_reported_at_its_url() -> Result<()> {
+    let chart = "chart: {spec: {chart: web, version: 1.0.0, sourceRef: {kind: HelmRepository, name: charts}}}";
+    let objects =
+        object("HelmRepository", "charts", "url: http://charts.example.com") + &object("HelmRelease", "web", chart);
+    let output = checkout(&[("clusters/east/web.yaml", &objects)])?.exits(0, IMPORT)?;
+    ensure!(output.contains("disabled: HelmRepository charts: spec.url: repo "), "{output}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn the_overview_shows_a_disabled_application_before_a_skipped_object() -> Result<()> {
+    let provider =
+        object("Provider", "chat", "type: slack").replace("fluxcd.controlplane.io", "notification.toolkit.fluxcd.io");
+    let quiet: String = (0..24).map(|number| release(&format!("app{number}"), "interval: 1m")).collect();
+    let checkout = checkout(&[("clusters/east/a.yaml", &(provider + &quiet + &release("web", "suspend: true")))])?;
+    let screen = String::from_utf8(checkout.run(IMPORT)?.stdout)?;
+    let first = screen.lines().find(|line| line.starts_with("clusters/")).context("no example")?;
+    ensure!(screen.contains("Details: ") && first.contains("it is suspended"), "{screen}");
+    Ok(())
+}

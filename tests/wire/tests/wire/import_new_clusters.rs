@@ -268,3 +268,125 @@ spec: {repo: 'https://git.example.com/acme/fleet.git', paths: [web], targets: [{
     ensure!(output.contains("not counted below: 1 bundle whose targets match no cluster's labels"), "{output}");
     Ok(())
 }
+
+/// A cluster that is bootstrapped in `root`, and alone runs the application in `folder`.
+fn bootstrapped(root: &str, folder: &str, host: &str) -> String {
+    let name = folder.rsplit('/').next().unwrap_or_default();
+    let sync = kustomization("ROOT", "flux-system", &format!("path: ./{root}"))
+        .replace("flux-system.yaml", "flux-system/gotk-sync.yaml");
+    (sync + &kustomization("ROOT", name, &format!("path: ./{folder}"))).replace("clusters/ROOT", root)
+        + &config_map(folder, name, &format!("host: {host}"))
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_root_below_a_clusters_folder_does_not_change_its_name() -> Result<()> {
+    for (home, root) in
+        [("clusters/NAME", "base"), ("clusters/NAME", "entry"), ("envs/NAME", "flux"), ("k8s/NAME", "flux/config")]
+    {
+        let site = |cluster: &str, application: &str| {
+            let home = home.replace("NAME", cluster);
+            bootstrapped(&format!("{home}/{root}"), &format!("{home}/{application}"), cluster)
+        };
+        let (checkout, _) = imported("flux", &(site("east", "shop") + &site("west", "blog")))?;
+        assert_eq!(checkout.data("shop", "east")?["shop"]["host"], "east");
+        add_north(&checkout, "")?;
+        let folder = format!("{}/shop", home.replace("NAME", "north"));
+        lint_asks_for(&checkout, &["north"])?;
+        checkout
+            .repo
+            .write(&format!("{folder}/map.yaml"), "{apiVersion: v1, kind: ConfigMap, metadata: {name: own}}")?;
+        assert_eq!(checkout.data("shop", "north")?, json!({"own": null}));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_cluster_that_is_not_named_like_its_folder_keeps_its_name_and_its_files() -> Result<()> {
+    let case = bootstrapped("clusters/east/base", "clusters/east/shop", "east");
+    let nested = bootstrapped("clusters/prod/east", "apps/east/shop", "east");
+    for (case, cluster, option) in
+        [(&case, "east-base", " --cluster east-base=clusters/east/base"), (&nested, "prod-east", "")]
+    {
+        let checkout = Checkout::new(case, str::to_owned)?;
+        checkout.exits(0, &format!("import --from flux{option}"))?;
+        if !option.is_empty() {
+            // Version 0.4.0 chose this name by itself.
+            checkout.edit("drover/flux.imported", "\"east-base=clusters/east/base\"", "")?;
+        }
+        checkout.exits(0, "import --from flux --check")?;
+        assert_eq!(checkout.data("shop", cluster)?["shop"]["host"], "east");
+        add_north(&checkout, "")?;
+        checkout.edit("drover/clusters/north.drover.yaml", "profile: east", &format!("profile: {cluster}"))?;
+        lint_asks_for(&checkout, &["shop.folder"])?;
+    }
+    Ok(())
+}
+
+const ROUTE: &str = "-- web/route.yaml --
+{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: web}, spec: {parentRefs: [{name: gateway}]}}
+";
+
+/// The clusters east and west, each with its name for `SITE` in the fields of the Kustomization `web`.
+fn twins(fields: &str) -> String {
+    ["east", "west"].map(|cluster| kustomization(cluster, "web", &fields.replace("SITE", cluster))).concat()
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn lint_asks_for_a_name_that_a_patch_sets_in_a_list() -> Result<()> {
+    for patch in [
+        "- {op: replace, path: /spec/parentRefs/0/name, value: gateway-SITE}",
+        "- {op: add, path: /spec/parentRefs/0, value: {name: gateway-SITE}}",
+        "{kind: HTTPRoute, metadata: {name: web}, spec: {parentRefs: [{name: gateway-SITE}]}}",
+    ] {
+        let fields = format!("path: ./web, patches: [{{target: {{kind: HTTPRoute}}, patch: '{patch}'}}]");
+        let (checkout, output) = imported("flux", &(twins(&fields) + ROUTE))?;
+        ensure!(!output.contains("another cluster's name"), "{output}");
+        add_north(&checkout, "")?;
+        lint_asks_for(&checkout, &["web.spec.parentRefs.0.name"])?;
+        add_north(&checkout, "web.spec.parentRefs.0.name: mine")?;
+        for (cluster, name) in [("north", "mine"), ("east", "gateway-east")] {
+            let list = checkout.json(&format!("render web --cluster {cluster}"))?;
+            assert_eq!(list["items"][0]["spec"]["parentRefs"][0]["name"], name, "{patch}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_clusters_name_that_a_new_cluster_would_still_get_is_reported() -> Result<()> {
+    let rename =
+        "patches: [{target: {kind: HTTPRoute}, patch: '- {op: replace, path: /metadata/name, value: web-SITE}'}]";
+    let generator = "-- web/kustomization.yaml --\nconfigMapGenerator: [{name: web, envs: [site.env]}]\n\
+                     -- web/site.env --\n# east\nPEER=west.example.com\n";
+    let overlays = ["east", "west"].map(|site| format!("-- web/{site}/kustomization.yaml --\nresources: [../base]\n"));
+    let tagged = |site: &str| {
+        let source = format!("path: chart, helm: {{releaseName: web, valuesObject: {{tag: build-{site}}}}}");
+        application(&format!("apps/web-{site}"), site, &source)
+    };
+    let shared_variable = twins("path: ./web, postBuild: {substitute: {HOST: logs.east.example}}");
+    for (tool, case, expected) in [
+        ("flux", twins(&format!("path: ./web, {rename}")) + ROUTE, "(east) from web, in a patch;"),
+        ("flux", twins("path: ./web") + generator, "(west) from web, in web/site.env:2;"),
+        ("flux", shared_variable + &config_map("web", "web", "host: '${HOST}'"), "in the variable HOST;"),
+        (
+            "flux",
+            twins("path: ./web/SITE") + &overlays.concat() + &overlay("web/base", "host: east.example"),
+            "in web/base/map.yaml:1;",
+        ),
+        ("argocd", tagged("east") + &tagged("west") + &chart(""), "(east) from web, in the Helm value /tag;"),
+    ] {
+        let (_, output) = imported(tool, &case)?;
+        ensure!(output.contains("gets another cluster's name (") && output.contains(expected), "{expected}: {output}");
+    }
+    let stages = ["dev", "prod"].map(|cluster| kustomization(cluster, "web", "path: ./web")).concat();
+    let own_overlays = twins("path: ./web/SITE") + &overlay("web/east", "a: east") + &overlay("web/west", "a: west");
+    for case in [stages + &config_map("web", "web", "log: /dev/null"), own_overlays] {
+        let (_, output) = imported("flux", &case)?;
+        ensure!(!output.contains("another cluster's name"), "{output}");
+    }
+    Ok(())
+}

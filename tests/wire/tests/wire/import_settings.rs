@@ -9,6 +9,7 @@ use hub_desired::source::yaml;
 use serde_json::{Value as Json, json};
 
 use crate::import::Checkout;
+use crate::import_sharing::{application, config_map};
 
 #[path = "../../../../hub/import/src/settings/table.rs"]
 mod table;
@@ -189,7 +190,7 @@ fn a_variable_leaves_the_script_of_a_chart() -> Result<()> {
 #[test]
 #[ignore = "needs Helm and Kustomize"]
 fn a_source_that_a_plugin_may_discover_is_disabled() -> Result<()> {
-    let command = "{find: {command: [grep, -rl, '<path:', .]}}";
+    let command = "{find: {command: [./detect.sh]}}";
     for (rule, generate, source, is_disabled) in [
         (command, "fill-in-secrets", json!({}), true),
         (command, "fill-in-secrets", json!({"directory": {"recurse": true}}), false),
@@ -206,5 +207,49 @@ fn a_source_that_a_plugin_may_discover_is_disabled() -> Result<()> {
         assert_eq!(text.contains("web.drover.yaml (disabled)"), is_disabled, "{rule} {source}: {text}");
         assert_eq!(text.contains("web: spec.source: the `discover` rule of the plugin vault"), is_disabled, "{text}");
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_discover_command_disables_only_the_folders_in_which_it_finds_something() -> Result<()> {
+    let vault = r#"find . -name '*.yaml' | xargs -I {} grep "<path\|avp\.kubernetes\.io" {} | grep ."#;
+    let all = ["notes", "plain", "stack", "vault"];
+    let mut files = "-- stack/deep/helmfile.yaml --\nreleases: []\n-- notes/readme.txt --\n<PATH:a>\n".to_owned();
+    for name in all {
+        files += &application(&format!("root/{name}"), "east", &format!("path: {name}"));
+        files += &config_map(name, name, if name == "vault" { "key: '<path:a#b>'" } else { "" });
+    }
+    let script = |text: &str| json!({"command": ["sh", "-c"], "args": [text]});
+    for (find, expected) in [
+        (json!({"command": ["find", ".", "-name", "helmfile.yaml"]}), &["stack"][..]),
+        (json!({"command": ["find", ".", "-maxdepth", "1", "-name", "helmfile.*"]}), &[]),
+        (json!({"command": ["grep", "-rli", "<path:", "."]}), &["notes", "vault"]),
+        (script(vault), &["vault"]),
+        (script("find . -name 'Chart.yaml' && find . -name '*.txt' | head -n 1"), &["notes"]),
+        (script(r"find . -type f \( -name '*.yml' -o -name '*.yaml' \) -exec grep -E 'x.*z|<path' {} \;"), &["vault"]),
+        (script("find . -name helmfile.yaml | wc -l"), &all),
+        (script("find . -name helmfile.yaml || echo yes"), &all),
+        (script("find . -name \"$FILE\""), &all),
+        (script("find . ! -name helmfile.yaml"), &all),
+        (script("grep -rL '<path' ."), &all),
+    ] {
+        let plugin = format!(
+            "-- plugin/plugin.yaml --\nmetadata: {{name: any}}\nspec:\n  discover: {{find: {find}}}\n  generate: {{command: [run]}}\n"
+        );
+        let output = Checkout::new(&(plugin + &files), str::to_owned)?.exits(0, "import --from argocd --offline")?;
+        let disabled = all.iter().filter(|name| output.contains(&format!("/{name}.drover.yaml (disabled)")));
+        assert_eq!(disabled.copied().collect::<Vec<_>>(), expected, "{find}: {output}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_parameter_in_a_list_is_refused_beside_a_published_charts_own_values_file() -> Result<()> {
+    let helm = "valueFiles: [values.yaml], parameters: [{name: 'users[0].role', value: admin}]";
+    let case = application("apps/web", "east", &format!("chart: web, targetRevision: 1.0.0, helm: {{{helm}}}"));
+    let output = Checkout::new(&case, str::to_owned)?.exits(0, "import --from argocd --offline")?;
+    ensure!(output.contains("values replace a list from a file"), "{output}");
     Ok(())
 }
