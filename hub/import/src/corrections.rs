@@ -1,7 +1,7 @@
 //! Reports the settings that 0.3.0 translated with another meaning, in an update of its import.
 //!
-//! `driftOnly` and `valuesOnly` concern most repositories and would start rollouts, so they are left out until the user
-//! asks for them. Any other correction changes a rendering, which the caller makes a conflict.
+//! `driftOnly`, `valuesOnly` and `postHooks` concern many repositories and would start rollouts, so they are left out until
+//! the user asks for them. Any other correction changes a rendering, which the caller makes a conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,8 @@ pub(crate) fn withhold(context: &Context<'_>) -> Withheld {
         let Some(file) = file.filter(|file| options.outdated.contains(*file)) else { continue };
         let has_rules = remove_drift_only(unit);
         let has_variables = remove_values_only(unit);
-        if has_rules || has_variables {
+        let has_early_hooks = std::mem::take(&mut unit.settings.runs_post_hooks_after_apply);
+        if has_rules || has_variables || has_early_hooks {
             withheld.ids.insert(unit.id());
             withheld.earlier_files.insert(file.clone());
         }

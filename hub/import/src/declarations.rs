@@ -459,6 +459,7 @@ impl Writer<'_> {
             "ignore": settings.ignore,
             "namespace": settings.tool_namespace.filter(|_| is_shared && settings.namespace.is_none()),
             "onRemoval": settings.orphans.then_some("orphan"),
+            "postHooks": settings.runs_post_hooks_after_apply.then_some("afterApply"),
             "restartOnChange": (is_shared && settings.keeps_pods).then_some(false),
             "rollout": policies::of(&bundle.units).map(|(name, _)| name),
             "serviceAccount": settings.service_account,

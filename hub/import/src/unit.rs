@@ -204,6 +204,7 @@ pub(crate) struct Settings {
     pub(crate) kube_version: Option<String>,
     pub(crate) api_versions: Vec<String>,
     pub(crate) skips_crds: bool,
+    pub(crate) runs_post_hooks_after_apply: bool,
     pub(crate) ignore: Vec<Json>,
     pub(crate) needs_approval: bool,
     /// The old tool does not delete objects that leave Git.

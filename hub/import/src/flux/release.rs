@@ -82,6 +82,7 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
     release_values::read(context, pool, applied, &mut unit);
     drift_detection(context, &spec.get("driftDetection"), &mut unit);
     unit.settings.skips_crds = skips_crds(context, &spec, &unit);
+    post_hooks(context, &spec, &mut unit);
     report_marks(context, object);
     context.add([unit], &context.unread(object, RULES));
     Ok(())
@@ -114,6 +115,20 @@ fn drift_detection(context: &Context<'_>, options: &Field<'_>, unit: &mut Unit) 
     if !unit.settings.only_reports_drift && texts.any(|text| text.contains(MARK)) {
         let advice = format!("Drover also corrects the objects marked {MARK}; list them in `ignore` with `driftOnly`");
         context.report([options.remark(Untranslated, &advice)]);
+    }
+}
+
+/// Without Helm's wait, post hooks run once the objects are applied. A bundle has one setting for installs and upgrades.
+fn post_hooks(context: &Context<'_>, spec: &Field<'_>, unit: &mut Unit) {
+    let fields = ["install.disableWait", "upgrade.disableWait"].map(|path| spec.get(path));
+    let set: Vec<&Field<'_>> = fields.iter().filter(|field| field.is_true()).collect();
+    let Some(first) = set.first() else { return };
+    unit.settings.runs_post_hooks_after_apply = true;
+    unit.correct(first, "lets post hooks wait for health; it needs `postHooks: afterApply`");
+    if set.len() < fields.len() {
+        let text = "`postHooks: afterApply` applies to both installs and upgrades; check that the chart's post hooks \
+                    need no ready Pods";
+        context.note(first, Untranslated, text);
     }
 }
 

@@ -258,6 +258,12 @@ pub(super) const SECTIONS: &[Section] = &[
                 drift: "Flux leaves `crds/` alone; Drover treats them like other objects",
             },
             Row {
+                settings: "install.disableWait upgrade.disableWait",
+                becomes: "`postHooks: afterApply` if either is set, with a finding unless both are",
+                commit: "Post hooks do not wait for health, in both. A rollout still does",
+                drift: NO_EFFECT,
+            },
+            Row {
                 settings: "driftDetection.mode",
                 becomes: "Unless `enabled`, `drift: report`",
                 commit: SAME,

@@ -627,3 +627,17 @@ fn the_overview_shows_a_disabled_application_before_a_skipped_object() -> Result
     ensure!(screen.contains("Details: ") && first.contains("it is suspended"), "{screen}");
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn disable_wait_runs_post_hooks_early_only_in_the_clusters_that_set_it() -> Result<()> {
+    let checkout = checkout(&[
+        ("clusters/east/web.yaml", &release("web", "install: {disableWait: true}\nupgrade: {disableWait: true}")),
+        ("clusters/west/web.yaml", &release("web", "uninstall: {disableWait: true}")),
+    ])?;
+    let output = checkout.exits(0, IMPORT)?;
+    ensure!(output.contains("2 of 2 applications translated") && !output.contains("postHooks"), "{output}");
+    has(&checkout, "bundles/web-east", &["\n  postHooks: afterApply\n"])?;
+    ensure!(!checkout.read("drover/bundles/web-west.drover.yaml")?.contains("postHooks"));
+    checkout.exits(0, "lint").map(drop)
+}
