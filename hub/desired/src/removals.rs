@@ -16,6 +16,7 @@ mod identities;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
+use proto_model::protected_kinds::stands_for_machines_or_data;
 use proto_model::{GroupKind, Identity, Permit, assign};
 
 pub use guard::{BundleGuard, UnapprovedMove};
@@ -136,7 +137,8 @@ impl Removals {
     #[must_use]
     pub fn protects(&self, id: &Identity, guard: &Guard) -> bool {
         // Not in the default `Guard`, because that value is part of the replicated state.
-        id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind) || self.to_confirm.contains(id)
+        let is_always_protected = id.kind.is("apps", "StatefulSet") || stands_for_machines_or_data(&id.kind);
+        is_always_protected || guard.protects(&id.kind) || self.to_confirm.contains(id)
     }
 
     /// The same move without some deletions.
@@ -246,6 +248,17 @@ mod tests {
             !Removals::between(&with_policies(&[("a", Prune::Confirm)]), Some(&config_maps(&["a"])))
                 .is_protected(&Guard::default())
         );
+    }
+
+    #[test]
+    fn a_cluster_needs_approval_and_a_rollback_spares_it() {
+        let cluster = Identity { kind: GroupKind::of("cluster.x-k8s.io/v1beta2", "Cluster"), ..config_map("oslo") };
+        let before = [cluster.clone(), config_map("a"), config_map("b")].into_iter().collect();
+        let (removals, guard) = (Removals::between(&before, Some(&config_maps(&["b"]))), Guard::default());
+        assert!(removals.is_protected(&guard));
+        assert_eq!(removals.permit(&guard).protected, [cluster.kind.clone()].into());
+        let permit = removals.sparing(|id| removals.protects(id, &guard)).permit(&guard);
+        assert_eq!(permit, Permit { deletions: 1, keep: [cluster].into(), ..Permit::default() });
     }
 
     #[test]

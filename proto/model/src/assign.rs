@@ -104,10 +104,12 @@ impl Permit {
     }
 }
 
-/// Whether deleting an object of this kind also deletes data or other objects. A permit must list each such kind.
+/// Whether deleting an object of this kind also deletes data, machines or other objects. A permit must list each such kind.
 #[must_use]
 pub fn is_protected(kind: &GroupKind) -> bool {
-    kind.is_shared() || kind.is("", "PersistentVolumeClaim")
+    kind.is_shared()
+        || kind.is("", "PersistentVolumeClaim")
+        || crate::protected_kinds::stands_for_machines_or_data(kind)
 }
 
 /// The rule versions that an assignment requires.

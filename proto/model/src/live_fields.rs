@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::health_check::glob_matches;
 use crate::printable::truncate;
-use crate::{Digest, Identity, limits};
+use crate::{Digest, GroupKind, Identity, kind_name, limits};
 
 /// A spoke with older apply rules is never asked for fields.
 pub const SPOKE_RULES: u32 = 5;
@@ -56,9 +56,15 @@ impl ObjectPattern {
     }
 
     #[must_use]
+    pub fn matches_kind(&self, kind: &GroupKind) -> bool {
+        // Validation refuses only the spelling `Secret`, so no other may reach one.
+        let is_named = self.kind == kind.kind || kind_name::names(&self.kind, kind) && !kind.is("", "Secret");
+        is_named && glob_matches(&self.group, &kind.group)
+    }
+
+    #[must_use]
     pub fn matches(&self, identity: &Identity) -> bool {
-        self.kind == identity.kind.kind
-            && glob_matches(&self.group, &identity.kind.group)
+        self.matches_kind(&identity.kind)
             && glob_matches(&self.namespace, &identity.namespace)
             && glob_matches(&self.name, &identity.name)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{GroupKind, assign};
+use crate::{GroupKind, assign, kind_name};
 
 /// The first apply rules with [`RevertPermit`].
 pub const APPLY_RULES: u32 = 5;
@@ -21,7 +21,7 @@ pub struct RevertPermit {
     pub after_secs: u64,
     /// The generation in which the hub assigned or retried the content. Only another value lets reverted content run again.
     pub attempt: u64,
-    /// The kinds that the policy protects beyond the built-in ones, as `Kind` or `Kind.group`.
+    /// The kinds that the policy protects beyond the built-in ones, each a [`kind_name`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected_kinds: BTreeSet<String>,
 }
@@ -35,7 +35,7 @@ impl RevertPermit {
     /// Whether the deletion guard would ask an operator about this kind, so that a revert must keep it.
     #[must_use]
     pub fn protects(&self, kind: &GroupKind) -> bool {
-        let is_listed = self.protected_kinds.contains(&kind.kind) || self.protected_kinds.contains(&kind.to_string());
+        let is_listed = self.protected_kinds.iter().any(|text| kind_name::names(text, kind));
         is_listed || assign::is_protected(kind) || kind.is("apps", "StatefulSet")
     }
 }

@@ -179,11 +179,10 @@ impl Ignore {
     /// Whether the rule selects an object, disregarding labels.
     #[must_use]
     pub fn may_select(&self, identity: &Identity) -> bool {
-        let is = |expected: &Option<String>, text: &str| expected.as_deref().is_none_or(|expected| expected == text);
         let matches_glob =
             |glob: &Option<String>, text: &str| glob.as_deref().is_none_or(|glob| glob_matches(glob, text));
-        is(&self.group, &identity.kind.group)
-            && is(&self.kind, &identity.kind.kind)
+        self.group.as_ref().is_none_or(|group| *group == identity.kind.group)
+            && self.kind.as_ref().is_none_or(|text| crate::kind_name::names(text, &identity.kind))
             && matches_glob(&self.namespace, &identity.namespace)
             && matches_glob(&self.name, &identity.name)
     }

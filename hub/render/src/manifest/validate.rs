@@ -7,6 +7,7 @@ use proto_model::annotations::{self, RECONCILE, REPLACE};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
 use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::protected_kinds::stands_for_machines_or_data;
 use proto_model::upgrade_path::{self, UpgradePath};
 use proto_model::{GroupKind, ObjectPolicy, crd};
 
@@ -139,7 +140,8 @@ fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>
         Err(error) => defect(error.annotation, error.to_string()),
         Ok(_) => {
             let own = manifest.node.at(["metadata", "annotations", REPLACE]).and_then(Node::text);
-            if is_protected(kind) && own.is_some_and(|value| value != "never") {
+            // Releases up to 0.4.0 accepted it on machines and data, so it is only a note there.
+            if is_protected(kind) && !stands_for_machines_or_data(kind) && own.is_some_and(|value| value != "never") {
                 let message = format!(
                     "annotation {REPLACE}: a {} is never deleted and recreated, because its contents would \
                          be lost; remove the annotation",

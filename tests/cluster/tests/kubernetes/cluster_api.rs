@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
-use tests_cluster::site::{admin_config, config_map, connected};
+use tests_cluster::site::{Site, admin_config, config_map, connected};
 use tests_cluster::spoke_pods::SpokePods;
 use tests_tools::fleet::{self, Fleet};
 use tests_tools::{Cluster, Options};
@@ -258,5 +258,41 @@ fn ready_cluster_api_object_leads_to_a_cluster_that_runs_its_bundles() -> Result
     check_recreation(&mut fleet, &provider, &mut second)?;
     ensure!(read(&first, TILL)?["metadata"]["uid"] == till, "the first cluster lost its workload");
     ensure!(read(&first, DEPLOYMENT)?["spec"] == spoke, "the first cluster's spoke was changed");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs an API server"]
+fn a_misspelt_file_name_deletes_no_cluster_without_approval() -> Result<()> {
+    const KINDS: [(&str, &str); 2] =
+        [("cluster.x-k8s.io", "Cluster"), ("infrastructure.cluster.x-k8s.io", "DemoCluster")];
+    let site = Site::joined(Options::bare("mgmt"))?;
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let resources = KINDS.map(|(group, kind)| format!("{}s.{group}", kind.to_lowercase()));
+    for ((group, kind), resource) in KINDS.into_iter().zip(&resources) {
+        let definition = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": resource},
+            "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": resource.split('.').next()},
+                     "versions": [{"name": "v1beta2", "served": true, "storage": true, "schema": schema}]},
+        });
+        site.write(&format!("stores/{kind}.json"), &definition.to_string())?;
+    }
+    let objects =
+        KINDS.map(|(group, kind)| format!("{{apiVersion: {group}/v1beta2, kind: {kind}, metadata: {{name: oslo}}}}\n"));
+    site.write("stores/oslo.yaml", &objects.join("---\n"))?;
+    let checks = KINDS.map(|(group, kind)| format!("{{apiVersion: {group}/v1beta2, kind: {kind}, healthy: 'true'}}"));
+    site.bundle("stores", &format!("  namespace: stores\n  health: {{checks: [{}]}}\n", checks.join(", ")))?;
+    site.settle("a cluster")?;
+
+    site.fleet.repo.git(&["mv", "stores/oslo.yaml", "stores/oslo.yam"])?;
+    site.fleet.repo.commit("a slip")?;
+    site.wait_explained("main/stores", &["held by the deletion guard", "Cluster.cluster.x-k8s.io stores/oslo"])?;
+    for resource in &resources {
+        site.object(resource, "oslo", "stores")?;
+    }
+    site.fleet.drover(&["rollout", "approve", "main/stores", "--deletions", "--reason", "the store has closed"])?;
+    for resource in &resources {
+        site.wait_object("the approved deletion", (resource, "oslo", "stores"), |found| found.is_none())?;
+    }
     Ok(())
 }

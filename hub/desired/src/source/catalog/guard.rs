@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::GroupKind;
+use proto_model::{GroupKind, kind_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub struct Guard {
     pub max_deleted_objects: Allowance,
     /// Clusters that may lose all objects of the bundle.
     pub max_emptied_clusters: Allowance,
-    /// Kinds whose deletion always needs approval: `Kind` (in any group) or `Kind.group`.
+    /// Kinds whose deletion always needs approval, each a [`kind_name`].
     pub protected_kinds: BTreeSet<String>,
 }
 
@@ -38,8 +38,8 @@ pub struct GuardSpec {
     /// Maximum number of clusters that lose all objects of the bundle. Defaults to the hub's limit, normally `0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_emptied_clusters: Option<Amount>,
-    /// Kinds whose deletion always needs approval, as `Kind` or `Kind.group`. They are added to the hub's list,
-    /// normally Namespace, CustomResourceDefinition and PersistentVolumeClaim.
+    /// Kinds whose deletion always needs approval, spelled as for kubectl: `Secret`, `secrets` or
+    /// `certificates.cert-manager.io`. They are added to the kinds that Drover always protects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protected_kinds: Option<BTreeSet<String>>,
 }
@@ -90,7 +90,7 @@ impl Guard {
 
     #[must_use]
     pub fn protects(&self, kind: &GroupKind) -> bool {
-        self.protected_kinds.contains(&kind.kind) || self.protected_kinds.contains(&kind.to_string())
+        self.protected_kinds.iter().any(|text| kind_name::names(text, kind))
     }
 }
 

@@ -5,7 +5,7 @@
 //! `live_plan` checks each unmerged object that is sent to a cluster.
 
 use globset::{Glob, GlobMatcher};
-use proto_model::Identity;
+use proto_model::{Identity, kind_name};
 
 use super::document::Kind;
 use super::source_spec::{Declarable, May};
@@ -146,7 +146,7 @@ impl May {
             Some(Scope::Namespaced) => true,
             Some(Scope::Cluster) => false,
             // `metadata.namespace` proves nothing for a custom kind: it is dropped if the kind is cluster-scoped.
-            None => self.namespaced_kinds.contains(&kind.to_string()),
+            None => self.namespaced_kinds.iter().any(|text| kind_name::names_with_group(text, kind)),
         };
         if !is_namespaced {
             return (!self.cluster_scoped).then(|| match scope(kind) {
@@ -190,7 +190,7 @@ mod tests {
 
     fn team() -> May {
         let mut may = May { namespaces: Some(vec!["team-a".into(), "team-a-*".into()]), ..May::default() };
-        may.namespaced_kinds.insert("Certificate.cert-manager.io".into());
+        may.namespaced_kinds.insert("certificates.cert-manager.io".into());
         may
     }
 

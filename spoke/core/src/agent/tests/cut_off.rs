@@ -17,7 +17,7 @@ const SETTLE: u64 = 150_000;
 const AFTER: u64 = 600_000;
 
 fn guarded(attempt: u64) -> Permit {
-    let terms = RevertPermit { after_secs: AFTER / 1_000, attempt, protected_kinds: ["Secret".to_owned()].into() };
+    let terms = RevertPermit { after_secs: AFTER / 1_000, attempt, protected_kinds: ["secrets".to_owned()].into() };
     Permit { revert: Some(Box::new(terms)), ..permit(5) }
 }
 

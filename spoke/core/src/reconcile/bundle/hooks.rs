@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use proto_model::annotations::Prune;
 use proto_model::hook::{Event, Hook};
 use proto_model::variant::Drift;
-use proto_model::{Health, Identity, ObjectProblem, Permit, assign};
+use proto_model::{Health, Identity, ObjectProblem, Permit};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
@@ -204,7 +204,8 @@ fn was_deployed_before(bundle: &Bundle) -> bool {
         target.role == Role::Ordinary && target.policy.prune != Prune::Keep && !target.policy.create_only
     };
     let existed = |(identity, object): (&Identity, &ObjectState)| {
-        !assign::is_protected(&identity.kind)
+        !identity.kind.is_shared()
+            && !identity.kind.is("", "PersistentVolumeClaim")
             && object.target.as_ref().is_some_and(counts)
             && (object.tracked.previous_owner.is_some()
                 || bundle.is_first_attempt && object.exists()

@@ -436,7 +436,7 @@ fn on_apply_failed(handler: &mut ObjectHandler<'_>, mut failure: Failure) -> Opt
 /// A claim cannot shrink, and must not be recreated. Returns whether a rollback goes on with the object as it is.
 fn leave_unreverted(handler: &mut ObjectHandler<'_>) -> bool {
     let identity = handler.identity;
-    let holds_data = proto_model::assign::is_protected(&identity.kind) || identity.kind.is("", "PersistentVolume");
+    let holds_data = proto_model::assign::is_protected(&identity.kind);
     let Some(bundle) =
         handler.bundles.get_mut(handler.name).filter(|bundle| holds_data && bundle.release.state.rollback.is_some())
     else {
