@@ -80,6 +80,23 @@ fn plan_compares_with_the_upstream_branch() {
 }
 
 #[test]
+fn plan_notes_the_manifests_that_a_change_leaves_unread() {
+    let repo = Repo::new(1, &[config_map("a", json!({}))]);
+    fs::create_dir(repo.0.path().join("new")).unwrap();
+    repo.write("new/b.yaml", &[config_map("b", json!({}))]);
+    repo.run("git", "mv app/objects.yaml app/objects.yam");
+    let uncommitted = repo.plan("text");
+    repo.run("git", "add .");
+    repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm slips");
+    let committed = repo.run(env!("CARGO_BIN_EXE_drover"), "plan --against HEAD^ --commit HEAD");
+    for plan in [uncommitted, committed] {
+        assert!(plan.contains("app/objects.yam: note: looks like a manifest"), "{plan}");
+        assert!(plan.contains("new: note: no bundle reads the manifests of folder new"), "{plan}");
+    }
+    assert_eq!(repo.plan("text"), "");
+}
+
+#[test]
 fn plan_of_a_subdirectory_warns() {
     let repo = Repo::new(1, &[config_map("settings", json!({}))]);
     let warns = |source: &str| {

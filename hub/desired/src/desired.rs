@@ -34,6 +34,7 @@ pub mod health;
 mod helm_ignore;
 mod input;
 mod inputs;
+mod kind_entries;
 mod kustomization;
 mod late_values;
 mod link_holds;
@@ -78,6 +79,7 @@ pub use input::{
     PinnedCopy, Provider, Purpose, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools, Values,
 };
 pub use inputs::Inputs;
+pub use kind_entries::unmatched_kinds;
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops, read_kustomization};
 pub use late_values::{listed_name, sampled_note};
 pub use meta::{Contents, ObjectMeta, VariantMeta, playbook_identity};
@@ -90,7 +92,7 @@ pub use render_plan::RenderPlan;
 pub use renderings::{RenderFailure, Rendering, Renderings, Unrendered};
 pub use source_recipes::{RecipePasses, SourceRecipes, source_recipes};
 pub use touched::{CommitInputs, KnownClusters};
-pub use unread_files::{unread_files, unused_patterns};
+pub use unread_files::{Unread, unread_files, unused_patterns};
 pub use unused::unused;
 pub use variables::{ClusterFacts, Layers, Resolved, SharedDeclarations, layers};
 

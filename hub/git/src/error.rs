@@ -148,6 +148,11 @@ pub enum ReadError {
     NoRef { dir: PathBuf, reference: String },
     #[error("commit {commit} has no folder {path:?}: check the source's path")]
     NoFolder { commit: String, path: String },
+    #[error(
+        "the source's path {path:?} is in a Git submodule of commit {commit}, which Drover does not read: use that \
+         repository's URL for the source"
+    )]
+    InSubmodule { commit: String, path: String },
     #[error("commit {commit} has more than {max} paths below {path:?}: choose a narrower path for the source")]
     TooManyPaths { commit: String, path: String, max: usize },
     /// The commit or one of its trees exceeds the size limit.

@@ -200,10 +200,13 @@ impl<'a> Reader<'a> {
         for name in self.path.split('/').filter(|name| !name.is_empty() && *name != ".") {
             let found = self.tree(tree)?;
             let entry = found.find_entry(name).ok_or_else(missing)?;
-            if entry.kind() != EntryKind::Tree {
-                return Err(missing());
-            }
-            tree = entry.object_id();
+            tree = match entry.kind() {
+                EntryKind::Tree => entry.object_id(),
+                EntryKind::Commit => {
+                    return Err(ReadError::InSubmodule { commit: self.commit.to_owned(), path: self.path.to_owned() });
+                }
+                _ => return Err(missing()),
+            };
         }
         Ok(tree)
     }

@@ -80,6 +80,10 @@ async fn submodules_record_their_line_in_gitmodules() {
         assert_eq!(found.submodules.file, file);
         assert_eq!(found.submodules.lines, [(name.to_owned(), 2)].into());
     }
+    for path in ["fleet/vendor", "fleet/vendor/apps/web"] {
+        let error = read(&mirror.source.dir, &head, path, |_, _| false).await.unwrap_err();
+        assert!(matches!(error, ReadError::InSubmodule { .. }), "{error}");
+    }
 }
 
 #[tokio::test]

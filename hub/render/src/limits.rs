@@ -51,3 +51,6 @@ pub const MANIFEST_SNIFF_BYTES_MAX: u64 = 64 * 1024;
 
 const _: () = assert!(RENDER_MEMORY_BYTES_MAX < RENDER_ADDRESS_BYTES_MAX);
 const _: () = assert!(RENDER_STDERR_SHOWN_BYTES_MAX < RENDER_STDERR_BYTES_MAX);
+
+/// Newly unread files that `plan` opens to see whether they are manifests.
+pub const NEW_UNREAD_FILES_MAX: usize = 1_000;

@@ -31,8 +31,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hub_desired::desired::{
     BundleGoals, ClusterFacts, DeployedBundles, GoalCache, Goals, Inputs, Layers, PairContent, PreviousGoals, Recipe,
     RecipeOptions, RenderFailure, RenderInput, RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations,
-    SourceRecipes, Tools, VariantMeta, forbidden_objects, goals_after, layers, source_recipes, unknown_labels, unused,
-    unused_policies,
+    SourceRecipes, Tools, Unread, VariantMeta, forbidden_objects, goals_after, layers, source_recipes, unknown_labels,
+    unmatched_kinds, unread_files, unused, unused_policies,
 };
 use hub_desired::source::catalog::{Catalog, Defect, Guard, Parsed, full_name};
 use hub_desired::source::selector::Index;
@@ -82,6 +82,9 @@ pub struct Worktree {
     encrypted_vars: BTreeMap<String, BTreeSet<String>>,
     /// The files that any rendering read.
     input_files: BTreeSet<String>,
+    unread: BTreeMap<String, Unread>,
+    /// From [`Self::note_unread`].
+    unread_notes: Vec<Defect>,
     /// A later tree shares the bundles that it leaves unchanged.
     goals: Goals<Arc<BundleGoals>>,
     defects: BTreeSet<Defect>,
@@ -113,7 +116,7 @@ impl Worktree {
     pub fn load(path: &Path, role: &SourceRole, renderer: &Renderer) -> Result<Self, TreeError> {
         let (loader, snapshot) = Loader::read(path, role, None, renderer)?;
         let mut worktree = loader.evaluate(&snapshot, None, None);
-        worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.source_recipes, &snapshot));
+        worktree.defects.extend(ignored::notes(path, &worktree, &snapshot));
         worktree.defects.extend(image_markers::notes(path, &worktree.catalog, snapshot)?);
         Ok(worktree)
     }
@@ -126,8 +129,14 @@ impl Worktree {
 
     /// Like [`Self::load`], as a hub that has read `before` would. It computes only what differs from that.
     pub fn load_after(path: &Path, role: &SourceRole, before: &Self, renderer: &Renderer) -> Result<Self, TreeError> {
-        let (loader, snapshot) = Loader::read(path, role, Some(&before.catalog), renderer)?;
-        Ok(loader.finish(snapshot, Some(before)))
+        let (loader, mut snapshot) = Loader::read(path, role, Some(&before.catalog), renderer)?;
+        let mut worktree = loader.finish(snapshot.clone(), Some(before));
+        let unread = worktree.newly_unread(before);
+        // A file that nothing deploys must not fail the plan.
+        if tree::read(path, &mut snapshot, unread.clone()).is_ok() {
+            worktree.note_unread(&unread, &snapshot);
+        }
+        Ok(worktree)
     }
 
     /// Evaluates a snapshot that has the content of all needed files. `last` is the previous catalog.
@@ -164,6 +173,8 @@ impl Worktree {
             .collect();
         let mut worktree = Self {
             role: role.clone(),
+            unread: unread_files(&parsed.catalog, &wanted, snapshot),
+            unread_notes: Vec::new(),
             catalog: parsed.catalog,
             source_recipes: wanted,
             clusters,
@@ -340,13 +351,12 @@ impl Worktree {
     pub fn lint(&self) -> Vec<Defect> {
         let mut defects = self.defects.clone();
         self.unused_clusters(&mut defects);
-        defects.extend(unused(&self.catalog, &self.metas()));
+        defects.extend(self.unmatched_entries());
         self.duplicate_owner_notes(&mut defects);
         self.shared_crd_notes(&mut defects);
         // An invalid declaration may be the missing cluster, or the bundle that uses a policy.
         if self.has_all_clusters {
             self.rollout_notes(&mut defects);
-            defects.extend(unknown_labels(&self.catalog, self.root_catalog(), &self.clusters));
         }
         if self.is_complete {
             defects.extend(unused_policies(&self.catalog));
@@ -383,6 +393,18 @@ impl Worktree {
             }
         }
         defects.into_iter().collect()
+    }
+
+    /// Notes on the labels, kinds and variables in declarations that match nothing.
+    fn unmatched_entries(&self) -> Vec<Defect> {
+        let metas = self.metas();
+        let mut notes = unused(&self.catalog, &metas);
+        notes.extend(unmatched_kinds(&self.catalog, &metas));
+        // An invalid declaration may be the missing cluster.
+        if self.has_all_clusters {
+            notes.extend(unknown_labels(&self.catalog, self.root_catalog(), &self.clusters));
+        }
+        notes
     }
 
     fn check_bundle_limit(&self, defects: &mut BTreeSet<Defect>) {

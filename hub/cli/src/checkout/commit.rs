@@ -62,10 +62,16 @@ pub async fn load(
     loop {
         let needed = loader.needed_files(&snapshot);
         if needed.is_empty() {
-            return Ok((commit, loader.finish(snapshot, before)));
+            break;
         }
         // Oversized files stay without content; the code that needs one reports the error.
         hub_git::fill(&repo.repository, &mut snapshot, &needed).await.map_err(explain)?;
         snapshot.requested.extend(needed);
     }
+    let Some(before) = before else { return Ok((commit, loader.finish(snapshot, None))) };
+    let mut tree = loader.finish(snapshot.clone(), Some(before));
+    let unread = tree.newly_unread(before);
+    hub_git::fill(&repo.repository, &mut snapshot, &unread).await.map_err(explain)?;
+    tree.note_unread(&unread, &snapshot);
+    Ok((commit, tree))
 }

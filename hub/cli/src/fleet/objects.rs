@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
-use proto_model::limits;
+use hub_desired::source::kind_scope::built_in_kinds;
+use proto_model::{kind_name, limits};
 use proto_wire::status as wire;
 
 use super::qualify_bundle;
@@ -13,20 +14,6 @@ use crate::error::Error;
 use crate::output::objects::{ClusterObjects, LiveObject, Object, Objects, table, tree};
 use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{self, Output, count};
-
-/// kubectl's short names of common kinds.
-const SHORT_KINDS: [(&str, &str); 10] = [
-    ("cj", "CronJob"),
-    ("cm", "ConfigMap"),
-    ("deploy", "Deployment"),
-    ("ds", "DaemonSet"),
-    ("po", "Pod"),
-    ("pods", "Pod"),
-    ("pvc", "PersistentVolumeClaim"),
-    ("rs", "ReplicaSet"),
-    ("sts", "StatefulSet"),
-    ("svc", "Service"),
-];
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -57,8 +44,10 @@ fn parse_object(text: &str) -> Result<wire::ObjectName, String> {
     let parts = text.split_once('/').filter(|(kind, name)| !kind.is_empty() && !name.is_empty() && !name.contains('/'));
     let (kind, name) = parts.ok_or("expected KIND/NAME, such as pod/web-0")?;
     let (kind, group) = kind.split_once('.').unwrap_or((kind, ""));
-    let kind = SHORT_KINDS.iter().find(|(short, _)| *short == kind).map_or(kind, |(_, full)| *full);
-    Ok(wire::ObjectName { group: group.into(), kind: kind.into(), namespace: String::new(), name: name.into() })
+    let kind = built_in_kinds()
+        .find(|known| kind_name::names(kind, known) && !known.kind.eq_ignore_ascii_case(kind))
+        .map_or_else(|| kind.to_owned(), |known| known.kind);
+    Ok(wire::ObjectName { group: group.into(), kind, namespace: String::new(), name: name.into() })
 }
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {

@@ -39,7 +39,7 @@ pub struct Plan {
     pub held_clusters: Vec<HeldClusters>,
     /// Defects that the change introduces.
     pub defects: Vec<SourceDefect>,
-    /// Notes on clusters that lack a maintenance window. They do not affect the exit code. Omitted if there are none.
+    /// Notes on likely slips that the change introduces, on maintenance windows and on canaries. They do not affect the exit code. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<SourceDefect>,
     /// Newly declared clusters.

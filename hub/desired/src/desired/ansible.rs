@@ -7,6 +7,7 @@ use proto_model::ansible::project::path_in_collection;
 use proto_model::ansible::{Playbooks, expand, file};
 use proto_model::bind::CLUSTER;
 
+use super::collector::{InputCollector, PathKind};
 use super::input::{AnsibleFile, Engine, InputFile};
 use super::lock::LOCK_FILE;
 use super::meta::VariantMeta;
@@ -19,6 +20,8 @@ use crate::source::catalog::{Declared, Defect};
 use crate::source::tree::{File, Mode, is_vendored};
 
 const FIELD: &str = "spec.render.ansible";
+/// Worded to follow a path. An Ansible bundle has neither `from` nor remote bases.
+const IN_SUBMODULE: &str = "is in a Git submodule, which Drover does not read; commit the files themselves";
 
 /// Drops `./` and trailing slashes. Validation has refused paths that leave the folder.
 fn normalized(path: &str) -> String {
@@ -76,7 +79,7 @@ impl RecipeBuilder<'_> {
                 is_link: entry.mode == Mode::Symlink,
             })
             .collect();
-        build.defects.extend(self.layout_problems(spec, &files));
+        build.defects.extend(self.layout_problems(spec, &folder, &files));
         let sources: BTreeMap<&String, &File> = found.into_values().collect();
         let sources = sources.into_iter().map(|(path, entry)| InputFile::new(path, path, &entry.id));
         EngineInput { engine: Engine::Ansible(files), files: sources.collect(), ..EngineInput::default() }
@@ -114,11 +117,16 @@ impl RecipeBuilder<'_> {
             all.extend(self.snapshot.entry(&from).map(|(source, entry)| (to.clone(), source, entry)));
             all.extend(self.entries(&from, &to));
             if all.len() == before {
-                let message = format!("{from} does not exist or has no files; give its path from the bundle's folder");
-                build.defects.push(self.item.defect(&field, message));
+                let missing = "does not exist or has no files; give its path from the bundle's folder";
+                let problem = if self.is_in_submodule(&from) { IN_SUBMODULE } else { missing };
+                build.defects.push(self.item.defect(&field, format!("{from} {problem}")));
             }
         }
         all
+    }
+
+    fn is_in_submodule(&self, path: &str) -> bool {
+        InputCollector::new(self.snapshot).kind_at(path) == PathKind::Submodule
     }
 
     fn entry_problem(&self, path: &str, source: &str, entry: &File) -> Option<Defect> {
@@ -141,14 +149,16 @@ impl RecipeBuilder<'_> {
     }
 
     /// Checks that the files fit into one folder, and that those which the settings name are among them.
-    fn layout_problems(&self, spec: &AnsibleSpec, files: &[AnsibleFile]) -> Vec<Defect> {
+    fn layout_problems(&self, spec: &AnsibleSpec, folder: &str, files: &[AnsibleFile]) -> Vec<Defect> {
         let mut defects = Vec::new();
         let inventory = spec.inventory.as_deref().filter(|path| !path.contains("${"));
         for (field, path) in spec.named_files().into_iter().chain(inventory.map(|path| ("inventory".into(), path))) {
             let path = normalized(path);
             if !(has_file(files, &path) || field == "inventory" && has_folder(files, &path)) {
-                let message =
-                    format!("{path} is not among the bundle's files; check {field}, path, include and exclude");
+                let message = match join(folder, &path).filter(|full| self.is_in_submodule(full)) {
+                    Some(full) => format!("{full} {IN_SUBMODULE}"),
+                    None => format!("{path} is not among the bundle's files; check {field}, path, include and exclude"),
+                };
                 defects.push(self.item.defect(&format!("{FIELD}.{field}"), message));
             }
         }

@@ -53,6 +53,7 @@ impl RecipeBuilder<'_> {
             let field = format!("spec.overrides.{index}");
             let patches = self.patches(&format!("{field}.patches"), &override_spec.patches, &mut budget, &mut build);
             let mut extra = OverrideInput { patches, engine_input: charts[index], ..OverrideInput::default() };
+            extra.api_versions.clone_from(&override_spec.api_versions);
             self.override_values(&field, override_spec, &listed, &mut extra, &mut build);
             self.override_components(&field, override_spec, &listed, &mut extra, &mut build);
             build.recipe.overrides.push(extra);
@@ -137,10 +138,8 @@ impl RecipeBuilder<'_> {
         self.entry(field, entry, PathRole::ValuesFile, build, |file, build| {
             let mut reader = InputCollector::new(self.snapshot);
             if !reader.expects_file(file) {
-                let problem = match reader.kind_at(file) {
-                    PathKind::Submodule => IN_SUBMODULE,
-                    _ => "does not exist in the source; give its path from the bundle's folder",
-                };
+                let problem = reader
+                    .why_missing(Some(file), "does not exist in the source; give its path from the bundle's folder");
                 build.defects.push(self.item.defect(field, format!("values file {} {problem}", entry.path())));
                 return EngineInput::default();
             }

@@ -8,7 +8,7 @@ use proto_model::printable::truncate;
 use super::collector::{InputCollector, PathKind};
 use super::input::{Chart, Subchart};
 use super::lock::Origin;
-use super::paths::join;
+use super::paths::{IN_SUBMODULE, join};
 use super::tracked::TrackedTree;
 use crate::limits;
 use crate::source::image::chart_satisfies;
@@ -101,6 +101,17 @@ fn dependencies(folder: &str, chart: String, reader: &mut InputCollector<'_>) ->
         let Some(root) = root else { continue };
         if let Some(Data::List(all)) = root.get("dependencies").map(|node| &node.data) {
             pin_dependencies(folder, &file, all, reader);
+            for dependency in all {
+                // A copy in `charts/` takes the place of the folder.
+                let copy = join(folder, &format!("charts/{}", scalar(dependency, "name"))).unwrap_or_default();
+                if let Some((line, path)) = local(dependency)
+                    && reader.suffixes_after(&copy).next().is_none()
+                    && reader.try_resolve(&path).is_ok()
+                    && reader.kind_at(&path) == PathKind::Submodule
+                {
+                    reader.defect(&file, line, &format!("chart dependency {path} {IN_SUBMODULE}"));
+                }
+            }
             return (file, all.iter().filter_map(local).collect());
         }
     }

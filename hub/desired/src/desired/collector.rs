@@ -120,6 +120,11 @@ impl<'a> InputCollector<'a> {
         PathKind::Missing
     }
 
+    /// The reason why a path has no content, worded to follow it: `otherwise`, unless it leads into a submodule.
+    pub(super) fn why_missing(&mut self, path: Option<&str>, otherwise: &'static str) -> &'static str {
+        if path.is_some_and(|path| self.kind_at(path) == PathKind::Submodule) { IN_SUBMODULE } else { otherwise }
+    }
+
     pub(super) fn add_file(&mut self, path: &str) {
         if let Some(stored) = self.resolve(path)
             && let Some(file) = self.snapshot.get(&stored)

@@ -374,7 +374,7 @@ impl Recipe {
         inputs.flat_map(|input| &input.needs).chain(overrides.flat_map(|extra| &extra.needs)).cloned().collect()
     }
 
-    /// The engine input with the values and components of the overrides, and with its paths filled in.
+    /// The engine input with the values, components and API versions of the overrides, and with its paths filled in.
     fn merged(&self, parts: &Parts, overrides: &[&OverrideInput]) -> EngineInput {
         let own = self.engine_input(parts.engine_input, &parts.overrides);
         let chosen = own.and_then(|own| self.chosen(own.stands_for?, &parts.paths));
@@ -398,6 +398,10 @@ impl Recipe {
             self.fill_paths(&mut input, &parts.paths);
             input.files.sort_by(|a, b| a.path.cmp(&b.path));
             input.files.dedup();
+        }
+        let own = if let Engine::Helm(helm) = &mut input.engine { Some(&mut **helm) } else { None };
+        for helm in input.additions.inflations.iter_mut().map(|item| &mut item.helm).chain(own) {
+            helm.api_versions.extend(overrides.iter().flat_map(|extra| &extra.api_versions).cloned());
         }
         input
     }

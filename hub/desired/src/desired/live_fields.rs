@@ -31,5 +31,5 @@ pub(super) fn lint(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>,
 }
 
 fn may_match_when_bound(target: &ObjectPattern, identity: &Identity) -> bool {
-    target.kind == identity.kind.kind && (identity.name.contains("${") || identity.namespace.contains("${"))
+    target.matches_kind(&identity.kind) && (identity.name.contains("${") || identity.namespace.contains("${"))
 }

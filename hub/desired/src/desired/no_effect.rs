@@ -1,11 +1,12 @@
-//! Finds policies that no bundle uses and label keys that no cluster has, for `drover lint`. Either can remove a gate.
+//! Finds policies that no bundle uses and labels that no cluster has, for `drover lint`. Either can remove a gate.
 //! They are notes, because a join token can add labels that Git does not show.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::profile::is_fact;
 
 use super::variables::ClusterFacts;
+use crate::source::catalog::spec::EnrollGrant;
 use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Defect};
 use crate::source::selector::Selector;
 use crate::source::yaml::closest;
@@ -42,10 +43,7 @@ pub fn unknown_labels(catalog: &Catalog, root: &Catalog, clusters: &[ClusterFact
     if clusters.is_empty() {
         return Vec::new();
     }
-    let grants = root.clusters.values().flat_map(|cluster| &cluster.spec.may_enroll);
-    let granted = grants.flat_map(|grant| grant.labels.keys().chain(grant.allowed_labels.keys()));
-    let known = clusters.iter().flat_map(|cluster| cluster.labels.keys()).chain(granted).map(String::as_str);
-    let mut labels = LabelNotes { known: Vec::from_iter(known.collect::<BTreeSet<_>>()), notes: Vec::new() };
+    let mut labels = LabelNotes::new(root, clusters);
     for item in catalog.bundles.values() {
         for (index, target) in item.spec.targets.iter().enumerate() {
             labels.selector(item, &format!("spec.targets.{index}"), &target.selector);
@@ -75,25 +73,65 @@ pub fn unknown_labels(catalog: &Catalog, root: &Catalog, clusters: &[ClusterFact
 }
 
 struct LabelNotes<'a> {
-    /// Sorted.
-    known: Vec<&'a str>,
+    /// The values of each key.
+    known: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    grants: Vec<&'a EnrollGrant>,
     notes: Vec<Defect>,
 }
 
-impl LabelNotes<'_> {
+impl<'a> LabelNotes<'a> {
+    fn new(root: &'a Catalog, clusters: &'a [ClusterFacts]) -> Self {
+        let grants: Vec<_> = root.clusters.values().flat_map(|cluster| &cluster.spec.may_enroll).collect();
+        let mut known: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        let granted = grants.iter().flat_map(|grant| &grant.labels);
+        for (key, value) in clusters.iter().flat_map(|cluster| &cluster.labels).chain(granted) {
+            known.entry(key).or_default().insert(value);
+        }
+        for key in grants.iter().flat_map(|grant| grant.allowed_labels.keys()) {
+            known.entry(key).or_default();
+        }
+        Self { known, grants, notes: Vec::new() }
+    }
+
     fn selector<S>(&mut self, item: &Declared<S>, parent: &str, selector: &Selector) {
-        selector.keys().for_each(|key| self.key(item, parent, "selector", Some(key)));
+        for (key, _, values) in selector.requirements() {
+            self.key(item, parent, "selector", Some(key));
+            values.iter().for_each(|value| self.value(item, parent, key, value));
+        }
     }
 
     fn key<S>(&mut self, item: &Declared<S>, parent: &str, field: &str, key: Option<&str>) {
-        let is_unknown =
-            |key: &&str| self.known.binary_search(key).is_err() && !is_fact(key) && !key.starts_with(OWN_PREFIX);
-        let Some(key) = key.filter(is_unknown) else { return };
-        let advice = match closest(key, &self.known) {
-            Some(closest) => format!("did you mean {closest:?}?"),
-            None => "correct it, unless a join token sets it".into(),
-        };
+        let Some(key) = key.filter(|key| !self.known.contains_key(key) && is_declarable(key)) else { return };
+        let advice = advice(closest(key, &Vec::from_iter(self.known.keys().copied())));
         let message = format!("no declared cluster has the label {key:?} of this {field}; {advice}");
         self.notes.push(item.defect(&format!("{parent}.{field}"), message).as_note());
     }
+
+    fn value<S>(&mut self, item: &Declared<S>, parent: &str, key: &str, value: &str) {
+        let Some(values) = self.known.get(key).filter(|_| is_declarable(key)) else { return };
+        if values.contains(value) || self.grants.iter().any(|grant| grant.allows_label(key, value)) {
+            return;
+        }
+        let values = Vec::from_iter(values.iter().copied());
+        // `prod` for `production` is the usual slip, and too distant for `closest`.
+        let is_abbreviation =
+            |known: &&str| known.len().min(value.len()) >= 3 && (known.starts_with(value) || value.starts_with(known));
+        let advice = advice(
+            closest(value, &values)
+                .filter(|_| value.len() >= 3)
+                .or_else(|| values.iter().copied().find(is_abbreviation)),
+        );
+        let message =
+            format!("no declared cluster has the value {value:?} for the label {key:?} of this selector; {advice}");
+        self.notes.push(item.defect(&format!("{parent}.selector"), message).as_note());
+    }
+}
+
+/// False for the keys that spokes and the hub supply.
+fn is_declarable(key: &str) -> bool {
+    !is_fact(key) && !key.starts_with(OWN_PREFIX)
+}
+
+fn advice(closest: Option<&str>) -> String {
+    closest.map_or_else(|| "correct it, unless a join token sets it".into(), |known| format!("did you mean {known:?}?"))
 }

@@ -61,8 +61,9 @@ impl RecipeBuilder<'_> {
             let mut bytes = None;
             if let Some(path) = map.remove("path") {
                 let target = path.as_str().and_then(|path| join(&build.recipe.path, path));
-                let Some(target) = target.filter(|target| reader.expects_file(target)) else {
-                    build.defects.push(self.item.defect(&field, format!("patch file {path} does not exist")));
+                let Some(target) = target.clone().filter(|target| reader.expects_file(target)) else {
+                    let problem = reader.why_missing(target.as_deref(), "does not exist");
+                    build.defects.push(self.item.defect(&field, format!("patch file {path} {problem}")));
                     continue;
                 };
                 bytes = reader.content(&target);

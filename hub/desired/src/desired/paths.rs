@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
+pub(super) use crate::source::tree::IN_SUBMODULE;
 use crate::source::tree::{File, Snapshot};
 
 pub(super) const INVALID_NAME: &str =
     "the file name is not UTF-8, has control characters, is too long or is reserved; rename or exclude the file";
-
-/// Worded to follow a path.
-pub(super) const IN_SUBMODULE: &str = "is in a Git submodule, which Drover does not read; name its repository in the bundle's `from`, or as a remote base";
 
 /// All entries below a folder. The empty folder is the root.
 pub(super) fn below<'a>(snapshot: &'a Snapshot, folder: &str) -> impl Iterator<Item = (&'a String, &'a File)> {

@@ -97,6 +97,7 @@ impl PathChoice {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OverrideInput {
     pub(super) values: Vec<Values>,
+    pub(super) api_versions: Vec<String>,
     /// The files of its components, and its values files.
     pub(super) files: Vec<InputFile>,
     pub(super) additions: Additions,
@@ -119,6 +120,7 @@ impl OverrideInput {
 
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty()
+            && self.api_versions.is_empty()
             && self.patches.is_empty()
             && self.additions.components.is_empty()
             && self.engine_input.is_none()

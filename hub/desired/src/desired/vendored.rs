@@ -7,7 +7,7 @@ use super::collector::{InputCollector, PathKind};
 use super::early_binding::ListedVariables;
 use super::input::{Additions, InputFile};
 use super::kustomization::{NAMES, closure};
-use super::paths::{below, join};
+use super::paths::{IN_SUBMODULE, below, join};
 use super::remote::RemoteBase;
 use crate::source::path_template::has_variables;
 use crate::source::tree::{Mode, Snapshot};
@@ -63,9 +63,8 @@ impl Selection {
             PathKind::Folder if remote.is_folder(path) => return self.add_folder(path, remote, reader),
             PathKind::Folder => self.errors.push(linked_folder(path)),
             PathKind::Link => {}
-            PathKind::Missing | PathKind::Submodule => {
-                self.errors.push(format!("/{path} does not exist there; correct the path or the ref"));
-            }
+            PathKind::Submodule => self.errors.push(format!("/{path} {IN_SUBMODULE}")),
+            PathKind::Missing => self.errors.push(format!("/{path} does not exist there; correct the path or the ref")),
         }
         true
     }

@@ -92,3 +92,10 @@ pub fn scope(kind: &GroupKind) -> Option<Scope> {
         None
     }
 }
+
+pub fn built_in_kinds() -> impl Iterator<Item = GroupKind> {
+    CLUSTER
+        .iter()
+        .chain(NAMESPACED)
+        .flat_map(|(group, kinds)| kinds.iter().map(|kind| GroupKind { group: (*group).into(), kind: (*kind).into() }))
+}

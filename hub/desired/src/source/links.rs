@@ -1,6 +1,6 @@
 //! Resolves symbolic links within a snapshot. The file system is never asked, so no link can lead out of the source.
 
-use super::tree::{Mode, Snapshot};
+use super::tree::{IN_SUBMODULE, Mode, Snapshot};
 use crate::limits;
 
 /// A link that cannot be followed.
@@ -23,6 +23,8 @@ pub enum LinkCause {
     Loop,
     #[error("leads to nothing; correct or remove it")]
     Dangling,
+    #[error("has a target that {IN_SUBMODULE}")]
+    Submodule,
 }
 
 impl Snapshot {
@@ -70,10 +72,11 @@ impl Snapshot {
         }
         let target = self.follow(folder, text, link, hops)?;
         if self.files.contains_key(&target) || self.is_folder(&target) {
-            Ok(target)
-        } else {
-            Err(failed(LinkCause::Dangling))
+            return Ok(target);
         }
+        let mut above = target.match_indices('/').filter_map(|(end, _)| self.files.get(&target[..end]));
+        let is_in_submodule = above.any(|file| file.mode == Mode::Submodule);
+        Err(failed(if is_in_submodule { LinkCause::Submodule } else { LinkCause::Dangling }))
     }
 }
 

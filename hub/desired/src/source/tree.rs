@@ -75,6 +75,9 @@ impl Submodules {
 
 pub const GIT_MODULES: &str = ".gitmodules";
 
+/// Worded to follow a path.
+pub const IN_SUBMODULE: &str = "is in a Git submodule, which Drover does not read; name its repository in the bundle's `from`, or as a remote base";
+
 /// A tree entry other than a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {

@@ -36,6 +36,8 @@ pub(crate) fn finish(
     earlier_notes: Vec<Defect>,
 ) -> Result<Rendered, Vec<Defect>> {
     let hooks::Mapped { manifests: documents, mut notes } = hooks::map(documents, &mut defects);
+    // First, so that the limit does not drop them.
+    notes.splice(0..0, documents.iter().filter_map(|document| crate::manifest::notes::of(input, document)));
     notes.extend(earlier_notes);
     truncate_defects(&mut notes);
     let documents = within_limits(input, documents, &mut defects);

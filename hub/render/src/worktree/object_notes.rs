@@ -8,7 +8,6 @@ use serde_json::Value as Json;
 
 use super::Worktree;
 use super::service_notes::Backends;
-use crate::engine::helm::builtin_apis;
 use crate::rendered::Rendered;
 
 /// Large kinds that no note reads.
@@ -20,11 +19,6 @@ impl Worktree {
         for (bundle, variants) in &self.rendered {
             let Some(item) = self.catalog.bundles.get(bundle) else { continue };
             for rendered in variants.values().filter(|rendered| rendered.meta.ansible.is_none()) {
-                for identity in rendered.meta.objects.iter().map(|object| &object.identity) {
-                    let message = builtin_apis::respelt(&identity.kind)
-                        .map(|kind| format!("{identity}: kinds are case-sensitive; write `kind: {kind}`"));
-                    defects.extend(message.map(|message| item.defect("", message).as_note()));
-                }
                 let mut backends = Backends::default();
                 for (namespace, manifest) in manifests(rendered) {
                     defects.extend(channel_note(&manifest).map(|message| item.defect("", message).as_note()));

@@ -6,6 +6,7 @@ mod encrypted;
 mod fold;
 pub mod live;
 mod owners;
+mod removed_services;
 mod transfers;
 mod unapplied;
 
@@ -44,7 +45,8 @@ pub struct Plan {
     pub withheld: Vec<Withheld>,
     /// Only the defects that the change introduces.
     pub defects: Vec<Defect>,
-    /// Clusters without a maintenance window, if that is new or their bundle changes, and the canaries that `cover` chooses.
+    /// Likely slips that the change introduces, clusters without a maintenance window if that is new or their bundle
+    /// changes, and the canaries that `cover` chooses.
     pub notes: Vec<Defect>,
     pub clusters_added: Vec<String>,
     /// Clusters that are no longer declared. They keep their objects.
@@ -134,6 +136,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
     let (old_names, new_names) = (names(before), names(after));
     let mut plan = Plan {
         defects: after.defects.iter().filter(|entry| !entry.note && !old.contains(entry)).cloned().collect(),
+        notes: new_notes(before, after),
         held: after.goals.held.clone(),
         shared_crds: super::shared_crds::changes(before, after),
         clusters_added: new_names.difference(&old_names).cloned().collect(),
@@ -166,7 +169,22 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
             plan.encrypted.extend(encrypted::changes(before, after, bundle));
         }
     }
+    plan.notes.extend(removed_services::notes(before, after, &plan.changes));
     plan
+}
+
+/// The notes on renderings, unread files and entries that match nothing. One that has only moved within its file is not new.
+fn new_notes(before: &Worktree, after: &Worktree) -> Vec<Defect> {
+    let notes = |tree: &Worktree| {
+        let of_renderings = tree.by_input.values().flat_map(|rendered| &rendered.notes);
+        BTreeSet::from_iter(of_renderings.chain(&tree.unread_notes).cloned().chain(tree.unmatched_entries()))
+    };
+    let mut new = notes(after);
+    if !new.is_empty() {
+        let known: BTreeSet<_> = notes(before).into_iter().map(|note| (note.file, note.message)).collect();
+        new.retain(|note| !known.contains(&(note.file.clone(), note.message.clone())));
+    }
+    new.into_iter().collect()
 }
 
 /// A cluster's content before and after the change.

@@ -61,8 +61,15 @@ pub fn paths(root: &Path) -> Result<Snapshot, TreeError> {
             }
         }
     }
+    let submodules = modules(root);
+    // A clone without `--recurse-submodules` has an empty folder for each.
+    for path in submodules.lines.keys().filter(|path| path.split('/').all(|part| !matches!(part, "" | "." | ".."))) {
+        if fs::read_dir(root.join(path)).is_ok_and(|mut entries| entries.next().is_none()) {
+            snapshot.files.entry(path.clone()).or_insert(File { id: path.clone(), mode: Mode::Submodule, bytes: None });
+        }
+    }
     if snapshot.files.values().any(|file| file.mode == Mode::Submodule) {
-        snapshot.submodules = modules(root);
+        snapshot.submodules = submodules;
     }
     Ok(snapshot)
 }

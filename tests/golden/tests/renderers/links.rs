@@ -26,8 +26,8 @@ pub(crate) fn declare(root: &Path, fields: &str) -> Result<()> {
 fn source() -> Result<TempDir> {
     let source = tempfile::tempdir()?;
     write(source.path(), "drover.yaml", CLUSTER)?;
-    write(source.path(), "lib/file.yaml", &config_map("file", "linked"))?;
-    write(source.path(), "lib/folder/a.yaml", &config_map("folder", "linked"))?;
+    write(source.path(), "testdata/file.yaml", &config_map("file", "linked"))?;
+    write(source.path(), "testdata/folder/a.yaml", &config_map("folder", "linked"))?;
     declare(source.path(), "")?;
     Ok(source)
 }
@@ -35,11 +35,11 @@ fn source() -> Result<TempDir> {
 pub(crate) fn work_in_manifests() -> Result<()> {
     let source = source()?;
     let root = source.path();
-    link(root, "app/a.yaml", "../lib/file.yaml")?;
-    link(root, "app/more", "../lib/folder")?;
+    link(root, "app/a.yaml", "../testdata/file.yaml")?;
+    link(root, "app/more", "../testdata/folder")?;
     check(root, "object ConfigMap/file\nabsent ConfigMap/folder\nnote app/more: the linked folder is not deployed")?;
-    write(root, "lib/patch.yaml", &config_map("folder", "patched"))?;
-    link(root, "patch", "lib/patch.yaml")?;
+    write(root, "testdata/patch.yaml", &config_map("folder", "patched"))?;
+    link(root, "patch", "testdata/patch.yaml")?;
     declare(root, "path: more, patches: [{path: ../../patch}]")?;
     check(root, "absent ConfigMap/file\nobject ConfigMap/folder /data/a \"patched\"")?;
     declare(root, "include: ['**/*.yaml', '**/more']")?;
@@ -50,8 +50,8 @@ pub(crate) fn work_in_manifests() -> Result<()> {
         ("../../app", "forms a loop"),
         ("x", "leads to nothing"),
     ] {
-        link(root, "lib/folder/more", target)?;
-        check(root, &format!("defect symbolic link lib/folder/more {cause}"))?;
+        link(root, "testdata/folder/more", target)?;
+        check(root, &format!("defect symbolic link testdata/folder/more {cause}"))?;
     }
     Ok(())
 }
@@ -59,13 +59,13 @@ pub(crate) fn work_in_manifests() -> Result<()> {
 pub(crate) fn work_in_kustomizations() -> Result<()> {
     let source = source()?;
     let root = source.path();
-    write(root, "lib/base/kustomization.yaml", "resources: [../folder/a.yaml]")?;
-    write(root, "lib/overlay", "resources: [base, a.yaml]\nnamePrefix: x-")?;
+    write(root, "testdata/base/kustomization.yaml", "resources: [../folder/a.yaml]")?;
+    write(root, "testdata/overlay", "resources: [base, a.yaml]\nnamePrefix: x-")?;
     write(root, "app/folder/a.yaml", &config_map("folder", "beside-the-link"))?;
-    link(root, "app/kustomization.yaml", "../lib/overlay")?;
-    link(root, "app/base", "../lib/base")?;
-    link(root, "app/a.yaml", "../lib/file.yaml")?;
-    check(root, "object ConfigMap/x-file\nobject ConfigMap/x-folder /data/a \"linked\"")?;
+    link(root, "app/kustomization.yaml", "../testdata/overlay")?;
+    link(root, "app/base", "../testdata/base")?;
+    link(root, "app/a.yaml", "../testdata/file.yaml")?;
+    check(root, "object ConfigMap/x-file\nobject ConfigMap/x-folder /data/a \"linked\"\nnote of folder app/folder")?;
     link(root, "app/base", "../../base")?;
     check(root, "defect app/kustomization.yaml:1: symbolic link app/base leaves the source")
 }
@@ -77,9 +77,9 @@ pub(crate) fn work_in_charts() -> Result<()> {
     write(root, "app/Chart.yaml", "apiVersion: v2\nname: app\nversion: 1.0.0")?;
     write(root, "app/.helmignore", "ci/")?;
     write(root, "app/templates/own.yaml", &config_map("own", "{{ .Values.size }}"))?;
-    write(root, "lib/prod.yaml", "size: large")?;
-    link(root, "app/prod.yaml", "../lib/prod.yaml")?;
-    link(root, "app/templates/more", "../../lib/folder")?;
+    write(root, "testdata/prod.yaml", "size: large")?;
+    link(root, "app/prod.yaml", "../testdata/prod.yaml")?;
+    link(root, "app/templates/more", "../../testdata/folder")?;
     link(root, "app/ci/prod-values.yaml", "../prod.yaml")?;
     link(root, "app/ci/loop", "..")?;
     link(root, "app/README.md", "../../README.md")?;

@@ -84,7 +84,10 @@ fn all_trials() -> Vec<Trial> {
             only_git_chooses_a_file_in_the_source;
         slips:
             notes_gates_without_effect, refusals_name_their_cause, notes_slips_in_objects, explains_charts,
-            drops_the_revision_of_an_exported_deployment;
+            drops_the_revision_of_an_exported_deployment, notes_label_values_that_no_cluster_has,
+            notes_kinds_that_match_nothing, notes_kinds_that_no_cluster_serves, a_protected_kind_is_not_recreated,
+            notes_manifests_that_nothing_reads, notes_a_name_with_the_revision, overrides_add_api_versions,
+            finds_a_submodule_that_is_not_checked_out;
         helm_runs:
             runs_once_if_nothing_random_is_reached, finds_hidden_random_calls;
         bad_kustomizations:

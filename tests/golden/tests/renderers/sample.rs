@@ -1,6 +1,7 @@
 //! A source in a temporary folder that a test edits step by step. It has the cluster `one` and the bundle `app`.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::Result;
 use hub_render::worktree::{SourceRole, Worktree};
@@ -18,6 +19,10 @@ impl Sample {
         sample.write("one.drover.yaml", CLUSTER)?;
         sample.bundle("app", spec)?;
         Ok(sample)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
     }
 
     pub(crate) fn write(&self, path: &str, text: &str) -> Result<()> {

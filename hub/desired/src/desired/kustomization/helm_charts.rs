@@ -102,7 +102,9 @@ impl Walk<'_> {
             return Ok(Chart::Folder(local));
         }
         if url.is_empty() {
-            return Err(format!("{path} is not in the source; add the chart there, or set repo and version").into());
+            let missing = "is not in the source; add the chart there, or set repo and version";
+            let problem = self.reader.why_missing(join(folder, &path).as_deref(), missing);
+            return Err(format!("{path} {problem}").into());
         }
         let origin = Origin::in_repository(url, name, version).map_err(str::to_owned)?;
         let unpinned =
@@ -113,10 +115,15 @@ impl Walk<'_> {
     /// The layers of values, from lowest to highest precedence.
     fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Values>, String> {
         let mut read = |path: &str| {
-            let file = join(folder, path).filter(|file| self.reader.expects_file(file));
-            let file = file.ok_or("a values file is not in the source; commit it, or correct its path")?;
+            let Some(file) = join(folder, path).filter(|file| self.reader.expects_file(file)) else {
+                let missing = "is not in the source; commit it, or correct its path";
+                return Err(format!(
+                    "a values file {}",
+                    self.reader.why_missing(join(folder, path).as_deref(), missing)
+                ));
+            };
             self.needs.extend(self.reader.add_values(&file, self.listed, self.values_only));
-            Ok::<_, &str>(Values::File(file))
+            Ok(Values::File(file))
         };
         let file = entry.get("valuesFile").and_then(Node::text);
         let mut layers = Vec::from_iter(file.map(&mut read).transpose()?);

@@ -14,7 +14,7 @@ use super::spec::{BundleSpec, FoldersSpec};
 use super::validate::Finding;
 use super::{Declared, Defect, directory};
 use crate::limits;
-use crate::source::tree::{Mode, Snapshot, is_vendored};
+use crate::source::tree::{IN_SUBMODULE, Mode, Snapshot, is_vendored};
 use crate::source::yaml::{Data, Document, Key, Node};
 
 const DEFAULT_NAME: &str = "${folder.slug}";
@@ -80,8 +80,14 @@ impl<'a> Expansion<'a> {
         }
         let mut by_name: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         let Matches { folders, unused_patterns } = self.matches(file, &spec).map_err(defect)?;
+        let into_submodule = |pattern: &UnusedPattern<'_>| {
+            let message = format!("the pattern {:?} of folders {IN_SUBMODULE}", pattern.text);
+            leads_into_submodule(snapshot, file, pattern.text).then_some(message)
+        };
         if !folders.is_empty() {
-            self.defects.extend(unused_patterns.into_iter().map(|message| defect(message).as_note()));
+            let messages =
+                unused_patterns.iter().map(|pattern| into_submodule(pattern).unwrap_or(pattern.note.clone()));
+            self.defects.extend(messages.map(|message| defect(message).as_note()));
         }
         for (folder, is_link) in folders {
             if !is_link {
@@ -97,7 +103,7 @@ impl<'a> Expansion<'a> {
         if by_name.is_empty() {
             let message =
                 "folders matches no folder; correct its patterns, or remove the declaration to delete its bundles";
-            return Err(defect(message.into()).as_note());
+            return Err(defect(unused_patterns.iter().find_map(into_submodule).unwrap_or(message.into())).as_note());
         }
         let (bundles_max, bytes_max) = (limits::BUNDLES_PER_SOURCE_MAX, limits::DECLARATIONS_BYTES_MAX);
         let mut documents = Vec::new();
@@ -129,7 +135,7 @@ impl<'a> Expansion<'a> {
         Ok(())
     }
 
-    fn matches(&mut self, file: &str, spec: &FoldersSpec) -> Result<Matches<'a>, String> {
+    fn matches<'s>(&mut self, file: &str, spec: &'s FoldersSpec) -> Result<Matches<'a, 's>, String> {
         if spec.include.is_empty() || spec.include.len() + spec.exclude.len() > limits::FOLDER_GLOBS_MAX {
             return Err(format!("folders needs a pattern in include, and at most {} in all", limits::FOLDER_GLOBS_MAX));
         }
@@ -158,7 +164,10 @@ impl<'a> Expansion<'a> {
             if !is_used {
                 let (field, what) =
                     if index < spec.include.len() { ("include", "folder") } else { ("exclude", "included folder") };
-                unused_patterns.push(format!("{pattern:?} in folders.{field} matches no {what}; give the folder's own path, relative to this file"));
+                let note = format!(
+                    "{pattern:?} in folders.{field} matches no {what}; give the folder's own path, relative to this file"
+                );
+                unused_patterns.push(UnusedPattern { text: pattern, note });
             }
         }
         found.retain(|path, _| !excluded.contains(path));
@@ -166,11 +175,22 @@ impl<'a> Expansion<'a> {
     }
 }
 
-struct Matches<'a> {
+struct Matches<'a, 's> {
     /// With `true` for a link.
     folders: BTreeMap<&'a str, bool>,
-    /// A note for each.
-    unused_patterns: Vec<String>,
+    unused_patterns: Vec<UnusedPattern<'s>>,
+}
+
+struct UnusedPattern<'s> {
+    text: &'s str,
+    note: String,
+}
+
+/// Whether the first segments of a pattern match a submodule.
+fn leads_into_submodule(snapshot: &Snapshot, file: &str, pattern: &str) -> bool {
+    let submodules = Vec::from_iter(snapshot.files.iter().filter(|(_, entry)| entry.mode == Mode::Submodule));
+    let mut parents = pattern.match_indices('/').filter_map(|(end, _)| compile(file, &pattern[..end]).ok());
+    !submodules.is_empty() && parents.any(|glob| submodules.iter().any(|(path, _)| glob.is_match(path)))
 }
 
 fn compile(file: &str, pattern: &str) -> Result<GlobMatcher, String> {

@@ -23,7 +23,7 @@ pub struct FieldTarget {
     /// API group; empty for the core group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Object kind. Secrets cannot be read.
+    /// Object kind, spelled as for kubectl. Secrets cannot be read.
     pub kind: String,
     /// Namespace; supports the wildcards `*` and `?`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

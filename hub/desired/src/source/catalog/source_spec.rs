@@ -95,7 +95,7 @@ pub struct May {
     /// the host spokes that `clusters` selects, and on the hosts that they reach.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ansible: bool,
-    /// Custom kinds that are namespaced, as `Kind.group`. The hub knows the scope of built-in kinds only.
+    /// Custom kinds that are namespaced, as `Kind.group` or `plural.group`. The hub knows the scope of built-in kinds only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub namespaced_kinds: BTreeSet<String>,
     /// Names of the credentials that the source's bundles may use to fetch charts. Anyone who can write to the source

@@ -360,6 +360,9 @@ pub struct Override {
     /// Another version or folder of the chart in `render.helm`. Of several matching overrides that set it, the last applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helm: Option<HelmOverride>,
+    /// API versions for `.Capabilities.APIVersions` in charts, in addition to `render.apiVersions`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub api_versions: Vec<String>,
 }
 
 /// A dependency on another bundle.
@@ -403,7 +406,7 @@ pub struct IgnoreTarget {
     /// API group; empty for the core group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Object kind.
+    /// Object kind, spelled as for kubectl.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// Namespace; supports the wildcards `*` and `?`.

@@ -126,6 +126,19 @@ impl<S> Findings<'_, S> {
         }
     }
 
+    fn api_versions(&mut self, path: &str, all: &[String]) {
+        for (index, api_version) in all.iter().enumerate() {
+            if api_version.is_empty()
+                || api_version.split('/').count() > 3
+                || api_version.contains(|c: char| c.is_whitespace() || c == ',')
+            {
+                let message =
+                    format!("invalid API version {api_version:?}; expected group/version or group/version/Kind");
+                self.defect(&format!("{path}.{index}"), message);
+            }
+        }
+    }
+
     fn at_most(&mut self, path: &str, found: usize, max: usize) {
         if found > max {
             self.defect(path, format!("{path} has {found} entries; the limit is {max}"));
@@ -416,15 +429,7 @@ fn render(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) 
     for error in render.chart_credentials.values().filter_map(|name| name::check_label("credentials", name, 63).err()) {
         findings.defect("spec.render.chartCredentials", error.to_string());
     }
-    for (index, api_version) in render.api_versions.iter().enumerate() {
-        if api_version.is_empty()
-            || api_version.split('/').count() > 3
-            || api_version.contains(|c: char| c.is_whitespace() || c == ',')
-        {
-            let message = format!("invalid API version {api_version:?}; expected group/version or group/version/Kind");
-            findings.defect(&format!("spec.render.apiVersions.{index}"), message);
-        }
-    }
+    findings.api_versions("spec.render.apiVersions", &render.api_versions);
     if let Some(name) = render.helm.as_ref().and_then(|helm| helm.release_name.as_ref())
         && let Err(error) = name::check_label("releaseName", name, 53)
     {

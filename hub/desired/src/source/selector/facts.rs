@@ -18,7 +18,7 @@ pub fn with_facts(labels: &Labels, facts: &Labels) -> Labels {
 }
 
 impl Selector {
-    fn requirements(&self) -> impl Iterator<Item = (&str, Operator, &[String])> {
+    pub(crate) fn requirements(&self) -> impl Iterator<Item = (&str, Operator, &[String])> {
         let labels = self.match_labels.iter().map(|(key, value)| (&**key, Operator::In, std::slice::from_ref(value)));
         labels.chain(self.match_expressions.iter().map(|one| (&*one.key, one.operator, &*one.values)))
     }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::desired::{Helm, RenderInput};
 use hub_desired::source::catalog::Defect;
-use hub_desired::source::yaml::{self, Node};
+use hub_desired::source::yaml;
 use serde_json::Value as Json;
 
-use super::builtin_apis::{self, is_builtin};
 use super::chart::Chart;
+use crate::manifest::builtin_apis::{self, is_builtin};
 use crate::manifest::document::Manifest;
 
 const HAS: &str = "APIVersions.Has";
@@ -16,7 +16,6 @@ const HAS: &str = "APIVersions.Has";
 /// The APIs of one rendering, as `group/version` and `group/version/Kind`.
 #[derive(Default)]
 pub(super) struct Capabilities {
-    minor: u32,
     served: BTreeSet<String>,
     /// From the `crds/` of subcharts, which values can disable.
     of_subcharts: BTreeSet<String>,
@@ -40,9 +39,9 @@ pub(super) fn version_note(input: &RenderInput, helm: &Helm, chart: &Chart) -> O
 
 impl Capabilities {
     pub(super) fn of(helm: &Helm, chart: &Chart) -> Self {
-        let minor = helm.kube_version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX - 1);
+        let minor = builtin_apis::minor_of(&helm.kube_version);
         let served = builtin_apis::served(minor).chain(helm.api_versions.iter().cloned()).collect();
-        let mut all = Self { minor, served, ..Self::default() };
+        let mut all = Self { served, ..Self::default() };
         for (path, bytes) in chart.templates() {
             for rest in String::from_utf8_lossy(bytes).split(".APIVersions").skip(1) {
                 if let Some(api) = rest.strip_prefix(".Has").and_then(literal) {
@@ -122,31 +121,17 @@ impl Capabilities {
         }
     }
 
-    /// Notes on custom APIs that the chart does not find, and on objects with a removed API version.
-    pub(super) fn notes(&self, chart: &Chart, objects: &[Manifest]) -> Vec<Defect> {
+    /// A note on the custom APIs that the chart does not find.
+    pub(super) fn missing_note(&self, chart: &Chart) -> Option<Defect> {
         let is_missing = |api: &str| !is_builtin(api) && !self.served.contains(api) && !self.of_subcharts.contains(api);
         let missing: Vec<&str> = self.checked_apis.keys().map(String::as_str).filter(|api| is_missing(api)).collect();
-        let mut notes = Vec::new();
-        if let Some(path) = missing.first().and_then(|api| self.checked_apis.get(*api)?.first()) {
-            let message = format!(
-                "the chart checks for APIs that it does not find: {}; if the clusters have them, list them in \
-                 render.apiVersions, or add the bundle with their CRDs to dependsOn",
-                missing.join(", ")
-            );
-            notes.push(chart.defect(path, 0, message).as_note());
-        }
-        for object in objects {
-            let text = |field| object.node.get(field).and_then(Node::text).unwrap_or_default();
-            let (version, minor) = (text("apiVersion"), self.minor);
-            if builtin_apis::is_removed(version, text("kind"), minor) {
-                let message = format!(
-                    "{}: Kubernetes 1.{minor} does not serve {version}; update the chart, or set render.kubeVersion",
-                    object.display_name()
-                );
-                notes.push(object.defect([], message).as_note());
-            }
-        }
-        notes
+        let path = self.checked_apis.get(*missing.first()?)?.first()?;
+        let message = format!(
+            "the chart checks for APIs that it does not find: {}; if the clusters have them, list them in \
+             render.apiVersions or in an override, or add the bundle with their CRDs to dependsOn",
+            missing.join(", ")
+        );
+        Some(chart.defect(path, 0, message).as_note())
     }
 }
 

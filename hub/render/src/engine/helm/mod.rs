@@ -2,7 +2,6 @@
 //! so that they show up as differences.
 
 mod archive;
-pub(crate) mod builtin_apis;
 pub(crate) mod capabilities;
 mod chart;
 mod dependencies;
@@ -10,6 +9,7 @@ mod diagnostics;
 mod guard;
 mod links;
 mod metadata;
+mod revision;
 mod scan;
 mod value_types;
 mod values;
@@ -101,7 +101,13 @@ pub(crate) fn objects(
     let (first_output, second_output) =
         outputs(input, &chart, &work_dir, || run_with(&capabilities)).map_err(explain)?;
     let mut objects = parse(&first_output, &chart, notes)?;
-    notes.extend(capabilities.notes(&chart, &objects));
+    notes.extend(capabilities.missing_note(&chart));
+    if input.instance.is_none() {
+        notes.extend(revision::notes(&chart, &objects, |replaced| {
+            write_chart(&work_dir, &chart, replaced).ok()?;
+            parse(&run_with(&capabilities).ok()?, &chart, &mut Vec::new()).ok()
+        }));
+    }
     if let Some(second_output) = second_output.filter(|second| *second != first_output) {
         let second = parse(&second_output, &chart, &mut Vec::new())?;
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);

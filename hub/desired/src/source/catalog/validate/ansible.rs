@@ -61,7 +61,7 @@ fn kubernetes_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bu
     let spec = &item.spec;
     let mut fields: Vec<(String, &str)> = KUBERNETES_ONLY.iter().map(|(name, hint)| ((*name).into(), *hint)).collect();
     fields.extend((0..spec.targets.len()).map(|index| (format!("targets.{index}.kustomize"), "")));
-    for name in ["values", "valuesFiles", "patches", "components", "helm"] {
+    for name in ["values", "valuesFiles", "patches", "components", "helm", "apiVersions"] {
         fields
             .extend((0..spec.overrides.len()).map(|index| (format!("overrides.{index}.{name}"), " and use variables")));
     }

@@ -12,6 +12,7 @@ pub(super) fn check(spec: &BundleSpec, findings: &mut Findings<'_, BundleSpec>) 
         if let Some(problem) = extra.helm.as_ref().and_then(|helm| helm_problem(spec, helm)) {
             findings.defect(&format!("{path}.helm"), problem);
         }
+        findings.api_versions(&format!("{path}.apiVersions"), &extra.api_versions);
         if !extra.selector.uses_facts() {
             continue;
         }
