@@ -257,8 +257,7 @@ fn validate_bundle(
         return vec![InvalidMove::NoBundle(name())];
     };
     let mut errors = Vec::new();
-    let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
-    let mut all_removals = cache.for_clusters(&moves.bundle, bundle, known);
+    let mut all_removals = cache.for_clusters(&moves.bundle, bundle, &moves.clusters.0);
     for (cluster, permit, _) in moves.permits.iter().filter(|(_, permit, _)| !permit.keep.is_empty()) {
         all_removals
             .entry(*cluster)
