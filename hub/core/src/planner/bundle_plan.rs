@@ -156,10 +156,7 @@ impl<'a> BundlePlan<'a> {
         self.holds.add(Reason::Guard, held - self.holds.of(Reason::Transfer));
     }
 
-    pub(super) fn find_taken_back(&mut self, fleet: &Fleet, disconnected: &RoaringBitmap) {
-        if !fleet.supports(Feature::Decisions) {
-            return;
-        }
+    pub(super) fn find_taken_back(&mut self, disconnected: &RoaringBitmap) {
         let bundle = self.bundle;
         let is_taken_back = |cluster: &ClusterId| {
             let commit = bundle.assignments.commits().get(*cluster);
