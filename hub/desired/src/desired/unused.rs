@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::plural::counted;
 
 use super::health;
-use super::kind_entries::exact_spelling;
 use super::meta::VariantMeta;
-use crate::source::catalog::spec::HealthCheckSpec;
 use crate::source::catalog::{Catalog, Defect};
 use crate::source::yaml::closest;
 
@@ -70,9 +68,9 @@ fn variables(catalog: &Catalog, notes: &mut Vec<Defect>) {
 fn fleet_checks(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>, notes: &mut Vec<Defect>) {
     for check in &catalog.health_checks {
         if !metas.values().flatten().any(|meta| health::is_used(&check.spec, meta)) {
-            let advice = spelling_advice(&check.spec, metas.values().flatten());
-            let message = format!("the health check matches no object in any bundle of this source{advice}");
-            notes.push(check.defect("spec", message).as_note());
+            notes.push(
+                check.defect("spec", "the health check matches no object in any bundle of this source").as_note(),
+            );
         }
     }
 }
@@ -83,17 +81,8 @@ fn own_checks(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>, note
         for (index, check) in health.checks.iter().enumerate() {
             if !metas.iter().any(|meta| health::is_used(check, meta)) {
                 let path = format!("spec.health.checks.{index}");
-                let advice = spelling_advice(check, metas.iter());
-                let message = format!("the health check matches no object of the bundle{advice}");
-                notes.push(item.defect(&path, message).as_note());
+                notes.push(item.defect(&path, "the health check matches no object of the bundle").as_note());
             }
         }
     }
-}
-
-fn spelling_advice<'a>(check: &HealthCheckSpec, metas: impl Iterator<Item = &'a &'a VariantMeta>) -> String {
-    let kinds = metas.flat_map(|meta| &meta.objects).map(|object| &object.identity.kind);
-    exact_spelling(&check.kind, kinds)
-        .map(|kind| format!("; write `kind: {kind}`, as in the manifest"))
-        .unwrap_or_default()
 }

@@ -124,10 +124,8 @@ pub(crate) fn notes_kinds_that_match_nothing() -> Result<()> {
         ("ignore: [{target: {kind: Widgte}, fields: [/spec]}]".into(), "note did you mean \"Widget\"?"),
         ("ignore: [{target: {group: app, kind: deploy}, fields: [/spec]}]".into(), "note write `group: \"apps\"`"),
         ("report: [{name: a, target: {kind: cm}, value: object.data.a}]".into(), ""),
-        (
-            "health: {checks: [{apiVersion: a.io/v1, kind: widgets, healthy: 'true'}]}".into(),
-            "note write `kind: Widget`",
-        ),
+        ("health: {checks: [{apiVersion: a.io/v1, kind: widgets, healthy: 'true'}]}".into(), ""),
+        ("health: {checks: [{apiVersion: b.io/v1, kind: widgets, healthy: 'true'}]}".into(), "note matches no object"),
         (patch("cm"), "note Kustomize finds no object of kind \"cm\"; write `kind: ConfigMap`"),
         (patch("Config.*"), ""),
     ] {
