@@ -286,9 +286,9 @@ impl Upgrade {
         hub.fleet.join_all(&["memory", "dark"])?;
         let upgrade = Self { hub, kube, old, new };
         let head = upgrade.hub.fleet.repo.git(&["rev-parse", "HEAD"])?;
-        for bundle in ["main/chart", "main/web"] {
-            upgrade.wait_until_applied(&CLUSTERS, bundle, head.trim())?;
-        }
+        upgrade.wait_until_applied(&CLUSTERS, "main/chart", head.trim())?;
+        // The other clusters await an approval.
+        upgrade.wait_until_applied(&["kube"], "main/web", head.trim())?;
         Ok(upgrade)
     }
 
