@@ -14,6 +14,7 @@ mod cluster_index;
 pub(crate) mod deadlock;
 pub mod decision;
 pub mod dependencies;
+mod dependents;
 pub mod facts;
 mod fallback;
 pub mod guard;
@@ -143,8 +144,6 @@ fn bundle_plans<'a, 'b>(
         let mut decision = subject.decide(facts, &mut index.queued_transfers, offline);
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
         decision.holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
-        let removing = &bundle.assignments.removing().0 - &bundle.assignments.transferring().0 - offline;
-        decision.holds.add(Reason::DependencyInCluster, index.with_dependents(name, &removing, &mut cache));
         let mut plan = BundlePlan::new(name, bundle, members, decision);
         plan.findings = application::new_findings(fleet, &links, name, bundle, offline);
         withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);

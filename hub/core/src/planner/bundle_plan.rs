@@ -252,9 +252,9 @@ impl<'a> BundlePlan<'a> {
             !removals.transferred.is_empty() || removals.counted > 0 && self.bundle.is_rolling_back()
         };
         let waits = |(cluster, removals): (&u32, &Arc<Removals>)| is_open(removals) && !self.moves_in(*cluster);
-        let reasons = [Reason::Owned, Reason::Transfer, Reason::TransferLeftBehind, Reason::MissingContent];
+        let reasons =
+            [Reason::Owned, Reason::Transfer, Reason::TransferLeftBehind, Reason::Dependent, Reason::MissingContent];
         self.fallback.awaits_other_bundle
-            || !self.holds.of(Reason::DependencyInCluster).is_disjoint(&self.bundle.assignments.removing().0)
             || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
             || self.removals.iter().any(waits)
     }
@@ -308,6 +308,11 @@ impl<'a> BundlePlan<'a> {
         moving.map(|(cluster, removals)| (*cluster, &**removals))
     }
 
+    /// Nobody is asked about a withdrawn release. Its approval would be mistaken for that of what its rollback has left.
+    fn awaiting_deletion_approval(&self) -> RoaringBitmap {
+        self.holds.of(Reason::Guard) - (self.holds.of(Reason::Withdrawn) & &self.members.targeted)
+    }
+
     /// The moves in `clusters`, using only fields that every replica can read.
     pub(super) fn moves(&self, fleet: &Fleet, hub: &Guard, clusters: &RoaringBitmap) -> AdmittedMoves {
         // A cluster that was pulled along by another bundle gets the goal, not the fallback.
@@ -358,7 +363,7 @@ impl<'a> BundlePlan<'a> {
         let objects = |cluster: ClusterId| {
             (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64))
         };
-        moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
+        moves.held = by_objects(self.awaiting_deletion_approval().iter().map(objects));
         let proven: Vec<_> = proven.collect();
         let unmoved = &self.taken_back - moving.clusters() - self.head_start.clusters.clusters();
         moves.parks = Bits(proven.iter().fold(unmoved, |unmoved, (_, admitted)| unmoved - admitted.clusters()));

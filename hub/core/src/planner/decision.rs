@@ -230,7 +230,7 @@ decision_table! {
     SiteDependency: Waits, Runs, [Rollback, Transfer, Prepull];
     /// The rollout of such a dependency has gone on without the cluster or site
     DependencyLeftBehind: Defers, Runs, [Rollback, Transfer, Prepull];
-    /// The spoke waits for a dependency in its cluster, or removes the bundle only after a dependent
+    /// The spoke waits for a dependency in its cluster
     DependencyInCluster: Waits, Stops, [Wave, Rollback, AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// An older revision claims an object that another bundle has now
     Owned: Defers, Runs, [FirstInstall, CatchUp, Prepull];
@@ -238,6 +238,8 @@ decision_table! {
     Transfer: Waits, Runs, [FirstInstall, Prepull];
     /// Objects move to or from a bundle whose rollout goes on without the cluster
     TransferLeftBehind: Defers, Runs, [Prepull];
+    /// The bundle is being removed, and a bundle that depends on it is still in the cluster
+    Dependent: Defers, Runs, [Rollback, Handover, Relabel, ClusterRemoval, Observe];
     /// The hub has not loaded the content, so the deletions are unknown
     MissingContent: Defers, Runs, [Prepull];
 }

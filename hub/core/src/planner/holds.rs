@@ -31,6 +31,8 @@ pub struct Decision {
     /// The bundles whose side of a transfer is queued or not promoted, each with the clusters that wait for it.
     pub queued_transfers: Vec<(String, RoaringBitmap)>,
     pub claims: Vec<Claim>,
+    /// The dependents that keep the bundle from being removed, each with its clusters.
+    pub dependents: Vec<(String, RoaringBitmap)>,
 }
 
 impl Subject<'_> {
@@ -134,7 +136,13 @@ impl Subject<'_> {
         let off_goal = &self.members.off_goal;
         holds.add(Reason::Interrupted, self.fleet.interrupted(self.bundle, offline) - off_goal);
         if off_goal.is_empty() {
-            return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new(), claims: Vec::new() };
+            return Decision {
+                holds,
+                dependencies: Vec::new(),
+                queued_transfers: Vec::new(),
+                claims: Vec::new(),
+                dependents: Vec::new(),
+            };
         }
         let dependencies = dependencies::hold(self, facts, offline, &mut holds);
         let mut queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
@@ -150,7 +158,8 @@ impl Subject<'_> {
         }
         let claims = queued.claims(self.fleet, facts, self.name, self.bundle, off_goal);
         claims.iter().for_each(|claim| holds.add(Reason::Owned, claim.clusters.clone()));
-        Decision { holds, dependencies, queued_transfers, claims }
+        let dependents = super::dependents::hold(self, facts, &mut holds);
+        Decision { holds, dependencies, queued_transfers, claims, dependents }
     }
 
     /// Whether a cluster waits for the queued goal of a bundle that this one exchanges objects with, there or elsewhere.

@@ -130,35 +130,6 @@ impl PlannerIndex {
         blocked
     }
 
-    /// Those of `removing` in which the spoke keeps a bundle, because a bundle that depends on it is still assigned.
-    pub(super) fn with_dependents(
-        &mut self,
-        name: &str,
-        removing: &RoaringBitmap,
-        cache: &mut RemovalCache<'_>,
-    ) -> RoaringBitmap {
-        let (fleet, facts) = (cache.fleet(), cache.facts());
-        let mut found = RoaringBitmap::new();
-        if removing.is_empty() {
-            return found;
-        }
-        let mut has_dependency: BTreeMap<Digest, bool> = BTreeMap::new();
-        for (other_name, other) in fleet.bundles() {
-            let members = self.members(other_name, other, cache);
-            for (_, clusters) in members.dependencies.iter().filter(|(dependency, _)| dependency.bundle == name) {
-                found |= (clusters & removing) - &members.off_goal;
-            }
-            for cluster in &members.off_goal & removing {
-                let Some(pair) = fleet.assigned(other, cluster) else { continue };
-                let depends = has_dependency.entry(pair.variant).or_insert_with(|| {
-                    facts.depends_on(&pair.variant).is_some_and(|all| all.iter().any(|on| on.bundle == name))
-                });
-                found.extend(depends.then_some(cluster));
-            }
-        }
-        found
-    }
-
     /// Whether a dependency with `until: current` could hold a cluster, as of the bundle's last plan.
     pub(crate) fn awaits_current_dependency(&self, name: &str) -> bool {
         self.bundles

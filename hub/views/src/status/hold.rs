@@ -344,6 +344,7 @@ fn describe(
         Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
         }
+        Reason::Dependent => of_state(target, view).or_else(|| of_dependent(decision, target)),
         Reason::LapsedProof | Reason::LapsedGate => of_state(target, view).or_else(|| of_lapse(fleet, target)),
         Reason::FailedCatchUp => of_state(target, view).or_else(|| Some(RolloutHolds::catch_up_hold(target))),
         Reason::Relapse => holds.relapse_hold(target),
@@ -483,6 +484,16 @@ fn of_dependency(holds: &RolloutHolds<'_>, decision: &Decision, target: &Cluster
             holds.dependency_step(target, bundle)
         ),
     };
+    Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
+}
+
+fn of_dependent(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (bundle, _) = decision.dependents.iter().find(|(_, clusters)| clusters.contains(target.record.number))?;
+    let message = format!(
+        "waiting for bundle {bundle}, which depends on this one, to be removed first or to drop its dependsOn; see `drover \
+         explain {} {bundle}`",
+        target.cluster
+    );
     Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
 }
 

@@ -137,6 +137,7 @@ impl Obstacle {
             | Reason::SharedCommit
             | Reason::SiteDependency
             | Reason::DependencyLeftBehind
+            | Reason::Dependent
             | Reason::Owned
             | Reason::Transfer
             | Reason::TransferLeftBehind => Self::Held,

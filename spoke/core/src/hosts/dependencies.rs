@@ -8,7 +8,7 @@ use proto_model::variant::{Dependency, Until};
 
 use super::Bundles;
 use crate::ledger_store::LedgerStore;
-use crate::status::report::{assigned_dependent, remaining_dependent, unmet_dependency};
+use crate::status::report::{remaining_dependent, unmet_dependency};
 
 /// One problem for each bundle that must act before this one may change hosts.
 pub(super) fn blockers(bundles: &Bundles, store: &LedgerStore, name: &str) -> Vec<ObjectProblem> {
@@ -47,12 +47,5 @@ fn remaining_dependents(bundles: &Bundles, store: &LedgerStore, name: &str) -> V
         }
     }
     let dependents = bundles.keys().filter(|other| dependencies_of(other).any(|dependency| dependency == name));
-    let removed =
-        dependents.filter(|other| !reachable.contains(other.as_str())).map(|other| remaining_dependent(other));
-    let is_orphaned = matches!(store.ledger().entries.get(name), Some(Entry::Remove(permit)) if permit.orphan);
-    let assigned = bundles.iter().filter(|(other, bundle)| {
-        let mut current = store.settings(other).into_iter().flat_map(|settings| &settings.depends_on);
-        !is_orphaned && bundle.record.depends_on.iter().any(|on| on == name) && current.any(|on| on.bundle == name)
-    });
-    removed.chain(assigned.map(|(other, _)| assigned_dependent(other, true))).collect()
+    dependents.filter(|other| !reachable.contains(other.as_str())).map(|other| remaining_dependent(other)).collect()
 }

@@ -14,7 +14,7 @@ use super::queue::WorkQueue;
 use crate::ledger::Ledger;
 use crate::ledger_store::{Commit, LedgerStore};
 use crate::object::health;
-use crate::status::report::{assigned_dependent, remaining_dependent, unmet_dependency};
+use crate::status::report::{former_dependent, remaining_dependent, unmet_dependency};
 
 /// One problem for each dependency that is not met.
 pub(super) fn unmet(bundles: &Bundles, ledger: &Ledger, dependencies: &[Dependency]) -> Vec<ObjectProblem> {
@@ -108,7 +108,7 @@ pub(super) fn record_for_removal(
     }
 }
 
-/// The problem to report while a dependent has objects in the cluster.
+/// The problem to report while a dependent is deleting its objects. The hub holds a removal for those that keep them.
 pub(super) fn blocking_removal(bundles: &Bundles, store: &LedgerStore, name: &str) -> Option<ObjectProblem> {
     let ledger = store.ledger();
     let is_removed = |name: &str| matches!(ledger.entries.get(name), Some(Entry::Remove(_)));
@@ -119,20 +119,17 @@ pub(super) fn blocking_removal(bundles: &Bundles, store: &LedgerStore, name: &st
             stack.extend(bundles.get(next).into_iter().flat_map(|bundle| &bundle.depended_on).map(String::as_str));
         }
     }
-    // A renamed bundle goes on serving its dependents.
-    let is_renamed =
-        store.contents().values().any(|other| other.variant().settings.replaces.iter().any(|old| old == name));
-    bundles.iter().find_map(|(other, bundle)| {
-        let mut current = store.settings(other).into_iter().flat_map(|settings| &settings.depends_on);
-        let is_current = current.any(|dependency| dependency.bundle == name);
-        if !is_current && !bundle.depended_on.contains(name) {
-            None
-        } else if is_removed(other) {
+    let is_former = |other: &str| {
+        store
+            .settings(other)
+            .is_some_and(|settings| settings.depends_on.iter().all(|dependency| dependency.bundle != name))
+    };
+    let mut dependents = bundles.iter().filter(|(_, bundle)| bundle.depended_on.contains(name));
+    dependents.find_map(|(other, bundle)| {
+        if is_removed(other) {
             (blocks_dependencies(bundle) && !reachable.contains(other.as_str())).then(|| remaining_dependent(other))
         } else {
-            let has_objects =
-                bundle.objects.iter().any(|(identity, object)| !identity.kind.is_shared() && object.exists());
-            (ledger.is_assigned(other) && has_objects && !is_renamed).then(|| assigned_dependent(other, is_current))
+            is_former(other).then(|| former_dependent(other))
         }
     })
 }

@@ -131,14 +131,9 @@ pub(crate) fn remaining_dependent(bundle: &str) -> ObjectProblem {
     waiting_for(bundle, ", which depends on this bundle, to be removed first")
 }
 
-/// The same for a dependent that is still assigned. Only an earlier release of it may have had the dependency.
-pub(crate) fn assigned_dependent(bundle: &str, has_dependency: bool) -> ObjectProblem {
-    let detail = if has_dependency {
-        ", which depends on this bundle, to be removed first or to drop its dependsOn; check its rollout and its targets"
-    } else {
-        ", which depended on this bundle, to delete the custom resources of its earlier release"
-    };
-    waiting_for(bundle, detail)
+/// The same for a bundle whose earlier release had the dependency.
+pub(crate) fn former_dependent(bundle: &str) -> ObjectProblem {
+    waiting_for(bundle, ", which depended on this bundle, to delete the custom resources of its earlier release")
 }
 
 fn waiting_for(bundle: &str, detail: &str) -> ObjectProblem {

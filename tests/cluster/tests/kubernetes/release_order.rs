@@ -72,9 +72,10 @@ fn an_operator_outlives_a_dependent_that_is_approved_later(site: &Site) -> Resul
     site.remove("queues")?;
     let commit = site.fleet.repo.commit("remove both")?;
     fleet::wait_for("the operator's deletion is approved", || Ok(approve_deletions(site, "operator").is_ok()))?;
-    site.wait_explained("main/operator", &["waits for bundle main/queues, which depends on this bundle"])?;
+    site.wait_explained("main/operator", &["waiting for bundle main/queues, which depends on this one"])?;
     wait_terminating(site, "queues", "queue")?;
-    ensure!(site.get("configmap", "operator", "default")?.is_some(), "the operator was deleted first");
+    site.kubectl(&["delete", "configmap", "operator", "-n", "default"])?;
+    site.wait_object("drift is still corrected", ("configmap", "operator", "default"), |found| found.is_some())?;
     patch_widget(site, "queue", NO_FINALIZERS)?;
     settle_with_deletions(site, &commit, &[])?;
     site.wait_object("the operator is deleted", ("configmap", "operator", "default"), |found| found.is_none())

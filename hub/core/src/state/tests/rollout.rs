@@ -357,29 +357,6 @@ fn deadline_starts_once_dependencies_are_ready() {
 }
 
 #[test]
-fn deadline_of_a_removal_starts_once_its_dependent_is_removed_too() {
-    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}], "deadline": "15m"}"#);
-    let (web, app) =
-        (fixture.hub.facts.variant("ConfigMap", &names(3)), fixture.hub.facts.variant("Secret", &names(3)));
-    fixture.hub.facts.1.insert(app.variant, vec![Dependency { bundle: "main/web".into(), until: Until::Installed }]);
-    fixture.hub.publish("c2", &[("web", web), ("app", app)]);
-    for cluster in ["a", "b", "c"] {
-        fixture.report_healthy(cluster, web);
-        let generation = fixture.hub.generation(cluster);
-        fixture.hub.report(cluster, "app", generation, Some(app));
-    }
-    fixture.hub.publish("c3", &[]);
-    fixture.hub.approve("web", "r1");
-    fixture.advance(60);
-    assert_eq!((fixture.rollout().state, fixture.rollout().blocked.0.len()), (State::Running, 3));
-    fixture.hub.approve("app", "r2");
-    fixture.advance(14);
-    assert_eq!((fixture.rollout().state, fixture.rollout().blocked.0.len()), (State::Running, 0));
-    fixture.advance(1);
-    assert!(matches!(fixture.rollout().state, State::Failed(_)));
-}
-
-#[test]
 fn new_cluster_gets_the_proven_release_during_a_rollout() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);

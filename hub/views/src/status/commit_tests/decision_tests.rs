@@ -86,6 +86,7 @@ fn case(reason: Reason) -> Case {
             case(|hub| release(suspend(depend(hub, Until::Current), DB)), GOES_ON, HoldKind::Dependency)
         }
         Reason::DependencyInCluster => case(outlast_deadline, ["two", "one", "one"], HoldKind::Wave),
+        Reason::Dependent => case(remove_before_the_dependent, WAITS, HoldKind::Dependency),
         Reason::Owned => case(roll_back_a_hand_over, ["two"; 3], HoldKind::Owner),
         Reason::Transfer => case(|hub| approve_only_web(take_over(hub)), WAITS, HoldKind::Owner),
         Reason::TransferLeftBehind => case(|hub| release(suspend(take_over(hub), DB)), GOES_ON, HoldKind::Owner),
@@ -268,6 +269,39 @@ fn depend(hub: &mut Hub, until: Until) -> &mut Hub {
     add_db(hub)
 }
 
+fn approve_deletions<'a>(hub: &'a mut Hub, bundle: &str) -> &'a mut Hub {
+    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[bundle]));
+    hub.operate(OperatorAction::ApproveDeletions { bundle: bundle.into(), shown })
+}
+
+/// Here `db` depends on `web`.
+fn remove_before_the_dependent(hub: &mut Hub) -> &mut Hub {
+    hub.content("db1", &["db"]).dependencies.push(Dependency { bundle: WEB.into(), until: Until::Installed });
+    hub.dependencies.push([DB, WEB]);
+    hub.bundles.insert(DB, "db1");
+    hub.publish(2).settle().bundles.clear();
+    approve_deletions(hub.publish(3), WEB).advance(60)
+}
+
+#[test]
+fn a_dependency_is_removed_from_each_cluster_once_its_dependent_is_gone() {
+    let mut hub = Hub::new();
+    assert!(approve_deletions(remove_before_the_dependent(&mut hub), DB).assigns(WAITS));
+    assert!(hub.report("a", DB, Sync::Applied, Health::Healthy).assigns(["", "one", "one"]));
+    hub.settle();
+    assert!(hub.fleet.bundles().get(WEB).is_none_or(|web| web.assigned().is_empty()));
+}
+
+#[test]
+fn the_guard_asks_about_a_withdrawn_release_only_after_a_retry() {
+    let mut hub = Hub::new();
+    let held = |hub: &mut Hub| hub.fleet.bundles()[WEB].deletions.held().len();
+    assert_eq!(held(delete_everything(&mut hub)), 3);
+    assert_eq!(held(hub.act(RolloutAction::Abort)), 0);
+    assert_eq!(held(hub.act(RolloutAction::Retry { cluster: None })), 3);
+    assert!(hub.assigns(WAITS));
+}
+
 fn take_over(hub: &mut Hub) -> &mut Hub {
     hub.content("db2", &["db"]);
     hub.content("two", &["web", "shared"]);
@@ -347,11 +381,7 @@ fn a_finished_removal_needs_no_approval_in_a_cluster_that_changes_waves() {
         r#"{{"waves": [{{"selector": {{"matchExpressions": [{{"key": "tier", "operator": "DoesNotExist"}}]}}}}, {gated}]}}"#
     );
     hub.commit(2, "two").settle().offline(&["c"]).bundles.clear();
-    let approve_deletions = |hub: &mut Hub| {
-        let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
-        hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown });
-    };
-    approve_deletions(hub.publish(3));
+    approve_deletions(hub.publish(3), WEB);
     for cluster in ["a", "b"] {
         hub.healthy(cluster);
     }

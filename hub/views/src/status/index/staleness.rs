@@ -197,7 +197,8 @@ impl BundleTracker {
         self.compare_shared_commits(fleet, name);
         moved.extend(old.goals.wanted().0.changed_keys(new.goals.wanted().0));
         moved.extend(old.goals.latest_goal().changed_keys(new.goals.latest_goal()));
-        found.outdated_in |= &moved;
+        // The removal of a dependency waits until this one has finished.
+        found.outdated_in |= &moved | (&old.assignments.removing().0 ^ &new.assignments.removing().0);
         self.stale |= moved | changed_status(old, new);
         if old.goals.stale() != new.goals.stale()
             || !old.past.releases().iter().map(release_key).eq(new.past.releases().iter().map(release_key))

@@ -62,29 +62,13 @@ fn widget(name: &str) -> Json {
 }
 
 #[test]
-fn operator_stays_while_the_removal_of_its_dependent_is_held() {
-    let mut world = World::new();
-    world.assign("main/operator", in_shop(), &[config("operator", "1")]);
-    world.assign("main/resources", after("main/operator"), &[config("resource", "1")]);
-    world.remove("main/operator", permit(5));
-    world.advance(60_000);
-    assert!(world.summary("main/operator").contains("waits for bundle main/resources, which depends on this bundle"));
-    world.restart();
-    world.connect();
-    world.advance(60_000);
-    assert_eq!(world.deletes(), [""; 0]);
-    world.remove("main/resources", permit(5));
-    assert_eq!(world.deletes(), ["delete ConfigMap shop/resource", "delete ConfigMap shop/operator"]);
-}
-
-#[test]
 fn operator_outlives_the_resources_that_a_former_dependent_drops() {
     let mut world = World::new();
     world.assign("main/operator", in_shop(), &[config("operator", "1")]);
     world.assign("main/app", after("main/operator"), &[config("app", "1"), widget("queue")]);
     world.object_mut("queue").finalizers.push("example.com/operator".into());
-    world.remove("main/operator", permit(5));
     world.assign_with("main/app", in_shop(), &[config("app", "2")], permit(1));
+    world.remove("main/operator", permit(5));
     world.advance(60_000);
     assert_eq!(world.deletes(), ["delete Widget.example.com shop/queue"]);
     assert!(world.summary("main/operator").contains("to delete the custom resources of its earlier release"));
@@ -94,22 +78,6 @@ fn operator_outlives_the_resources_that_a_former_dependent_drops() {
     assert_eq!(world.deletes(), [""; 0]);
     world.destroy("queue");
     assert_eq!(world.deletes(), ["delete ConfigMap shop/operator"]);
-}
-
-#[test]
-fn dependent_without_objects_or_of_a_renamed_bundle_holds_no_removal() {
-    let mut world = World::new();
-    world.assign("main/operator", in_shop(), &[manifest("batch/v1", "Job", "never-done")]);
-    world.assign("main/waiting", after("main/operator"), &[config("resource", "1")]);
-    world.remove("main/operator", permit(5));
-    assert_eq!(world.deletes(), ["delete Job.batch shop/never-done"]);
-
-    let mut world = World::new();
-    world.assign("main/old", in_shop(), &[config("dropped", "1")]);
-    world.assign("main/resources", after("main/old"), &[config("resource", "1")]);
-    world.assign("main/new", Settings { replaces: vec!["main/old".into()], ..in_shop() }, &[config("added", "1")]);
-    world.remove("main/old", permit(5));
-    assert_eq!(world.deletes(), ["delete ConfigMap shop/dropped"]);
 }
 
 #[test]
