@@ -40,6 +40,18 @@ const SHORT_NAMES: [(&str, &str, &str); 29] = [
     ("vac", "storage.k8s.io", "VolumeAttributesClass"),
 ];
 
+/// The endings of a singular and its plural, where that does more than add letters.
+const PLURALS: [(&str, &str); 8] = [
+    ("y", "ies"),
+    ("ex", "ices"),
+    ("ix", "ices"),
+    ("is", "es"),
+    ("um", "a"),
+    ("f", "ves"),
+    ("erson", "eople"),
+    ("hild", "hildren"),
+];
+
 /// Whether `text` names the kind. Without a group it names that of any group, and a group may lack its last parts, as in
 /// `ingresses.networking`.
 #[must_use]
@@ -73,7 +85,7 @@ fn is_resource(text: &str, kind: &GroupKind) -> bool {
     has_ending(&kind.kind, "")
         || has_ending(&kind.kind, "s")
         || takes_es && has_ending(&kind.kind, "es")
-        || kind.kind.strip_suffix('y').is_some_and(|stem| has_ending(stem, "ies"))
+        || PLURALS.iter().any(|(one, many)| kind.kind.strip_suffix(one).is_some_and(|stem| has_ending(stem, many)))
         || SHORT_NAMES.iter().any(|(short, group, full)| short.eq_ignore_ascii_case(text) && kind.is(group, full))
 }
 
@@ -99,6 +111,7 @@ mod tests {
             ("apps/v1", "Deployment", "deploy deployments.apps Deployment.v1.apps deploy.APPS", "deploy.v1 deploy.app"),
             ("networking.k8s.io/v1", "Ingress", "ing ingresses ingresses.networking", "ingres ingress.k8s.io"),
             ("networking.k8s.io/v1", "NetworkPolicy", "netpol networkpolicies", "policies"),
+            ("example.com/v1", "Index", "indices.example.com indexes", "indics"),
             ("serving.knative.dev/v1", "Service", "services service.v1beta1.serving.knative.dev", "svc services.v1"),
             ("v1.edp.epam.com/v1", "Gateway", "gateways.v1.edp.epam.com Gateway.v1.v1.edp.epam.com", "gateways.edp"),
         ] {

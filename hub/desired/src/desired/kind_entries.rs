@@ -96,6 +96,8 @@ fn patch_notes(item: &Declared<BundleSpec>, known: &KnownKinds<'_>) -> Vec<Defec
 /// The built-in kinds, the protected ones, and those of the source.
 struct KnownKinds<'a> {
     kinds: BTreeSet<GroupKind>,
+    /// Only those of the source's objects.
+    deployed: BTreeSet<&'a GroupKind>,
     /// The names of the source's CRDs, which are `plural.group`.
     definitions: BTreeSet<&'a str>,
 }
@@ -110,7 +112,7 @@ impl<'a> KnownKinds<'a> {
         }
         let playbook = GroupKind { group: proto_model::ansible::GROUP.into(), kind: "Playbook".into() };
         let always = built_in_kinds().chain(protected_kinds::listed()).chain([playbook]);
-        Self { kinds: own.into_iter().cloned().chain(always).collect(), definitions }
+        Self { kinds: own.iter().copied().cloned().chain(always).collect(), deployed: own, definitions }
     }
 
     fn has(&self, group: Option<&str>, text: &str) -> bool {
@@ -118,11 +120,20 @@ impl<'a> KnownKinds<'a> {
         let (kind, own_group) = text.split_once('.').unwrap_or((text, group.unwrap_or_default()));
         let written = GroupKind { group: own_group.into(), kind: kind.into() };
         let defines = |name: &&str| {
-            let plural = if own_group.is_empty() { name.split('.').next().unwrap_or(name) } else { name };
-            kind_name::names(plural, &written)
+            let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+            let resource = GroupKind { group: group.into(), kind: plural.into() };
+            let is_named = kind_name::names(if own_group.is_empty() { plural } else { name }, &written);
+            (is_named || kind_name::names(text, &resource)) && self.irregular_kind(plural, group).is_none()
         };
         self.kinds.iter().filter(is_in_group).any(|kind| kind_name::names(text, kind))
             || self.definitions.iter().any(defines)
+    }
+
+    /// The likely kind of a CRD whose plural follows no known rule, and so matches nothing.
+    fn irregular_kind(&self, plural: &str, group: &str) -> Option<&GroupKind> {
+        let starts_alike = |kind: &str| kind.get(..2).is_some_and(|start| plural.starts_with(&start.to_lowercase()));
+        let mut kinds = self.deployed.iter().filter(|kind| kind.group == group && starts_alike(&kind.kind));
+        kinds.find(|kind| !self.definitions.iter().any(|name| kind_name::names(name, kind))).copied()
     }
 
     fn closest(&self, text: &str) -> Option<&str> {
@@ -132,7 +143,13 @@ impl<'a> KnownKinds<'a> {
     fn explain(&self, text: &str) -> String {
         let resource = text.rsplit('/').next().and_then(|last| last.split('.').next()).unwrap_or(text);
         let named = self.kinds.iter().find(|kind| kind_name::names(resource, kind)).map(ToString::to_string);
-        let advice = match named.or_else(|| self.closest(resource).map(str::to_owned)) {
+        let definition =
+            self.definitions.iter().filter_map(|name| name.split_once('.')).find(|(plural, _)| *plural == resource);
+        let irregular =
+            definition.and_then(|(plural, group)| self.irregular_kind(plural, group)).map(ToString::to_string);
+        // A short name is close to many kinds.
+        let closest = || self.closest(resource).filter(|_| resource.len() > 3).map(str::to_owned);
+        let advice = match named.or(irregular).or_else(closest) {
             Some(kind) => format!("did you mean {kind:?}?"),
             None => "write Kind or plural.group, unless another source has the kind".to_owned(),
         };

@@ -117,6 +117,12 @@ pub(crate) fn notes_kinds_that_match_nothing() -> Result<()> {
         "note did you mean \"Deployment.apps\"?",
         "note \"wg\" in protectedKinds protects nothing",
     ])?;
+    let octopus = "{apiVersion: sea.io/v1, kind: Octopus, metadata: {name: o}}";
+    let definition =
+        "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: octopi.sea.io}}";
+    sample.write("app/d.yaml", &format!("{definition}\n---\n{octopus}"))?;
+    protect("octopi.sea.io, widgets.a")?;
+    sample.check(&["note did you mean \"Octopus.sea.io\"?"])?;
     protect("")?;
     let patch = |kind: &str| format!("patches: [{{target: {{kind: {kind}}}, patch: '- {{op: remove, path: /data}}'}}]");
     for (spec, note) in [

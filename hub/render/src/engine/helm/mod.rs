@@ -59,16 +59,7 @@ pub(crate) fn objects(
     let files = input::collect(input, read, |path| {
         path.ends_with(".tgz") || helm.values_files.iter().any(|item| item == path)
     })?;
-    let own = match &location {
-        ChartLocation::Folder(folder) => {
-            below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect()
-        }
-        ChartLocation::Archive(path) => {
-            let bytes = read(path).ok_or_else(|| not_fetched(path))?;
-            let unpacked = archive::unpack(&bytes, &mut ChartBudget::default());
-            unpacked.map_err(|reason| vec![at_file(path, reason)])?
-        }
-    };
+    let own = own_files(&location, &files, read)?;
     let mut chart = dependencies::assemble(location.clone(), own, &files, &pinned_dependencies(input, read)?, notes)?;
     links::reject_used(input, helm, &chart, &files)?;
     reject_lfs_pointers(&chart)?;
@@ -113,6 +104,20 @@ pub(crate) fn objects(
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
     Ok(objects)
+}
+
+/// The chart's files, without those of pinned dependencies.
+fn own_files(location: &ChartLocation, files: &Files, read: Read<'_>) -> Result<Files, RenderError> {
+    Ok(match location {
+        ChartLocation::Folder(folder) => {
+            below(files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect()
+        }
+        ChartLocation::Archive(path) => {
+            let bytes = read(path).ok_or_else(|| not_fetched(path))?;
+            let unpacked = archive::unpack(&bytes, &mut ChartBudget::default());
+            unpacked.map_err(|reason| vec![at_file(path, reason)])?
+        }
+    })
 }
 
 /// Helm's output, and that of a second run if it could differ.
