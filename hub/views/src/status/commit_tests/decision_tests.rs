@@ -296,7 +296,7 @@ fn a_dependency_is_removed_from_each_cluster_once_its_dependent_is_gone() {
 fn the_guard_asks_about_a_withdrawn_release_only_after_a_retry() {
     let mut hub = Hub::new();
     let held = |hub: &mut Hub| hub.fleet.bundles()[WEB].deletions.held().len();
-    assert_eq!(held(delete_everything(&mut hub)), 3);
+    assert_eq!(held(delete_everything(hub.waves("", "", ""))), 3);
     assert_eq!(held(hub.act(RolloutAction::Abort)), 0);
     assert_eq!(held(hub.act(RolloutAction::Retry { cluster: None })), 3);
     assert!(hub.assigns(WAITS));
