@@ -50,7 +50,8 @@ pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<
     for (name, known) in &handler.delivery.bundles.clone() {
         let Some(&pair) = known.assigned().get(&number).filter(|_| known.rollout.is_some()) else { continue };
         let has_reverted = known.reports.reverted().contains(number);
-        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed_release(known, number) {
+        let has_failed = has_failed_release(known, number) || handler.view().has_failed_revision(known, number);
+        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed {
             let mut bundle = Bundle::clone(known);
             bundle.mark_removed(number);
             forget_missing(&mut bundle, number);

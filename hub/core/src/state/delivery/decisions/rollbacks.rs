@@ -125,7 +125,32 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         target.pairs.extend(pair.map(|pair| (cluster, pair)));
     }
     target.updated = with_newer_content(view, bundle, &target);
+    keep_out_of_undone_commits(view, bundle, &mut target);
     Some(target)
+}
+
+/// A rollback updates no cluster to a commit that it takes out of another one, unless the operator has named that commit.
+fn keep_out_of_undone_commits(view: &DeliveryView<'_>, bundle: &Bundle, target: &mut RollbackTarget) {
+    if target.updated.is_empty() {
+        return;
+    }
+    let assigned = |cluster: ClusterId| view.delivery.assigned(bundle, cluster);
+    let going_back = target
+        .pairs
+        .iter()
+        .filter(|(cluster, pair)| assigned(*cluster) != Some(*pair) && !target.updated.contains(*cluster));
+    let undone: BTreeSet<&String> =
+        going_back.filter_map(|(cluster, _)| bundle.assignments.commits.get(*cluster)).collect();
+    let mut kept = RoaringBitmap::new();
+    for (_, clusters) in target.further_back.iter_mut().filter(|(commit, _)| undone.contains(commit)) {
+        kept |= &*clusters & &target.updated;
+        *clusters -= &target.updated;
+    }
+    target.further_back.retain(|_, clusters| !clusters.is_empty());
+    target.updated -= &kept;
+    for (cluster, pair) in target.pairs.iter_mut().filter(|(cluster, _)| kept.contains(*cluster)) {
+        *pair = assigned(*cluster).unwrap_or(*pair);
+    }
 }
 
 /// The clusters whose target is in no revision up to the one that they have.

@@ -124,3 +124,15 @@ impl Standings {
         self.0.get(id).is_some_and(|standing| standing.has_failed)
     }
 }
+
+impl DeliveryView<'_> {
+    /// Whether a cluster's assignment is from a revision whose rollout failed, and was then replaced by another.
+    pub(in crate::state::delivery) fn has_failed_revision(&self, bundle: &Bundle, cluster: ClusterId) -> bool {
+        if bundle.has_goal(cluster) || bundle.proofs.proven.get(&cluster) == bundle.assigned().get(&cluster) {
+            return false;
+        }
+        let commit = bundle.assignments.commits.get(cluster);
+        let revision = bundle.past.revisions.iter().rev().find(|revision| Some(&revision.commit) == commit);
+        revision.is_some_and(|revision| Standings::of(self, bundle).has_failed(&revision.id))
+    }
+}
