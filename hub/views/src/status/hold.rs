@@ -296,9 +296,7 @@ fn describe(
     let number = target.record.number;
     match reason {
         Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
-        Reason::Guard => {
-            Some(of_guard(fleet, replica, target, target.bundle.deletions.held().get(&number)?.since_unix_millis))
-        }
+        Reason::Guard => of_held_deletions(fleet, replica, target),
         Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target, view),
         Reason::Relabelled => of_state(target, view).or_else(|| of_defect(target)).or_else(|| Some(of_relabel(target))),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
@@ -359,6 +357,11 @@ fn describe(
 /// A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the real cause.
 fn is_handed_over(view: &BundleView, reason: Reason) -> bool {
     view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused)
+}
+
+fn of_held_deletions(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let held = target.bundle.deletions.held().get(&target.record.number)?;
+    Some(of_guard(fleet, replica, target, held.since_unix_millis))
 }
 
 fn of_relabel(target: &ClusterBundle<'_>) -> Hold {

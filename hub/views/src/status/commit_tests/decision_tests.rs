@@ -82,9 +82,7 @@ fn case(reason: Reason) -> Case {
         Reason::Images => case(|hub| release(hub.waves(r#", "prepull": true"#, "", "")), WAITS, HoldKind::Images),
         Reason::Dependency => case(|hub| approve_only_web(depend(hub, Until::Current)), WAITS, HoldKind::Dependency),
         Reason::SiteDependency => case(depend_at_site, WAITS, HoldKind::Dependency),
-        Reason::DependencyLeftBehind => {
-            case(|hub| release(suspend(depend(hub, Until::Current), DB)), GOES_ON, HoldKind::Dependency)
-        }
+        Reason::DependencyLeftBehind => case(suspend_the_dependency, GOES_ON, HoldKind::Dependency),
         Reason::DependencyInCluster => case(outlast_deadline, ["two", "one", "one"], HoldKind::Wave),
         Reason::Dependent => case(remove_before_the_dependent, WAITS, HoldKind::Dependency),
         Reason::Owned => case(roll_back_a_hand_over, ["two"; 3], HoldKind::Owner),
@@ -267,6 +265,10 @@ fn add_db(hub: &mut Hub) -> &mut Hub {
 fn depend(hub: &mut Hub, until: Until) -> &mut Hub {
     hub.content("two", &["web"]).dependencies.push(Dependency { bundle: DB.into(), until });
     add_db(hub)
+}
+
+fn suspend_the_dependency(hub: &mut Hub) -> &mut Hub {
+    release(suspend(depend(hub, Until::Current), DB))
 }
 
 fn approve_deletions<'a>(hub: &'a mut Hub, bundle: &str) -> &'a mut Hub {
