@@ -1,4 +1,4 @@
-//! Finds objects that are named after `.Release.Revision`. Helm creates such a Job anew for each upgrade, but `helm
+//! Finds objects that are named after `.Release.Revision`. Helm creates another such Job for each upgrade, but `helm
 //! template` always says 1.
 //!
 //! The number often reaches a name through helpers and variables, so a run with another number decides.
@@ -29,7 +29,7 @@ pub(super) fn notes(
     let names: BTreeSet<String> = upgraded.iter().map(Manifest::display_name).collect();
     let note = |object: &Manifest| {
         let message = format!(
-            "{}: its name depends on {FIELD}, which is always 1, so a release does not create it anew; make it a Helm \
+            "{}: its name depends on {FIELD}, which is always 1, so a release does not recreate it; make it a Helm \
              hook to run it for each release",
             object.display_name()
         );
