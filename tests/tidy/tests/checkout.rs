@@ -31,10 +31,20 @@ fn components_have_no_import_cycles() -> Result<()> {
 
 #[test]
 fn imports_in_desired_run_one_way() -> Result<()> {
+    imports_run_one_way("hub/desired", "desired")
+}
+
+#[test]
+fn imports_in_status_run_one_way() -> Result<()> {
+    imports_run_one_way("hub/views", "status")
+}
+
+fn imports_run_one_way(crate_folder: &str, module: &str) -> Result<()> {
+    let folder = format!("{crate_folder}/src/{module}/");
     let mut imports = cycles::Imports::default();
     for file in tree::files()?.iter().filter(|file| file.is_rust() && !is_test_file(&file.path)) {
-        if let Some(path) = file.path.strip_prefix("hub/desired/src/desired/") {
-            imports.add_child("desired", path, file.text().unwrap_or_default());
+        if let Some(path) = file.path.strip_prefix(&folder) {
+            imports.add_child(module, path, file.text().unwrap_or_default());
         }
     }
     expect_none(&imports.cycle().into_iter().chain(imports.through_parent()).collect::<Vec<_>>())

@@ -8,8 +8,8 @@ use hub_core::planner;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Effect, Finding, Fleet, is_same_source};
 
-use super::hold::{Hold, HoldKind, hold};
-use super::rollout_stop::with_more;
+use super::hold_kind::{Hold, HoldKind, hold};
+use super::words::with_more;
 
 /// The hold of an updated cluster whose deadline has stopped for another bundle.
 pub(super) fn finding_hold(name: &str, bundle: &Bundle, cluster: &str, number: u32) -> Option<Hold> {

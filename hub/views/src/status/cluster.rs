@@ -3,43 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use hub_core::state::Cluster;
 use proto_model::printable::truncate;
 
-use super::{Connection, Deployment, Hold, Message, Severity, StatusSource};
+use super::deployment::{Deployment, Severity};
+use super::hold_kind::Hold;
+use super::message::Message;
+use super::replica::{ConnectionState, RECONNECTING};
 use crate::limits;
-
-pub(super) const RECONNECTING: &str = "waiting for the spoke to reconnect after a restart or failover of the hub";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ConnectionState {
-    Connected,
-    Offline,
-    NotJoined,
-    /// See [`StatusSource::awaits_reconnect`].
-    Unknown,
-}
-
-impl ConnectionState {
-    pub(super) fn of(
-        replica: &dyn StatusSource,
-        name: &str,
-        record: &Cluster,
-        connection: Option<&Connection>,
-    ) -> Self {
-        let can_return = record.session > 0 && !record.revoked && record.expired_unix_millis.is_none();
-        match connection {
-            Some(Connection { connected: true, .. }) => Self::Connected,
-            _ if record.key.is_none() => Self::NotJoined,
-            _ if can_return && replica.awaits_reconnect(name) => Self::Unknown,
-            _ => Self::Offline,
-        }
-    }
-
-    pub(super) fn read(replica: &dyn StatusSource, name: &str, record: &Cluster) -> Self {
-        Self::of(replica, name, record, replica.connection(name).as_ref())
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterAssessment {

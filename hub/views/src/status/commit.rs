@@ -12,9 +12,13 @@ use hub_desired::source::selector::Selector;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::commit_bundle::{BundleOutcome, Position, Scope};
-use super::rollout_progress::{Availability, count_clusters};
-use super::{Failing, Message, StatusSource};
+use super::commit_bundle::{BundleOutcome, Scope};
+use super::commit_position::Position;
+use super::failing::Failing;
+use super::message::Message;
+use super::replica::StatusSource;
+use super::rollout_progress::Availability;
+use super::words::count_clusters;
 
 /// The maximum number of offline clusters that are named; the rest are only counted.
 const OFFLINE_NAMED_MAX: usize = 20;

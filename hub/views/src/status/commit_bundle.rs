@@ -3,51 +3,27 @@
 use hub_core::planner::WaveProgress;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
+use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord};
 use roaring::RoaringBitmap;
 
+use super::cluster_view::describe_hold;
+use super::commit_position::Position;
+use super::commit_reverts;
 use super::failing::{Failing, FailingClusters, fleet_time};
+use super::message::Message;
+use super::replica::{ConnectionState, StatusSource};
+use super::rollback_progress::stop_with_clusters;
 use super::rollout_progress::{
-    Availability, Progress, assigned_to, describe_clusters, describe_coming_soak, describe_hold, describe_soak,
+    Availability, Progress, assigned_to, describe_clusters, describe_coming_soak, describe_soak,
 };
 use super::rollout_stop::{
-    active_rollout, deciding_record, describe_failure, recorded_stop, records, stop_with_clusters,
-    wants_rejected_content, with_more,
+    active_rollout, deciding_record, describe_failure, recorded_stop, records, wants_rejected_content,
 };
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
-use super::{ConnectionState, Message, StatusSource, commit_reverts};
-
-/// A commit's place among the accepted heads of a source.
-pub(super) struct Position<'a> {
-    pub(super) source: &'a Source,
-    pub(super) commit: &'a str,
-    /// The index of the first head that includes the commit.
-    pub(super) at: usize,
-}
+use super::words::with_more;
 
 impl Position<'_> {
-    /// The first head that includes the commit.
-    pub(super) fn head(&self) -> &str {
-        self.source.heads.get(self.at).map_or(self.commit, String::as_str)
-    }
-
-    /// Whether `other` is this commit or a later one.
-    pub(super) fn is_included_in(&self, other: &str) -> bool {
-        self.source.heads.iter().skip(self.at).any(|head| head == other)
-    }
-
-    pub(super) fn is_before(&self, other: &str) -> bool {
-        self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
-    }
-
-    /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
-    pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
-        let own = fleet.bundles().iter().filter(|(name, _)| name.split('/').next() == Some(source));
-        let releases = own.flat_map(|(_, bundle)| bundle.past.releases());
-        releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
-    }
-
     /// Whether a later commit changed the bundle.
     fn is_replaced_in(&self, bundle: &Bundle) -> bool {
         let queued = bundle.goals.queued().iter().map(|queued| &queued.commit);
@@ -379,7 +355,7 @@ impl<'a> Scope<'a> {
         let operator = pending.find_map(|one| Some((one.name, operator_wait(self.fleet, one.name, one.bundle)?.1)));
         let frozen = waiting.iter().filter(|_| operator.is_none()).find_map(|one| {
             let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
-            let earlier_wave = || super::freeze_wait(self.fleet, one.name, one.bundle);
+            let earlier_wave = || super::freeze::freeze_wait(self.fleet, one.name, one.bundle);
             let has_waves = active_rollout(one.bundle).is_some_and(|rollout| rollout.state == State::Running);
             Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?.into()))
         });

@@ -12,8 +12,8 @@ use hub_core::state::{Bundle, ChangedContent, Fleet, Revision, RolloutRecord};
 use hub_desired::goal::Pair;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
-use super::commit_bundle::Position;
+use super::commit_position::Position;
+use super::replica::StatusSource;
 use super::rollout_stop::records;
 use crate::limits;
 

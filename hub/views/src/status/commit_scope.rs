@@ -7,8 +7,9 @@ use hub_core::state::Fleet;
 use hub_desired::source::catalog::Defect;
 use proto_model::Digest;
 
-use super::commit::commit_status_of_parts;
-use super::{CommitQuery, CommitQueryError, CommitStatus, HeadDefects, StatusSource, scoped};
+use super::commit::{CommitQuery, CommitQueryError, CommitStatus, HeadDefects, commit_status_of_parts};
+use super::replica::StatusSource;
+use super::scoped;
 
 /// Like [`commit_status`](super::commit_status). A commit of another source is unknown.
 pub fn commit_status_within(

@@ -21,16 +21,22 @@ mod target_tests;
 mod verdict_tests;
 mod withheld_tests;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use hub_core::leader::proposals::ProposalQueue;
-use hub_core::planner::Connectivity;
+use hub_core::planner::guard::Facts;
+use hub_core::planner::{Connectivity, PlannerInputs};
 use hub_core::publish::{self, DesiredBundle};
+use hub_core::state::Fleet;
 use hub_core::state::command::{
     Command, OperatorAction, OperatorRequest, ResyncedBundle, ResyncedCluster, RolloutAction,
 };
 use hub_desired::goal::{Bits, Pair, UnrenderedGap};
 use hub_desired::removals::Identities;
-use hub_desired::source::catalog::{self, Guard};
-use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync, Value, Variables, Variant};
+use hub_desired::source::catalog::{self, DefectReason, Guard};
+use proto_model::ansible::Backend;
+use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync, Value, Variables, Variant};
 
 use super::CommitState::{Failed, InProgress, Succeeded, Unknown};
 use super::*;

@@ -14,7 +14,7 @@ use proto_model::profile::{ARCH, DISTRIBUTION, FACT_PREFIX, KUBERNETES};
 use roaring::RoaringBitmap;
 
 use super::review::is_tested_upstream;
-use super::rollout_progress::count_clusters;
+use super::words::count_clusters;
 
 /// Further kinds are only counted.
 const NAMED_MAX: usize = 5;

@@ -9,8 +9,13 @@ use proto_model::verdict::Verdict;
 use proto_model::{Health, ProblemReason, Report, Sync};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{ConnectionState, RECONNECTING};
-use super::{ClusterBundle, Hold, HoldKind, LiveField, Message, StatusSource, SuspensionView, problem};
+use super::hold_kind::{Hold, HoldKind};
+use super::live_fields::LiveField;
+use super::message::Message;
+use super::problem;
+use super::replica::{ConnectionState, RECONNECTING, StatusSource};
+use super::suspension::SuspensionView;
+use super::target::ClusterBundle;
 use crate::limits;
 
 /// The flags of an observed status.

@@ -15,8 +15,10 @@ use hub_desired::source::catalog::spec::OnFailure;
 use proto_model::time::format_duration;
 use roaring::RoaringBitmap;
 
+use super::message::Message;
+use super::problem;
+use super::replica::StatusSource;
 use super::rollout_stop::active_rollout;
-use super::{Message, StatusSource, problem};
 use crate::limits;
 
 /// The next action unless the clusters recover, most drastic first.

@@ -9,8 +9,9 @@ use hub_desired::goal::Bits;
 use proto_model::time;
 use roaring::RoaringBitmap;
 
-use super::hold::{Hold, HoldKind, hold_with};
-use super::rollout_stop::{active_rollout, with_more};
+use super::hold_kind::{Hold, HoldKind, hold_with};
+use super::rollout_stop::active_rollout;
+use super::words::with_more;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct FreezeView {

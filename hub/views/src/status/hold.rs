@@ -3,6 +3,8 @@
 //! **Invariant:** holds are derived from `Fleet` and spoke reports. Only those of the deletion guard and of operators
 //! are stored.
 
+use std::sync::Arc;
+
 use hub_core::planner::decision::Reason;
 use hub_core::planner::guard::{self, PossibleTransfer};
 use hub_core::planner::holds::Decision;
@@ -11,171 +13,62 @@ use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Goal, UnrenderedGap, withheld};
-use hub_desired::source::catalog::DefectReason;
 use proto_model::comparison::{OBSERVING, OBSERVING_REMOVAL};
 use proto_model::plural::counted;
 use proto_model::report::{ObjectProblem, ProblemReason};
 use proto_model::{Health, Sync, time};
 
+use super::bundle_view::BundleView;
+use super::hold_kind::{Hold, HoldKind, OBJECTS_SHOWN, hold, hold_with};
+use super::host_holds;
+use super::message::Message;
+use super::replica::{Connection, ConnectionState, Defect, Nack, StatusSource};
 use super::rollout_holds::{RolloutHolds, pinned_hold};
-use super::{BundleView, ClusterBundle, Connection, ConnectionState, Defect, Message, Nack, StatusSource, host_holds};
+use super::target::ClusterBundle;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Hold {
-    pub kind: HoldKind,
-    /// The explanation for operators, with the next step.
-    pub message: Message,
-    pub since_unix_millis: Option<u64>,
-    /// Set for holds that end on their own: soaks, windows and suspensions.
-    pub until_unix_millis: Option<u64>,
-    /// The operator who caused the hold.
-    pub by: Option<String>,
-    /// For rollout holds: the cluster's wave and group.
-    pub wave: Option<String>,
-    /// For `Wave` and `Failed`: the wave that is running or has failed.
-    pub blocking_wave: Option<String>,
-    /// For `Defect`: its reason.
-    pub defect: Option<DefectReason>,
-    /// For `Slot`: the concurrency limit.
-    pub slots: Option<u64>,
-    /// For `Dependency`, `Neighbour` and `Owner`: the full name of the other bundle.
-    pub bundle: Option<String>,
-    /// For `Guard`: the objects that would be deleted, at most [`OBJECTS_SHOWN`].
-    pub objects: Vec<String>,
-    /// For `Guard`: the total number of those objects.
-    pub objects_total: u64,
-}
-
-/// The maximum number of objects listed in a hold.
-pub const OBJECTS_SHOWN: usize = 50;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum HoldKind {
-    /// The deletion guard needs an approval.
-    Guard,
-    /// A bundle in `dependsOn` is not ready.
-    Dependency,
-    Offline,
-    /// Git no longer declares the cluster.
-    DeclarationRemoved,
-    /// The cluster's identity is quarantined.
-    DuplicateIdentity,
-    /// The spoke does not support the apply rules that the release needs.
-    SpokeTooOld,
-    /// The spoke rejected its assignments.
-    Refused,
-    Revoked,
-    /// An object belongs to another bundle or to none, or is waiting to be transferred.
-    Owner,
-    Suspended,
-    Leaving,
-    /// The bundle has an error in Git.
-    Defect,
-    Recovery,
-    /// The cluster's wave has not started.
-    Wave,
-    /// The wave's concurrency limit is reached.
-    Slot,
-    Approval,
-    Window,
-    Frozen,
-    /// An operator excluded the cluster from the rollout.
-    Skipped,
-    /// The rollout exceeded its failure budget.
-    Failed,
-    Paused,
-    Aborted,
-    /// The hub itself may be the cause of disconnections.
-    Impaired,
-    Pinned,
-    /// The bundle is for Kubernetes and the spoke runs Ansible, or the other way round.
-    WrongBackend,
-    /// A value that the cluster must supply is missing or invalid.
-    ClusterValue,
-    /// The spoke runs with `--observe`.
-    Observing,
-    /// The newest commit has not been promoted to this stage.
-    Promotion,
-    /// The cluster is pulling the release's images, or cannot.
-    Images,
-    /// The cluster's generated or late values are not rendered yet, for this bundle or one that may take over its objects.
-    Rendering,
-    /// The cluster has the release, and cannot try it.
-    NoEvidence,
-    /// `may.rollouts` does not offer the rollout's policy to the bundle's source.
-    ForbiddenPolicy,
-    /// Another bundle that the rollout watches is not working, or may be the cause of a failure.
-    Neighbour,
-    /// The release has failed in the previous stage, or at a metric gate of an earlier wave, since it passed there.
-    ProofLapsed,
-}
-
-impl HoldKind {
-    /// The value used in JSON output and tables.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Guard => "guard",
-            Self::Dependency => "dependency",
-            Self::Offline => "offline",
-            Self::DeclarationRemoved => "declarationRemoved",
-            Self::DuplicateIdentity => "duplicateIdentity",
-            Self::SpokeTooOld => "spokeTooOld",
-            Self::Refused => "refused",
-            Self::Revoked => "revoked",
-            Self::Owner => "owner",
-            Self::Suspended => "suspended",
-            Self::Leaving => "leaving",
-            Self::Defect => "defect",
-            Self::Recovery => "recovery",
-            Self::Wave => "wave",
-            Self::Slot => "slot",
-            Self::Approval => "approval",
-            Self::Window => "window",
-            Self::Frozen => "frozen",
-            Self::Skipped => "skipped",
-            Self::Failed => "failed",
-            Self::Paused => "paused",
-            Self::Aborted => "aborted",
-            Self::Impaired => "impaired",
-            Self::Pinned => "pinned",
-            Self::WrongBackend => "wrongBackend",
-            Self::ClusterValue => "clusterValue",
-            Self::Observing => "observing",
-            Self::Promotion => "promotion",
-            Self::Images => "images",
-            Self::Rendering => "rendering",
-            Self::NoEvidence => "noEvidence",
-            Self::ForbiddenPolicy => "forbiddenPolicy",
-            Self::Neighbour => "neighbour",
-            Self::ProofLapsed => "proofLapsed",
-        }
+impl ClusterBundle<'_> {
+    /// `None` if the bundle neither targets the cluster nor is deployed there.
+    pub(super) fn view(
+        &self,
+        fleet: &Fleet,
+        replica: &dyn StatusSource,
+        holds: &RolloutHolds<'_>,
+    ) -> Option<BundleView> {
+        let mut view = self.without_hold(fleet, replica)?;
+        view.deployment.hold = of_bundle(fleet, replica, holds, self, &view).map(Arc::new);
+        // A site that has undone its assignment runs the content before it.
+        view.deployment.is_up_to_date &= !self.bundle.reports.reverted().contains(self.record.number);
+        Some(view)
     }
 }
 
-/// For the hub's own words; see [`Message::advising`].
-pub(super) fn hold(kind: HoldKind, since: Option<u64>, text: impl Into<String>) -> Hold {
-    hold_with(kind, since, Message::advising(text))
+/// The hold of one cluster, apart from its place in the rollout. It costs no pass over the fleet.
+pub(super) fn own_hold(
+    fleet: &Fleet,
+    replica: &dyn StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    number: u32,
+) -> Option<Hold> {
+    let (cluster, record) = fleet.by_number(number)?;
+    let holds = RolloutHolds::without_gates(fleet, replica.planner_inputs());
+    holds.set_scope([number].into());
+    let connection = replica.connection(cluster);
+    let target = ClusterBundle { cluster, record, name, bundle, connection: connection.as_ref(), defect: None };
+    target.view(fleet, replica, &holds)?.deployment.hold.map(Arc::unwrap_or_clone)
 }
 
-pub(super) fn hold_with(kind: HoldKind, since: Option<u64>, message: Message) -> Hold {
-    Hold {
-        kind,
-        message,
-        since_unix_millis: since,
-        until_unix_millis: None,
-        by: None,
-        wave: None,
-        blocking_wave: None,
-        defect: None,
-        slots: None,
-        bundle: None,
-        objects: Vec::new(),
-        objects_total: 0,
-    }
+pub(super) fn cluster_hold(
+    fleet: &Fleet,
+    name: &str,
+    cluster: &Cluster,
+    connection: Option<&Connection>,
+    state: ConnectionState,
+) -> Option<Hold> {
+    of_cluster(cluster, connection, state).or_else(|| super::suspension::of_cluster(fleet, name, connection))
 }
 
-pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: ConnectionState) -> Option<Hold> {
+fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: ConnectionState) -> Option<Hold> {
     if cluster.revoked {
         return Some(hold(
             HoldKind::Revoked,
@@ -253,7 +146,7 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
     hold(HoldKind::Leaving, Some(leaving.since_unix_millis), format!("{progress}{next_step}"))
 }
 
-pub(super) fn of_bundle(
+fn of_bundle(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     holds: &RolloutHolds<'_>,
@@ -337,7 +230,10 @@ fn describe(
             let transfer =
                 is_handed_over(view, reason).then(|| holds.queued_transfer_hold(decision, number).or_else(outgoing));
             // A problem with the cluster itself is more useful than its position in the rollout.
-            transfer.flatten().or_else(|| of_state(target, view)).or_else(|| holds.gate_hold(replica, target, reason))
+            transfer
+                .flatten()
+                .or_else(|| of_state(target, view))
+                .or_else(|| holds.gate_hold(replica, target, reason, own_hold))
         }
         Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
@@ -438,7 +334,7 @@ fn at_goal(
     if unusable.is_some() {
         return unusable;
     }
-    if let Some(hold) = super::stages::promotion_hold(target) {
+    if let Some(hold) = super::rollout_holds::promotion_hold(target) {
         return of_state(target, view).or_else(|| of_defect(target)).or_else(|| pinned_hold(target)).or(Some(hold));
     }
     of_freeze(fleet, target, view)
@@ -752,7 +648,7 @@ fn of_incoming_transfer(
     let old_owner = match waits::to_take(fleet, replica, target.name, target.bundle, target.record.number)? {
         IncomingWait::OldOwner(owner) => owner,
         IncomingWait::NewerGoal => {
-            return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
+            return holds.queued_goal_hold(target).or_else(|| super::rollout_holds::awaited_promotion(target));
         }
     };
     let message = format!(

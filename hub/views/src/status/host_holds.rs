@@ -5,9 +5,9 @@ use hub_core::state::Fleet;
 use hub_desired::source::backend_label::BACKEND_LABEL;
 use proto_model::ansible::Backend;
 
-use super::hold::{Hold, HoldKind, hold};
-
-use super::{ClusterBundle, StatusSource};
+use super::hold_kind::{Hold, HoldKind, hold};
+use super::replica::StatusSource;
+use super::target::ClusterBundle;
 
 /// Also for content that is assigned already, which happens if the spoke had not connected yet.
 pub(super) fn of_backend(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {

@@ -30,7 +30,8 @@ use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::{FleetWaves, PlannerInputs};
 use hub_core::state::Fleet;
 
-pub use super::{ConnectionState, Deployment, Problem, Severity};
+pub use super::deployment::{Deployment, Problem, Severity};
+pub use super::replica::ConnectionState;
 pub use cluster_map::{ClusterState, LabelKey, MapEntry};
 pub use field_condition::FieldCondition;
 pub use field_groups::FieldGroup;
@@ -42,8 +43,10 @@ pub use rows::ClusterRow;
 pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
+use super::names::{NameError, resolve_bundle};
+use super::replica::{Defect, StatusSource, defects};
 use super::rollout_holds::RolloutHolds;
-use super::{Defect, NameError, RolloutSummary, StatusSource, defects, resolve_bundle, rollout_summaries_where};
+use super::rollout_summary::{RolloutSummary, rollout_summaries_where};
 use crate::limits;
 use derive::{Deriver, SharedValues};
 use journal::{Batch, Journal, Table};

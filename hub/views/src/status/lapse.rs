@@ -5,7 +5,7 @@ use hub_core::state::{Bundle, Fleet, LapsedProof};
 use hub_desired::waves::wave_label;
 use proto_model::{Digest, Health};
 
-use super::Message;
+use super::message::Message;
 
 /// Set while a rollout waits for that.
 pub(crate) fn awaited(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {

@@ -4,10 +4,11 @@
 
 use std::sync::{Arc, LazyLock};
 
-use hub_core::state::{Fleet, SessionId};
-use proto_model::live_fields::{FieldDefinition, FieldReason, FieldReport, FieldValue, NoValue, Reading, SPOKE_RULES};
+use hub_core::state::Fleet;
+use proto_model::live_fields::{FieldDefinition, FieldReason, FieldValue, NoValue, SPOKE_RULES};
 
-use super::{ClusterBundle, StatusSource};
+use super::replica::StatusSource;
+use super::target::ClusterBundle;
 
 // Shared, because a large fleet can have them in every row.
 static UNASSIGNED: LazyLock<NoValue> =
@@ -17,37 +18,6 @@ static TOO_OLD: LazyLock<NoValue> =
 static PENDING: LazyLock<NoValue> = LazyLock::new(|| FieldReason::Pending.because("the spoke has not sent it yet"));
 static OFFLINE: LazyLock<NoValue> =
     LazyLock::new(|| FieldReason::Offline.because("the cluster is not connected, and no earlier value is known"));
-
-/// A spoke's last message about the fields of one bundle.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceivedFields {
-    pub session: SessionId,
-    pub received_unix_millis: u64,
-    pub report: FieldReport,
-}
-
-impl ReceivedFields {
-    /// An unchanged value keeps its time, which a restarted spoke has forgotten.
-    #[must_use]
-    pub fn new(session: SessionId, mut report: FieldReport, previous: Option<&Self>, now_unix_millis: u64) -> Self {
-        if let Some(previous) = previous.filter(|previous| previous.session.incarnation == session.incarnation) {
-            for new in &mut report.readings {
-                if let Some(old) = previous.reading(new.id).filter(|old| old.value == new.value) {
-                    new.age_millis = now_unix_millis.saturating_sub(previous.changed_unix_millis(old));
-                }
-            }
-        }
-        Self { session, received_unix_millis: now_unix_millis, report }
-    }
-
-    fn reading(&self, id: u64) -> Option<&Reading> {
-        self.report.readings.iter().find(|reading| reading.id == id)
-    }
-
-    fn changed_unix_millis(&self, reading: &Reading) -> u64 {
-        self.received_unix_millis.saturating_sub(reading.age_millis)
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveField {

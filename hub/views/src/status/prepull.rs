@@ -3,8 +3,8 @@
 use hub_core::state::rollout::Rollout;
 use proto_model::prepull::{Cause, Problem, Progress};
 
-use super::hold::{Hold, HoldKind};
-use super::rollout_progress::count_clusters;
+use super::hold_kind::{Hold, HoldKind};
+use super::words::count_clusters;
 
 /// The name of a cause, and the next step.
 fn wording(cause: Cause) -> (&'static str, &'static str) {

@@ -6,8 +6,8 @@
 
 use proto_model::{Health, ObjectProblem, Sync};
 
-use super::Message;
-use super::rollout_stop::with_more;
+use super::message::Message;
+use super::words::with_more;
 
 /// Clusters whose causes are compared; the rest are only counted.
 const COMPARED_MAX: usize = 50;

@@ -6,8 +6,8 @@ use hub_core::state::{Bundle, Candidate, Fleet, RollbackTarget};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::rollback_progress::{deploy_uncleared, failed_here};
-use super::rollout_stop::{active_rollout, with_more};
+use super::rollout_stop::active_rollout;
+use super::words::with_more;
 
 /// Further clusters are only counted.
 const NAMED_MAX: usize = 10;
@@ -67,7 +67,7 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
             ends_hold.then(|| "warning: this release may have been rolled back before the hub was restored".into())
         })
         .or_else(|| Some(format!("warning: {}", relapse_note(&after, bundle)?)))
-        .or_else(|| super::lapse_warning(&after, name, bundle))
+        .or_else(|| super::lapse::lapse_warning(&after, name, bundle))
         .or_else(|| super::application::unapproved_part_warning(&after, name, bundle))
 }
 
@@ -254,4 +254,16 @@ pub fn newer_commit_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<S
             )
         }
     })
+}
+
+/// Why a rollback spares a cluster, with the override.
+pub(super) fn failed_here(name: &str, cluster: &str) -> String {
+    format!(
+        "the target failed there or cut it off; `drover rollout retry {name} --cluster {cluster}` deploys it anyway"
+    )
+}
+
+/// A rollback asks for no approvals, so only a rollout brings its target to clusters that it was not approved for.
+pub(super) fn deploy_uncleared(name: &str) -> String {
+    format!("to deploy it there, revert to it in Git, run `drover rollback {name} --unpin`, and approve its waves")
 }

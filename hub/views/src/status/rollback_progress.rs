@@ -7,88 +7,18 @@ use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::holds::Decider;
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet, RollbackTarget, RolloutRecord};
+use hub_core::state::{Bundle, Fleet, RollbackTarget};
 use hub_desired::goal::Goal;
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::changes::Transition;
+use super::replica::StatusSource;
+use super::review::{deploy_uncleared, failed_here};
+use super::rollout_progress::recovered;
+use super::rollout_stop::{Stop, active_rollout, stop};
 
 /// Clusters that one sentence names; the rest are counted.
 const NAMED_MAX: usize = 3;
-
-/// It follows from the replicated state alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
-    Complete,
-    /// The remaining clusters return by themselves, at the latest when they are back online or resumed.
-    InProgress,
-    /// Some cluster needs a fix or an operator.
-    Incomplete,
-}
-
-impl Extent {
-    /// Of the bundle's last rollback.
-    pub(super) fn of(bundle: &Bundle) -> Self {
-        let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
-        let remaining = || bundle.assignments.unrestored().keys().copied();
-        if bundle.assignments.unrestored().is_empty() {
-            // Below level 9, only the waves tell.
-            let is_running =
-                rollback.is_some_and(|rollback| rollback.is_in_progress() && !rollback.relapses.is_stored());
-            if is_running { Self::InProgress } else { Self::Complete }
-        } else if rollback.is_some_and(|rollback| remaining().any(|cluster| rollback.failed.contains(cluster))) {
-            Self::Incomplete
-        } else if remaining().any(|cluster| bundle.can_restore(cluster)) {
-            Self::InProgress
-        } else {
-            Self::Incomplete
-        }
-    }
-
-    /// Of the rollback `records[at]`.
-    pub(super) fn of_record(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> Self {
-        match records.get(at) {
-            Some(record) if is_last_rollback(bundle, record) => Self::of(bundle),
-            _ if unrestored_count(bundle, records, at) > 0 => Self::Incomplete,
-            _ => Self::Complete,
-        }
-    }
-
-    pub(super) fn verb(self) -> &'static str {
-        match self {
-            Self::Complete => "rolled back",
-            Self::InProgress => "being rolled back",
-            Self::Incomplete => "not fully rolled back",
-        }
-    }
-}
-
-/// Whether nothing has been deployed since this rollback.
-fn is_last_rollback(bundle: &Bundle, record: &RolloutRecord) -> bool {
-    bundle.rollout.as_ref().is_some_and(|current| {
-        let is_blocked = current.state.is_refused();
-        // A blocked rollout starts no wave, so it is not added to the history.
-        let is_last = bundle.past.rollouts().back().is_some_and(|last| last.number == record.number);
-        let is_next = is_blocked && is_last && current.relapses.is_stored();
-        record.is_rollback && (current.number == record.number || is_next)
-    })
-}
-
-/// The number of clusters that the rollback `records[at]` has not restored.
-#[must_use]
-pub fn unrestored_count(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> u64 {
-    let Some(record) = records.get(at).filter(|record| record.is_rollback) else { return 0 };
-    let undone = at.checked_sub(1).and_then(|before| records.get(before));
-    match undone.filter(|undone| matches!(undone.state, State::Failed(_))) {
-        // Older versions recorded a rollback even if no cluster had anything to return to.
-        Some(undone) if record.moved == 0 && record.release == undone.release && record.revision.is_none() => {
-            undone.moved
-        }
-        _ if is_last_rollback(bundle, record) => bundle.assignments.unrestored().len() as u64,
-        _ => record.unrestored,
-    }
-}
 
 /// Why a cluster is not rolled back or updated. Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -203,18 +133,6 @@ impl Obstacle {
             other => other.as_str(),
         }
     }
-}
-
-/// Why a rollback spares a cluster, with the override.
-pub(super) fn failed_here(name: &str, cluster: &str) -> String {
-    format!(
-        "the target failed there or cut it off; `drover rollout retry {name} --cluster {cluster}` deploys it anyway"
-    )
-}
-
-/// A rollback asks for no approvals, so only a rollout brings its target to clusters that it was not approved for.
-pub(super) fn deploy_uncleared(name: &str) -> String {
-    format!("to deploy it there, revert to it in Git, run `drover rollback {name} --unpin`, and approve its waves")
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -383,7 +301,7 @@ impl<'a> RollbackCheck<'a> {
                 Obstacle::Updating if let Some(dependent) = self.bundle.harmed_dependent(*number) => {
                     format!("its dependent {dependent} has yet to recover")
                 }
-                Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
+                Obstacle::Held => super::hold::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
                     .map_or_else(|| obstacle.text().into(), |hold| hold.message.into()),
                 Obstacle::FailedHere => format!("keeps its release: {}", failed_here(self.name, cluster)),
                 Obstacle::NotCleared => format!("{}; {}", obstacle.text(), deploy_uncleared(self.name)),
@@ -394,4 +312,28 @@ impl<'a> RollbackCheck<'a> {
         let clusters: Vec<_> = all.iter().filter_map(describe).take(hub_core::state::FAILED_NAMED_MAX).collect();
         Unrestored { more: (all.len() - clusters.len()) as u64, clusters }
     }
+}
+
+/// Like [`stop`], and names the clusters that a rollback has not restored.
+pub(super) fn stop_with_clusters(
+    fleet: &Fleet,
+    replica: &dyn StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Stop> {
+    let mut stop = stop(fleet, name, bundle)?;
+    if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
+        stop.message = stop.message.detail(&remaining);
+    }
+    if active_rollout(bundle).is_some_and(|rollout| has_recovered(bundle, rollout)) {
+        stop =
+            stop.advise(&format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on"));
+    }
+    Some(stop)
+}
+
+/// Whether all clusters that stopped the rollout work again.
+pub(super) fn has_recovered(bundle: &Bundle, rollout: &Rollout) -> bool {
+    let is_stopped = matches!(rollout.state, State::Failed(_)) && !rollout.is_rollback;
+    is_stopped && !rollout.failed.is_empty() && recovered(bundle, rollout) == rollout.failed.0
 }

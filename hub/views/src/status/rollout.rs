@@ -11,9 +11,10 @@ use hub_desired::waves::{WaveGroup, title};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::failing;
+use super::replica::StatusSource;
 use super::rollout_holds::{RolloutHolds, with_readable_state};
 use super::rollout_progress::{Availability, broken_earlier, recovered, stranded};
-use super::{StatusSource, failing};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -320,7 +321,7 @@ impl ViewBuilder<'_> {
         }
         if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reports.reverted().contains(cluster) {
             let is_unknown = self.memory.awaits_reconnect(name);
-            return if is_unknown { super::cluster::RECONNECTING } else { "the spoke is not connected" }.into();
+            return if is_unknown { super::replica::RECONNECTING } else { "the spoke is not connected" }.into();
         }
         if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
             return "the spoke was offline when its wave started".into();
@@ -329,7 +330,7 @@ impl ViewBuilder<'_> {
         let is_held = inputs.off_goal.contains(cluster)
             || inputs.holds.reasons(cluster).next().is_some()
             || self.bundle.finding(cluster).is_some_and(|finding| !finding.effect.counts_against_release());
-        if is_held && let Some(hold) = super::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
+        if is_held && let Some(hold) = super::hold::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
             return hold.message.into();
         }
         if let Some(progress) = self.unfinished_pull(cluster) {
@@ -344,24 +345,6 @@ impl ViewBuilder<'_> {
             .fleet
             .delivery()
             .status_message(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle));
-        super::cause_of_status(status)
-    }
-}
-
-/// The state name of a past rollout. One that was still running when it was replaced is "superseded".
-#[must_use]
-pub fn final_state_name(state: &State) -> &'static str {
-    if *state == State::Running { "superseded" } else { state_name(state) }
-}
-
-/// The state name used in JSON output and metric labels.
-#[must_use]
-pub fn state_name(state: &State) -> &'static str {
-    match state {
-        State::Running => "running",
-        State::Failed(_) => "failed",
-        State::Paused(_) => "paused",
-        State::Aborted(_) => "aborted",
-        State::Done => "done",
+        super::problem::cause_of_status(status)
     }
 }

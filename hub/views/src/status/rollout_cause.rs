@@ -5,12 +5,15 @@ use hub_core::planner::holds::Decider;
 use hub_core::state::{Bundle, Fleet, RolloutRecord};
 use proto_model::printable::truncate;
 
-use super::StatusSource;
-use super::rollback_progress::{RollbackCheck, unrestored_count};
-use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters, describe_hold};
-use super::rollout_stop::{attributed_to, describe_failures, recorded_stop, with_more};
+use super::cluster_view::describe_hold;
+use super::replica::StatusSource;
+use super::rollback_extent::unrestored_count;
+use super::rollback_progress::RollbackCheck;
+use super::rollout_progress::{Availability, Progress, describe_clusters};
+use super::rollout_stop::{describe_failures, recorded_stop};
 use super::rollout_summary::operator_wait;
 use super::verdicts::rollback_notes;
+use super::words::{attributed_to, count_clusters, with_more};
 use crate::limits;
 
 /// Why `records[at]` failed, was aborted or, if a rollback follows it in `records`, was rolled back.

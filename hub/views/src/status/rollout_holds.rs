@@ -12,16 +12,19 @@ use hub_core::planner::rollout::{self, GateInputs};
 use hub_core::planner::waits::{self, QueueWait};
 use hub_core::planner::{self, PendingTransfers, PlannerInputs, WaveProgress, pending_transfers};
 use hub_core::state::rollout::{Attribution, Rollout, State};
-use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
+use hub_core::state::{Bundle, Fleet, stored_text};
 use hub_desired::source::window::Gate;
 use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
 use proto_model::time;
 use roaring::RoaringBitmap;
 
-use super::hold::{Hold, HoldKind, hold, hold_with};
-use super::rollout_progress::describe_awaited;
-use super::rollout_stop::{attributed_to, end_of_rollback, pinned_name, waits_for_fix};
-use super::{ClusterBundle, Message, StatusSource};
+use super::hold_kind::{Hold, HoldKind, hold, hold_with};
+use super::message::Message;
+use super::replica::StatusSource;
+use super::rollout_progress::{OwnHold, describe_awaited};
+use super::rollout_stop::{active_rollout, end_of_rollback, failure_advice, pinned_name, waits_for_fix};
+use super::target::ClusterBundle;
+use super::words::attributed_to;
 
 /// Caches wave groups and cross-bundle waits for the duration of one status request.
 pub(super) struct RolloutHolds<'a> {
@@ -148,6 +151,7 @@ impl<'a> RolloutHolds<'a> {
         replica: &dyn StatusSource,
         target: &ClusterBundle<'_>,
         reason: Reason,
+        own_hold: OwnHold,
     ) -> Option<Hold> {
         let ClusterBundle { name, bundle, cluster, .. } = *target;
         let number = target.record.number;
@@ -199,7 +203,7 @@ impl<'a> RolloutHolds<'a> {
             Reason::Offline => {
                 hold(HoldKind::Offline, None, "the spoke is not connected; the cluster is updated when it reconnects")
             }
-            Reason::Wave => self.wave_hold(replica, target, rollout, own?),
+            Reason::Wave => self.wave_hold(replica, target, rollout, own?, own_hold),
             Reason::Window => {
                 let gate = self.inputs.gate_of(policy.waves.get(own?.wave as usize), number);
                 let until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
@@ -220,6 +224,7 @@ impl<'a> RolloutHolds<'a> {
         target: &ClusterBundle<'_>,
         rollout: &Rollout,
         own: &WaveGroup,
+        own_hold: OwnHold,
     ) -> Hold {
         let policy = &rollout.policy;
         let waiting = format!("waiting for {}", wave_label(policy, own));
@@ -229,7 +234,7 @@ impl<'a> RolloutHolds<'a> {
         let soak_left = WaveProgress::of(target.bundle, rollout).soak_left_millis(self.inputs.now_millis);
         let progress = if rollout.is_awaiting_approval() {
             approval_hint(target, rollout)
-        } else if let Some(cause) = self.describe_awaited(replica, target) {
+        } else if let Some(cause) = self.describe_awaited(replica, target, own_hold) {
             cause
         } else if let Some(millis) = soak_left {
             format!("is soaking for another {}", time::format_duration(millis.div_ceil(1_000))).into()
@@ -335,9 +340,14 @@ impl<'a> RolloutHolds<'a> {
         }
     }
 
-    fn describe_awaited(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Message> {
-        let find =
-            || describe_awaited(self.fleet, replica, target.name, target.bundle, &self.inputs.connectivity.offline);
+    fn describe_awaited(
+        &self,
+        replica: &dyn StatusSource,
+        target: &ClusterBundle<'_>,
+        own_hold: OwnHold,
+    ) -> Option<Message> {
+        let offline = &self.inputs.connectivity.offline;
+        let find = || describe_awaited(self.fleet, replica, target.name, target.bundle, offline, own_hold);
         self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
     }
 
@@ -354,8 +364,10 @@ impl<'a> RolloutHolds<'a> {
     fn with_stop_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
         if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) && target.bundle.followed_rollback().is_none() {
             let mut causes = self.stop_causes.borrow_mut();
-            let find =
-                || super::rollback_cause(self.fleet, target.name, target.bundle).or_else(|| self.failure_of(target));
+            let find = || {
+                super::rollout_stop::rollback_cause(self.fleet, target.name, target.bundle)
+                    .or_else(|| self.failure_of(target))
+            };
             if let Some(cause) = causes.entry(target.name.to_owned()).or_insert_with(find) {
                 hold.message.clone_from(cause);
             }
@@ -613,14 +625,6 @@ pub(super) fn slot_message(slots: u64) -> String {
     format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
 }
 
-/// False if every release of the bundle has failed or reached no cluster.
-fn has_earlier_release(bundle: &Bundle) -> bool {
-    let has_run = |record: &RolloutRecord| record.moved > 0 && !matches!(record.state, State::Failed(_));
-    // Releases from before the bundle had waves are in no record.
-    let had_no_waves = bundle.past.rollouts().is_empty() && bundle.past.releases().len() > 1;
-    had_no_waves || !bundle.proofs.proven().is_empty() || bundle.past.rollouts().iter().any(has_run)
-}
-
 /// The hold of a rollout that has failed, is paused or was aborted.
 pub(super) fn stopped_hold(
     (bundle, state): (&str, &Bundle),
@@ -656,10 +660,27 @@ pub(super) fn stopped_hold(
     })
 }
 
-pub(super) fn failure_advice(name: &str, bundle: &Bundle) -> Message {
-    let resume = format!("(`drover rollout resume {name}` would deploy the failing release to more clusters)");
-    match has_earlier_release(bundle) {
-        true => Message::advising(format!("push a fix or run `drover rollback {name}` {resume}")),
-        false => Message::new(format!("push a fix {resume}")),
-    }
+/// For a cluster that has all that was promoted. The text does not depend on other bundles, so neither does its row.
+pub(super) fn promotion_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
+    waits::for_promotion(target.bundle, target.record.number).then(|| awaited_promotion(target))?
+}
+
+/// Also names what the stage's own rollout needs before it can take another commit.
+pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let from = target.bundle.goals.promoted_from()?;
+    let name = target.name;
+    let own = active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
+        State::Running if rollout.is_awaiting_approval() => {
+            Some(approval_hint(target, rollout).after("an earlier commit "))
+        }
+        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, None)?.message),
+        State::Failed(_) | State::Aborted(_) => Some(Message::advising(format!(
+            "the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"
+        ))),
+        State::Running | State::Done => None,
+    });
+    // That commit may have failed there, which only the earlier stage knows.
+    let cause = format!("the newest commit has not been promoted from {from} (`drover get stages` says why)");
+    let message = Message::advising(cause).and(&own.unwrap_or_default());
+    Some(Hold { bundle: Some(from.to_owned()), ..hold_with(HoldKind::Promotion, None, message) })
 }

@@ -5,12 +5,18 @@ use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Column, Fleet, PairId, stored_text};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
-use proto_model::plural::counted;
 use proto_model::{Health, Sync, time, verdict};
 use roaring::RoaringBitmap;
 
-use super::rollout_stop::{active_rollout, with_more};
-use super::{ConnectionState, HoldKind, Message, StatusSource, problem};
+use super::hold_kind::{Hold, HoldKind};
+use super::message::Message;
+use super::problem;
+use super::replica::{ConnectionState, StatusSource};
+use super::rollout_stop::active_rollout;
+use super::words::{count_clusters, with_more};
+
+/// Finds a bundle's hold in one cluster. It is passed down, because a wave's hold quotes that of a cluster in it.
+pub(super) type OwnHold = fn(&Fleet, &dyn StatusSource, &str, &Bundle, u32) -> Option<Hold>;
 
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
 #[derive(Clone)]
@@ -172,15 +178,6 @@ pub(super) fn describe_clusters(
     problem::of_clusters(clusters.iter().map(status), clusters.len(), "is")
 }
 
-/// Names a cluster and what keeps a bundle's update from it; `None` if nothing does.
-pub(super) fn describe_hold(fleet: &Fleet, replica: &dyn StatusSource, name: &str, number: u32) -> Option<Message> {
-    let cluster = fleet.names().get(&number)?;
-    let view = super::clusters(fleet, replica, std::slice::from_ref(cluster), &[name.to_owned()]).pop()?;
-    let view = view.bundles.into_iter().next()?;
-    let unassigned = (!view.is_up_to_date && view.goal_variant.is_some()).then(|| "waiting for its update".into());
-    Some(view.hold.as_ref().map(|hold| hold.message.clone()).or(unassigned)?.after(&format!("{cluster}: ")))
-}
-
 /// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
 pub(super) fn describe_soak(bundle: &Bundle, rollout: &Rollout, now_millis: u64) -> Option<String> {
     let group = rollout.current.as_ref()?;
@@ -235,6 +232,7 @@ pub(super) fn describe_awaited(
     name: &str,
     bundle: &Bundle,
     offline: &RoaringBitmap,
+    own_hold: OwnHold,
 ) -> Option<Message> {
     let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
     let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true).map(Message::advising);
@@ -252,7 +250,7 @@ pub(super) fn describe_awaited(
         let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
         Message::new(cause).advise(&format!("{remedy} it, or {skip}"))
     };
-    let hold = || super::own_hold(fleet, replica, name, bundle, record.number);
+    let hold = || own_hold(fleet, replica, name, bundle, record.number);
     Some(match record.key {
         _ if awaited.is_empty() => {
             let hold = hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?;
@@ -296,11 +294,6 @@ pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, roll
 /// A cluster whose turn has come in a wave that updates nobody.
 fn first_unassigned(bundle: &Bundle) -> Option<u32> {
     Some(WaveProgress::of(bundle, active_rollout(bundle)?)).filter(|wave| wave.is_idle())?.unassigned().next()
-}
-
-/// `1 cluster` or `2 clusters`.
-pub(super) fn count_clusters(count: u64) -> String {
-    counted(count, "cluster")
 }
 
 /// The clusters that are not assigned what Git asks for.

@@ -5,13 +5,12 @@ use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, stored_text};
 use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::wave_label;
 use proto_model::Digest;
-use proto_model::plural::counted;
 
-use super::rollback_progress::{Extent, RollbackCheck};
-use super::rollout::state_name;
-use super::rollout_progress::recovered;
-use super::rollout_summary::RolloutState;
-use super::{Message, StatusSource, problem};
+use super::message::Message;
+use super::problem;
+use super::rollback_extent::Extent;
+use super::rollout_state::{RolloutState, state_name};
+use super::words::attributed_to;
 
 /// The reason why a bundle's rollout does not continue without a fix or an operator.
 pub(super) struct Stop {
@@ -47,33 +46,9 @@ impl Stop {
         Self { message: failure.leading_to(extent.verb()), is_failure: true, ..stop }
     }
 
-    fn advise(self, advice: &str) -> Self {
+    pub(super) fn advise(self, advice: &str) -> Self {
         Self { message: self.message.advise(advice), ..self }
     }
-}
-
-/// Like [`stop`], and names the clusters that a rollback has not restored.
-pub(super) fn stop_with_clusters(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    name: &str,
-    bundle: &Bundle,
-) -> Option<Stop> {
-    let mut stop = stop(fleet, name, bundle)?;
-    if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
-        stop.message = stop.message.detail(&remaining);
-    }
-    if active_rollout(bundle).is_some_and(|rollout| has_recovered(bundle, rollout)) {
-        stop =
-            stop.advise(&format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on"));
-    }
-    Some(stop)
-}
-
-/// Whether all clusters that stopped the rollout work again.
-pub(super) fn has_recovered(bundle: &Bundle, rollout: &Rollout) -> bool {
-    let is_stopped = matches!(rollout.state, State::Failed(_)) && !rollout.is_rollback;
-    is_stopped && !rollout.failed.is_empty() && recovered(bundle, rollout) == rollout.failed.0
 }
 
 /// The bundle's rollout, unless Git has returned to what the clusters run. `Fleet` then keeps the stopped rollout,
@@ -171,7 +146,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
             } else if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
                 message = message.detail("not rolled back: no cluster has an earlier release to return to");
             } else {
-                message = message.suggesting(super::rollout_holds::failure_advice(name, bundle).command());
+                message = message.suggesting(failure_advice(name, bundle).command());
             }
             Stop::new(RolloutState::Failed, message, true)
         }
@@ -261,18 +236,6 @@ fn status_of(failed: &FailedCluster) -> (&str, String) {
     (&failed.0, if failed.was_offline() { "offline".into() } else { failed.reason() })
 }
 
-/// Appends the number of other clusters that `text` does not name.
-pub(super) fn with_more(text: String, others: u64) -> String {
-    match others {
-        0 => text,
-        _ => format!("{text} (and {})", counted(others, "more cluster")),
-    }
-}
-
-pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
-    if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
-}
-
 /// The cause and next step if the bundle's release was rolled back, such as "bad image (a); rolled back; …".
 #[must_use]
 pub fn rollback_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
@@ -291,4 +254,20 @@ pub fn metric_state(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'stat
     } else {
         state_name(&rollout.state)
     })
+}
+
+pub(super) fn failure_advice(name: &str, bundle: &Bundle) -> Message {
+    let resume = format!("(`drover rollout resume {name}` would deploy the failing release to more clusters)");
+    match has_earlier_release(bundle) {
+        true => Message::advising(format!("push a fix or run `drover rollback {name}` {resume}")),
+        false => Message::new(format!("push a fix {resume}")),
+    }
+}
+
+/// False if every release of the bundle has failed or reached no cluster.
+fn has_earlier_release(bundle: &Bundle) -> bool {
+    let has_run = |record: &RolloutRecord| record.moved > 0 && !matches!(record.state, State::Failed(_));
+    // Releases from before the bundle had waves are in no record.
+    let had_no_waves = bundle.past.rollouts().is_empty() && bundle.past.releases().len() > 1;
+    had_no_waves || !bundle.proofs.proven().is_empty() || bundle.past.rollouts().iter().any(has_run)
 }

@@ -9,54 +9,22 @@ use hub_desired::source::catalog::DefectReason;
 use hub_desired::waves::{title, wave_label};
 
 use super::application::{describe_suspicion, is_suspected};
+use super::cluster_view::describe_hold;
+use super::deployment::Severity;
 use super::failing::{Failing, FailingClusters};
+use super::hold::own_hold;
+use super::message::Message;
+use super::replica::{Defect, StatusSource, defects};
+use super::rollback_progress::{has_recovered, stop_with_clusters};
 use super::rollout_progress::{
-    Availability, Progress, awaited_clusters, broken_earlier, count_clusters, describe_awaited, describe_clusters,
-    describe_gate_hold, describe_hold, describe_reconnect_wait, describe_soak, describe_window_wait,
+    Availability, Progress, awaited_clusters, broken_earlier, describe_awaited, describe_clusters, describe_gate_hold,
+    describe_reconnect_wait, describe_soak, describe_window_wait,
 };
-use super::rollout_stop::{active_rollout, attributed_to, has_recovered, stop_with_clusters};
-use super::{Defect, Message, Severity, StatusSource, defects};
+use super::rollout_state::RolloutState;
+use super::rollout_stop::active_rollout;
+use super::words::{attributed_to, count_clusters};
 
 const AWAITED_CLUSTERS_MAX: usize = 20;
-
-/// Ordered worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RolloutState {
-    /// A wave exceeded its failure budget, the rollout ended with failed clusters, or a rollback cannot restore some.
-    Failed,
-    /// A rollback has not restored all clusters yet.
-    RollingBack,
-    RolledBack,
-    Aborted,
-    /// Blocked by the deletion guard, an error in Git, a metric gate without data, an image that cannot be pulled, a
-    /// wave whose clusters have all left or are offline, or another bundle that the release may have broken.
-    Blocked,
-    Paused,
-    AwaitingApproval,
-    /// All waves have ended, but some clusters are offline or suspended, were skipped or cannot try the release.
-    Incomplete,
-    Running,
-    Succeeded,
-}
-
-impl RolloutState {
-    /// The value used in JSON output and metric labels.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Failed => "failed",
-            Self::RollingBack => "rolling_back",
-            Self::RolledBack => "rolled_back",
-            Self::Aborted => "aborted",
-            Self::Blocked => "blocked",
-            Self::Paused => "paused",
-            Self::AwaitingApproval => "awaiting_approval",
-            Self::Incomplete => "incomplete",
-            Self::Running => "running",
-            Self::Succeeded => "succeeded",
-        }
-    }
-}
 
 /// A bundle's current rollout. It does not change with the mere passing of time, except when a soak ends.
 #[derive(Clone, Debug, PartialEq)]
@@ -264,9 +232,11 @@ impl Summarizer<'_> {
             )
         };
         let frozen =
-            super::freeze_wait(fleet, name, bundle).map(|message| match super::approval_warning(fleet, name, bundle) {
-                Some(warning) => Message::new(message).advise(&warning),
-                None => message.into(),
+            super::freeze::freeze_wait(fleet, name, bundle).map(|message| {
+                match super::review::approval_warning(fleet, name, bundle) {
+                    Some(warning) => Message::new(message).advise(&warning),
+                    None => message.into(),
+                }
             });
         if let Some(message) = frozen.or_else(waves) {
             return (RolloutState::Running, message);
@@ -384,14 +354,14 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));
     let mut message = Message::new(format!("{wave} {waiting}"));
     // A reverted commit is not recommended. Its warning has the way out.
-    if super::approval_warning(fleet, name, bundle).is_none() {
+    if super::review::approval_warning(fleet, name, bundle).is_none() {
         message = message.ended_by(super::rollout_holds::approval_command(name, bundle, rollout));
     }
     Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
 }
 
 fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: Message) -> Message {
-    super::review_notes(fleet, name, bundle).iter().fold(message, |message, note| message.advise(note))
+    super::review::review_notes(fleet, name, bundle).iter().fold(message, |message, note| message.advise(note))
 }
 
 /// What a running rollout is doing; `None` if the bundle has none.
@@ -409,7 +379,7 @@ fn wave_activity(
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
     let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis()));
     let soak = soak.filter(|_| WaveProgress::of(bundle, rollout).is_assigned()).map(Message::new);
-    let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline)
+    let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline, own_hold)
         .or_else(|| describe_window_wait(inputs, bundle, rollout).map(Message::new))
         .or_else(|| describe_reconnect_wait(fleet, bundle, &inputs.connectivity))
         .unwrap_or_else(|| "is running".into());

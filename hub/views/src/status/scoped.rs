@@ -14,12 +14,18 @@ use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 use proto_model::{Health, Sync};
 
-use super::rollout_progress::{Availability, Progress, count_clusters};
+use super::bundle_view::BundleView;
+use super::cluster_view::ClusterView;
+use super::deployment::Deployment;
+use super::hold_kind::{Hold, HoldKind};
+use super::message::Message;
+use super::replica::StatusSource;
+use super::rollout_progress::{Availability, Progress};
+use super::rollout_state::RolloutState;
 use super::rollout_stop::active_rollout;
-use super::{
-    BundleSummary, BundleView, ClusterView, Deployment, Hold, HoldKind, Message, RolloutState, RolloutSummary,
-    StatusSource,
-};
+use super::rollout_summary::RolloutSummary;
+use super::summary::BundleSummary;
+use super::words::count_clusters;
 
 pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
 
@@ -94,7 +100,7 @@ pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, visible: &Visible) -> 
         Coverage::None => None,
         Coverage::Full => Some(summary),
         Coverage::Part(_) => {
-            let views = super::clusters(fleet, replica, &[], std::slice::from_ref(&summary.bundle));
+            let views = super::cluster_view::clusters(fleet, replica, &[], std::slice::from_ref(&summary.bundle));
             let views: Vec<BundleView> =
                 clusters(fleet, visible, views).into_iter().flat_map(|cluster| cluster.bundles).collect();
             let count = |holds: fn(&BundleView) -> bool| views.iter().filter(|view| holds(view)).count() as u64;
@@ -110,7 +116,7 @@ pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, visible: &Visible) -> 
             })
         }
     };
-    super::bundles(fleet, replica).into_iter().filter_map(restrict).collect()
+    super::summary::bundles(fleet, replica).into_iter().filter_map(restrict).collect()
 }
 
 /// Limits a rollout's summary to the scope.

@@ -1,15 +1,11 @@
-//! Views of promotion: the stages of each pipeline, and what a cluster or a commit waits for.
+//! Views of promotion: the stages of each pipeline, and what a commit waits for.
 
-use hub_core::planner::waits;
-use hub_core::state::rollout::{Attribution, State};
+use hub_core::state::rollout::Attribution;
 use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
 use roaring::RoaringBitmap;
 
-use super::hold::{Hold, HoldKind, hold_with};
 use super::review::is_tested_upstream;
-use super::rollout_holds::{approval_hint, stopped_hold};
 use super::rollout_summary::operator_wait;
-use super::{ClusterBundle, Message};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageView {
@@ -90,31 +86,6 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
 fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBitmap> {
     let changed = candidate.content.as_ref()?.goal.changed_keys(bundle.goals.wanted().0);
     Some(changed.filter(|cluster| bundle.goals.latest_goal().contains_key(cluster)).collect())
-}
-
-/// For a cluster that has all that was promoted. The text does not depend on other bundles, so neither does its row.
-pub(super) fn promotion_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
-    waits::for_promotion(target.bundle, target.record.number).then(|| awaited_promotion(target))?
-}
-
-/// Also names what the stage's own rollout needs before it can take another commit.
-pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
-    let from = target.bundle.goals.promoted_from()?;
-    let name = target.name;
-    let own = super::rollout_stop::active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
-        State::Running if rollout.is_awaiting_approval() => {
-            Some(approval_hint(target, rollout).after("an earlier commit "))
-        }
-        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, None)?.message),
-        State::Failed(_) | State::Aborted(_) => Some(Message::advising(format!(
-            "the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"
-        ))),
-        State::Running | State::Done => None,
-    });
-    // That commit may have failed there, which only the earlier stage knows.
-    let cause = format!("the newest commit has not been promoted from {from} (`drover get stages` says why)");
-    let message = Message::advising(cause).and(&own.unwrap_or_default());
-    Some(Hold { bundle: Some(from.to_owned()), ..hold_with(HoldKind::Promotion, None, message) })
 }
 
 /// A commit that a later stage has not promoted.

@@ -5,7 +5,9 @@ use hub_core::state::{Bundle, Fleet};
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 
-use super::{ClusterBundle, Connection, Defect, StatusSource, defects, hold};
+use super::hold;
+use super::replica::{Connection, Defect, StatusSource, defects};
+use super::target::ClusterBundle;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleSummary {
@@ -111,7 +113,7 @@ fn is_held(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>
     if target.defect.is_some() || target.bundle.deletions.held().contains_key(&target.record.number) {
         return true;
     }
-    let is_held = |view: &super::BundleView| {
+    let is_held = |view: &super::bundle_view::BundleView| {
         !view.is_up_to_date && (target.bundle.rollout.is_some() || target.bundle.goals.stage().is_some())
     };
     target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())

@@ -6,8 +6,9 @@ use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::suspend::CLUSTER;
 use proto_model::{ProblemReason, Report, time};
 
-use super::hold::hold_with;
-use super::{Connection, Hold, HoldKind, Message};
+use super::hold_kind::{Hold, HoldKind, hold_with};
+use super::message::Message;
+use super::replica::Connection;
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,12 @@
 
 mod rollout_holds;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::planner::guard::Facts;
 use hub_core::publish::{self, DesiredBundle};
+use hub_core::state::Fleet;
 use hub_core::state::command::{
     Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Quarantine,
 };
@@ -11,7 +16,7 @@ use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use proto_model::protocol_text::classify;
-use proto_model::{GroupKind, Health, Identity, ObjectProblem, Sync};
+use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync};
 
 use super::*;
 

@@ -5,8 +5,9 @@ use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, Turns};
 use roaring::RoaringBitmap;
 
-use super::rollout_stop::with_more;
-use super::{Message, StatusSource};
+use super::message::Message;
+use super::replica::StatusSource;
+use super::words::with_more;
 
 /// Why a cluster cannot try its release, with the way out in that cluster.
 pub(super) fn no_evidence(report: Option<&proto_model::Report>) -> String {

@@ -174,7 +174,7 @@ fn hold_suggests_a_rollback_only_if_there_is_a_release_to_return_to() {
     let advice = |hub: &mut Hub| {
         hub.on_failure("pause").commit(2, "bad").degrade("a");
         let number = hub.fleet.clusters()["b"].number;
-        rollout_progress::describe_hold(&hub.fleet, &hub.replica, WEB, number).unwrap()
+        cluster_view::describe_hold(&hub.fleet, &hub.replica, WEB, number).unwrap()
     };
     let (first, later) = (advice(&mut Hub::empty(LEVEL)), advice(&mut Hub::new()));
     assert!(first.contains("push a fix (") && later.contains("push a fix or run `drover rollback"), "{first}\n{later}");

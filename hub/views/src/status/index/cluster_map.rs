@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 
 use super::tables::Facet;
 use super::{ClusterRow, ConnectionState, Selection, Severity};
-use crate::status::HoldKind;
+use crate::status::hold_kind::HoldKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterState {

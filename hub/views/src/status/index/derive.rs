@@ -12,9 +12,12 @@ use super::tables::BundleTable;
 use super::{ClusterRow, ConnectionState, Deployment, Problem, errors};
 use crate::limits;
 use crate::status::cluster::RollUp;
-use crate::status::hold::hold;
+use crate::status::hold::cluster_hold;
+use crate::status::hold_kind::{Hold, HoldKind, hold};
+use crate::status::message::Message;
+use crate::status::replica::{Connection, Defect, StatusSource};
 use crate::status::rollout_holds::{RolloutHolds, slot_message};
-use crate::status::{ClusterBundle, Connection, Defect, Hold, HoldKind, Message, StatusSource, cluster_hold};
+use crate::status::target::ClusterBundle;
 
 /// Unused values are dropped when their total has doubled, but not below this many.
 const SWEEP_VALUES_MIN: usize = 1_024;

@@ -16,8 +16,9 @@ use super::field_condition::FieldCondition;
 use super::tables::{Bitmaps, BundleTable, Facet};
 use super::{ClusterRow, ConnectionState, Deployment, Severity};
 use crate::limits;
+use crate::status::hold_kind::HoldKind;
+use crate::status::message::Message;
 use crate::status::problem::cause_first;
-use crate::status::{HoldKind, Message};
 
 /// Selects deployments, and the clusters and bundles that have one. All conditions must hold; an empty one always does.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use hub_core::state::StoredProfile;
 use proto_model::ansible::Backend;
 
-use crate::status::{ClusterAssessment, ConnectionState, Hold};
+use crate::status::cluster::ClusterAssessment;
+use crate::status::hold_kind::Hold;
+use crate::status::replica::ConnectionState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterRow {

@@ -11,7 +11,9 @@ use super::watcher::{Change, Kind};
 use super::{ClusterRow, Deployment, Order, Severity};
 use super::{Selection, StatusIndex};
 use crate::status::cluster::RollUp;
-use crate::status::{NameError, RolloutSummary, resolve_bundle, scoped};
+use crate::status::names::{NameError, resolve_bundle};
+use crate::status::rollout_summary::RolloutSummary;
+use crate::status::scoped;
 
 pub struct ScopedIndex<'a> {
     index: &'a StatusIndex,

@@ -18,11 +18,12 @@ use roaring::RoaringBitmap;
 
 use super::ReplicaChanges;
 use super::tables::{Bitmaps, BundleTable, Facet};
+use crate::status::hold_kind::HoldKind;
+use crate::status::replica::Defect;
 use crate::status::review::is_held_by_revert;
-use crate::status::rollback_progress::Extent;
+use crate::status::rollback_extent::Extent;
 use crate::status::rollout_holds::RolloutHolds;
 use crate::status::rollout_stop::waits_for_fix;
-use crate::status::{Defect, HoldKind};
 
 /// The changes that can affect every bundle. "Outdated" rows are those that lack their goal or what Git asks for.
 #[derive(Default)]
@@ -321,7 +322,7 @@ fn behind_failed_catch_up(bundle: &Bundle) -> RoaringBitmap {
 }
 
 /// The message for a lapsed proof, which depends on the previous stage.
-fn lapse(fleet: &Fleet, bundle: &Bundle) -> Option<crate::status::Message> {
+fn lapse(fleet: &Fleet, bundle: &Bundle) -> Option<crate::status::message::Message> {
     crate::status::lapse::describe("", bundle, Some(fleet.delivery().lapsed_proof(bundle)?))
 }
 

@@ -11,7 +11,8 @@ use roaring::RoaringBitmap;
 use super::field_condition::{FieldCondition, SortedValue};
 use super::journal::{Batch, Table};
 use super::{ClusterRow, ConnectionState, Deployment, Severity};
-use crate::status::{HoldKind, LiveField};
+use crate::status::hold_kind::HoldKind;
+use crate::status::live_fields::LiveField;
 
 /// Sets of cluster numbers by key. None of them is empty.
 #[derive(Clone, Debug, PartialEq)]

@@ -13,7 +13,7 @@ use roaring::RoaringBitmap;
 use super::journal::{Keys, Table};
 use super::scoped::SentRollUps;
 use super::{ClusterRow, Deployment, Filter, StatusIndex};
-use crate::status::RolloutSummary;
+use crate::status::rollout_summary::RolloutSummary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {

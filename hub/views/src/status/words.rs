@@ -1,0 +1,21 @@
+//! Phrases that many views share.
+
+use hub_core::state::rollout::Attribution;
+use proto_model::plural::counted;
+
+/// `1 cluster` or `2 clusters`.
+pub(super) fn count_clusters(count: u64) -> String {
+    counted(count, "cluster")
+}
+
+/// Appends the number of other clusters that `text` does not name.
+pub(super) fn with_more(text: String, others: u64) -> String {
+    match others {
+        0 => text,
+        _ => format!("{text} (and {})", counted(others, "more cluster")),
+    }
+}
+
+pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
+    if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
+}
