@@ -42,6 +42,7 @@ use crate::status::recorder::{EventReason, EventRecorder};
 use crate::status::statistics::Statistics;
 use crate::status::trial;
 use crate::suspension::{self, SuspensionChange, SuspensionManager};
+pub use crate::trace::TraceLine;
 
 #[derive(Default)]
 pub struct Agent {
@@ -96,6 +97,15 @@ impl Agent {
     /// Sets the cluster name shown in status output.
     pub fn set_cluster_name(&mut self, cluster: impl Into<String>) {
         self.cluster_name = cluster.into();
+    }
+
+    /// Starts to collect lines for the debug log. Call [`Self::take_trace`] after each step from then on.
+    pub fn enable_trace(&mut self) {
+        self.cx.trace.enable();
+    }
+
+    pub fn take_trace(&mut self) -> Vec<TraceLine> {
+        self.cx.trace.take()
     }
 
     /// Allows dry-runs of unmerged objects. A host spoke has none.
@@ -366,7 +376,10 @@ impl Agent {
                 self.resume_session();
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
-            ToSpoke::RolloutNotice(notice) => self.reconciler.on_rollout_notice(notice, self.cx.now()),
+            ToSpoke::RolloutNotice(notice) => {
+                self.cx.trace.on_notice(&notice);
+                self.reconciler.on_rollout_notice(notice, self.cx.now());
+            }
             ToSpoke::FieldRequest(request) => {
                 self.reconciler.define_fields(&request);
                 self.session.on_field_request(request.bundle);

@@ -132,6 +132,11 @@ impl Env<'_> {
         Env { cx, lifecycle, store, recorder, publisher }
     }
 
+    /// Adds a line to the debug log. `reason` is fixed text, or a message that a report may have.
+    pub(crate) fn trace(&mut self, bundle: &str, object: Option<&Identity>, step: &'static str, reason: &str) {
+        self.cx.trace.record(self.store.ledger(), bundle, object, step, reason);
+    }
+
     pub(crate) fn record_event(&mut self, about: EventSubject, bundle: &str, reason: EventReason, message: &str) {
         self.recorder.record(self.cx, self.lifecycle, about, bundle, reason, message);
     }

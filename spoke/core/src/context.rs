@@ -7,6 +7,7 @@ use proto_model::query::{Capabilities, QueryKind, QueryResult};
 
 use crate::age_keys::AgeKeys;
 use crate::effect::{Effect, Now};
+use crate::trace::Trace;
 
 #[derive(Debug, Default)]
 pub(crate) struct Context {
@@ -16,6 +17,7 @@ pub(crate) struct Context {
     /// Whether the spoke runs with `--ask plan`.
     answers_plans: bool,
     effects: Vec<Effect>,
+    pub(crate) trace: Trace,
     last_id: u64,
     /// The token of each query that the runtime is working on, and the hub's id, which the next stream reuses.
     deferred: BTreeMap<QueryKind, (u64, u64)>,

@@ -29,6 +29,7 @@ mod retry_state;
 pub mod session;
 pub mod status;
 mod suspension;
+mod trace;
 pub mod tree;
 
 pub use age_keys::AgeKeys;

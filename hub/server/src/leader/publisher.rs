@@ -18,7 +18,7 @@ use hub_desired::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use proto_model::Digest;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
-use tracing::{error, info};
+use tracing::{debug, debug_span, error, info};
 
 use super::CommandError;
 use super::cluster_changes::ClusterChanges;
@@ -319,6 +319,8 @@ impl Publisher {
                 Some(vec![*command])
             }
             Ok(Planned::Goals { mut commands, missing, computed }) => {
+                let _publish = debug_span!("publish", %source, commit = %computed.head.commit).entered();
+                debug!(defects = computed.error_count, unrendered = missing.len(), "computed the goals");
                 self.metrics.defects(&source, computed.error_count);
                 let request = RenderRequest { commit: computed.head.commit.clone(), inputs: Arc::new(missing) };
                 self.request_renderings(&source, request);

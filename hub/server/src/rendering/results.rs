@@ -16,6 +16,7 @@ use hub_git::ReadError;
 use proto_model::Digest;
 use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
+use tracing::{Instrument as _, debug_span};
 
 use super::RenderService;
 use super::batch::{Batch, batches};
@@ -345,7 +346,7 @@ impl RenderResults {
         let batches = batches.into_iter().map(|batch| (subset(snapshot, &batch.paths), batch)).collect();
         let (service, mirror) = (Arc::clone(&self.service), self.mirror.clone());
         Ok(self.jobs.start(digests.into_iter(), |reporter| {
-            spawn(run_job(service, mirror, batches, quotas, reporter));
+            spawn(run_job(service, mirror, batches, quotas, reporter).in_current_span());
         }))
     }
 
@@ -462,8 +463,8 @@ async fn run_job(
         for input in inputs {
             bundles.entry(input.bundle.clone()).or_default().push(input);
         }
-        for inputs in bundles.into_values() {
-            spawn(render_bundle(Arc::clone(&run), inputs));
+        for (bundle, inputs) in bundles {
+            spawn(render_bundle(Arc::clone(&run), inputs).instrument(debug_span!("render", %bundle)));
         }
     }
 }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use proto_model::{Digest, Object};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::task::spawn_blocking;
+use tracing::debug;
 
 use super::RenderService;
 use super::jobs::{Reporter, Wanted};
@@ -184,6 +185,12 @@ impl BatchRun {
     }
 
     fn report(&self, input: RenderInput, outcome: RenderOutcome) {
+        // A defect's text can quote a file, so it stays in the status.
+        match &outcome {
+            RenderOutcome::Rendered(rendering, _) => debug!(variant = %rendering.variant.short(), "rendered"),
+            RenderOutcome::Defective(_) => debug!("the rendering has a defect"),
+            RenderOutcome::Transient(_) => debug!("cannot render; will retry"),
+        }
         if matches!(outcome, RenderOutcome::Transient(_)) {
             self.job.blocked.lock().insert(input.bundle.clone());
         }

@@ -8,7 +8,7 @@ use hub_core::state::command::Command;
 use hub_desired::desired::RenderInput;
 use hub_desired::feature::Feature;
 use hub_git::{FetchError, Fetcher, ReadError, Schedule};
-use tracing::{info, warn};
+use tracing::{Instrument as _, Span, debug, debug_span, info, warn};
 
 use super::prepare::Preparer;
 use super::{SourceConfig, SourceError, SourceService, Trigger};
@@ -142,7 +142,7 @@ impl Poller {
         let head = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
         let accepted = head.map(|head| head.commit.clone());
         let started = SystemTime::now();
-        match self.fetch(accepted.clone()).await {
+        match self.fetch(accepted.clone()).instrument(debug_span!("fetch", source = %self.spec.name)).await {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();
                 let result =
@@ -168,6 +168,11 @@ impl Poller {
             false => self.service.fetches.acquire(&hub_git::host(&self.spec.url)).await,
         };
         let fetched = self.fetcher.fetch(&source).await;
+        debug!(
+            commit = fetched.as_ref().ok().map(|fetched| fetched.commit.as_str()),
+            is_ok = fetched.is_ok(),
+            "polled the source"
+        );
         // A mirror error is a fault of this machine, and another replica may be able to take over.
         self.service.bodies.record_disk_write("mirrors", !matches!(fetched, Err(FetchError::Mirror { .. })));
         fetched
@@ -273,7 +278,8 @@ impl Poller {
     /// `fetch` is set for a commit that is not the accepted one yet. Only those are traced.
     async fn submit(&mut self, commit: String, fetch: Option<Range<SystemTime>>) -> Result<(), SourceError> {
         let started = SystemTime::now();
-        let prepared = self.preparer.prepare(&commit).await;
+        let span = self.span(Some(&commit));
+        let prepared = self.preparer.prepare(&commit).instrument(span).await;
         if let Some(fetch) = fetch {
             self.service.tracer.trace(NewCommit {
                 source: self.spec.name.clone(),
@@ -291,14 +297,20 @@ impl Poller {
         Ok(())
     }
 
+    fn span(&self, commit: Option<&str>) -> Span {
+        debug_span!("prepare", source = %self.spec.name, commit = commit.map(tracing::field::display))
+    }
+
     async fn retry(&mut self) -> Result<(), SourceError> {
-        let update = self.preparer.retry_due().await;
+        let span = self.span(self.submitted.as_deref());
+        let update = self.preparer.retry_due().instrument(span).await;
         self.submit_update(update).await
     }
 
     /// Renders `missing` for the current commit, and collects renderings that finished late.
     async fn submit_more(&mut self, missing: &[RenderInput]) -> Result<(), SourceError> {
-        let more = self.preparer.prepare_more(missing).await;
+        let span = self.span(self.submitted.as_deref());
+        let more = self.preparer.prepare_more(missing).instrument(span).await;
         self.submit_update(more).await
     }
 

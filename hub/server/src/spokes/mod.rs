@@ -19,6 +19,7 @@ mod registry;
 mod resync;
 mod strays;
 mod stream;
+mod trace;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ use proto_model::delta::Refusal;
 use proto_wire::sync::SpokeMessage;
 pub(crate) use registry::SpokeRegistry;
 use tonic::Streaming;
+use tracing::{Instrument as _, debug_span};
 
 use crate::identity::{Identity, Peer};
 use crate::leader::LeaderHandle;
@@ -118,7 +120,8 @@ impl SpokeServer {
         if let Some(wait) =
             self.attaches.reserve(origin, Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX))
         {
-            spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out));
+            let span = debug_span!("stream", cluster = %peer.name.common_name());
+            spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out).instrument(span));
         } else {
             self.metrics.streams_refused.inc();
             // A new channel always has capacity for one message.

@@ -27,7 +27,7 @@ use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
 use super::resync::Resync;
 use super::strays::StrayWriter;
-use super::{SpokeServer, addresses};
+use super::{SpokeServer, addresses, trace};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::limits;
@@ -383,6 +383,7 @@ impl<'a> SpokeStream<'a> {
             }
             Item::ResumeRequest => sending(&encoded(&ToSpoke::ResumeRequest)?, false),
             Item::Delta(mut delta) => {
+                trace::delta(self.server, self.cluster, &delta);
                 delta.fence_mac = self.server.identity.mac.fence(self.cluster, &delta.fence);
                 sending(&encoded(&ToSpoke::Delta(delta))?, true)
             }
@@ -478,6 +479,7 @@ impl<'a> SpokeStream<'a> {
         match self.session.receive(incoming) {
             None => {}
             Some(SessionEvent::Acked(generation)) => {
+                debug!(generation, "the spoke has stored the delta");
                 self.server.metrics.acks.inc();
                 self.server.status.update_connection(self.cluster, |connection| {
                     connection.acked_generation = generation;
@@ -537,6 +539,7 @@ impl<'a> SpokeStream<'a> {
     async fn receive_report(&mut self, report: Report) {
         let SpokeServer { metrics, status, log, leader, .. } = &**self.server;
         metrics.reports.inc();
+        trace::report(self.server, self.cluster, &report);
         // Reports for unknown bundles must not take up the leader's queue, nor those that a spoke repeats to a new replica.
         // Any other one may have to replace a queued report.
         let is_news = match status.own_report(self.cluster, &report.bundle) {

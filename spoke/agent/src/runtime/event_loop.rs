@@ -282,7 +282,9 @@ impl EventLoop {
     fn step(&mut self, events: impl IntoIterator<Item = Event>) -> Result<(), RunError> {
         let now = self.now();
         let expiry = self.lease.take_expiry(now.mono_millis);
-        for effect in self.agent.step_batch(expiry.into_iter().chain(events), now) {
+        let effects = self.agent.step_batch(expiry.into_iter().chain(events), now);
+        self.agent.take_trace().into_iter().for_each(super::trace::write);
+        for effect in effects {
             self.dispatch(effect)?;
         }
         Ok(())

@@ -12,7 +12,7 @@ use spoke_core::agent::Event;
 use spoke_core::port::{Cluster, Depth, Failure, Kind, LedgerStorage, Sink};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::{Instrument as _, debug, warn};
 
 use crate::backoff::Backoff;
 use crate::limits;
@@ -57,7 +57,7 @@ impl Executor {
     where
         F: Future<Output = Completion> + Send + 'static,
     {
-        self.tasks.spawn(request(Arc::clone(&self.ledger)));
+        self.tasks.spawn(request(Arc::clone(&self.ledger)).in_current_span());
     }
 
     /// Does nothing in a host spoke.
@@ -65,7 +65,7 @@ impl Executor {
     where
         F: Future<Output = Completion> + Send + 'static,
     {
-        self.tasks.extend(self.cluster.clone().map(request));
+        self.tasks.extend(self.cluster.clone().map(|cluster| request(cluster).in_current_span()));
     }
 
     pub(crate) fn cluster(&self) -> Option<Arc<dyn Cluster>> {

@@ -12,6 +12,7 @@ mod playbooks;
 mod prepull;
 mod profile;
 mod recorder;
+mod trace;
 mod tree_read;
 pub(crate) mod variables;
 mod watch_queue;
@@ -28,7 +29,7 @@ use spoke_core::port::Cluster;
 use spoke_core::port::read_only::ReadOnly;
 use spoke_kube::IdentitySecret;
 use tokio::sync::{mpsc, watch};
-use tracing::warn;
+use tracing::{Instrument as _, debug_span, warn};
 
 use crate::admin::server::{AdminServer, AdminSocket};
 use crate::hub::connection::HubConnection;
@@ -176,16 +177,20 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     let profile_task =
         managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, variables, reconnector.profile())));
     let (logs, profile) = (Logs::new(reconnector.channel()), reconnector.profile().subscribe());
-    let hub_task = tokio::spawn(Box::pin(reconnector.run()));
+    let span = debug_span!("spoke", cluster = %config.cluster);
+    let hub_task = tokio::spawn(Box::pin(reconnector.run()).instrument(span.clone()));
 
     let (mut agent, executor, runner) = managed.into_parts(&config.dir);
     agent.set_diff_policy(config.ask);
     agent.set_answers_plans(config.answers_plans);
     agent.set_cluster_name(config.cluster);
+    if trace::is_wanted() {
+        agent.enable_trace();
+    }
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop = EventLoop::new(agent, Clock::new(), executor, lease, hub, admin, Monitor::new(probes));
     let event_loop = event_loop.with_playbooks(Playbooks::new(runner)).with_logs(logs).with_profile(profile);
-    let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
+    let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).instrument(span).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
     let optional = admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task);

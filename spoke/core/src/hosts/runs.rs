@@ -111,6 +111,7 @@ impl Runs {
                     Interpreter { purpose, timeout_secs: run.timeout_secs, mask, omitted: run.omitted.clone() };
                 self.active =
                     Some(ActiveRun { bundle: name.to_owned(), subject, policy, interpreter, is_cancelled: false });
+                env.trace(name, None, "run the playbook", &format!("{purpose:?}").to_lowercase());
                 env.cx.emit(Effect::RunPlaybook(Box::new(run)));
                 return true;
             }

@@ -22,6 +22,7 @@ mod console;
 mod console_scopes;
 mod crds;
 mod cut_off;
+mod debug_logs;
 mod demo;
 mod disaster_recovery;
 mod encrypted_backups;

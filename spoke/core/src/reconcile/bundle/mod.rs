@@ -233,16 +233,17 @@ impl<'a> BundleReconciler<'a> {
         {
             return true;
         }
+        let describe = |object: &ObjectState, now| steps::describe(step, object, now);
         match step {
             Step::CreateNamespace(namespace) => self.create_namespace(namespace),
-            Step::Get(identity) => self.start(identity, read::run),
-            Step::Delete(identity) => self.defer_deletions() || self.start(identity, delete::run),
-            Step::Orphan(identity) => self.start(identity, marks::orphan),
-            Step::Preflight(identity) => self.start(identity, operations::preflight::run),
-            Step::Apply(identity, reason) => self.start(identity, |task| apply::run(task, *reason)),
+            Step::Get(identity) => self.start(identity, describe, read::run),
+            Step::Delete(identity) => self.defer_deletions() || self.start(identity, describe, delete::run),
+            Step::Orphan(identity) => self.start(identity, describe, marks::orphan),
+            Step::Preflight(identity) => self.start(identity, describe, operations::preflight::run),
+            Step::Apply(identity, reason) => self.start(identity, describe, |task| apply::run(task, *reason)),
             Step::CheckEndpoints(identity) => {
                 webhook::next_service(&mut self.handler(identity), 0).is_none()
-                    || self.start(identity, webhook::check_endpoints)
+                    || self.start(identity, describe, webhook::check_endpoints)
             }
             Step::FindUsers(due) => {
                 self.monitor(|monitor| monitor.find_users(due));
@@ -302,12 +303,24 @@ impl BundleReconciler<'_> {
     }
 
     /// Starts an operation if there is capacity.
-    fn start<F>(&mut self, identity: &Identity, operation: impl FnOnce(Task) -> F) -> bool
+    /// `describe` gives the step's name and reason, for the debug log.
+    fn start<F>(
+        &mut self,
+        identity: &Identity,
+        describe: impl FnOnce(&ObjectState, u64) -> (&'static str, &'static str),
+        operation: impl FnOnce(Task) -> F,
+    ) -> bool
     where
         F: Future<Output = Option<()>> + Send + Sync + 'static,
     {
         let is_admitted = self.admit();
         if is_admitted {
+            if self.env.cx.trace.is_enabled()
+                && let Some(object) = self.object(identity)
+            {
+                let (name, reason) = describe(object, self.now);
+                self.env.trace(self.name, Some(identity), name, reason);
+            }
             Running::start(&mut self.handler(identity), operation);
         }
         is_admitted

@@ -12,6 +12,7 @@ impl BundleReconciler<'_> {
         if !self.admit() {
             return false;
         }
+        self.env.trace(self.name, None, "create the namespace", "it does not exist");
         let request = Request::CreateNamespace { bundle: self.name.to_owned() };
         self.requests.send(&mut self.env, self.bundles, request, Op::EnsureNamespace(namespace.to_owned()));
         if let Some(desired) = self.bundle_mut().and_then(Bundle::desired_mut) {

@@ -28,7 +28,11 @@ impl BundleReconciler<'_> {
         let due: Vec<_> = due.map(|(identity, object)| (identity.clone(), resume(identity, object))).collect();
         for (identity, op) in due {
             match op {
-                Some(op) => drop(self.start(&identity, |task| unpause::run(task, op))),
+                Some(op) => drop(self.start(
+                    &identity,
+                    |_, _| ("resume", "its pause holds up the rollback"),
+                    |task| unpause::run(task, op),
+                )),
                 None => unpause::end_resuming(&mut self.handler(&identity)),
             }
         }

@@ -181,6 +181,30 @@ fn next_step(identity: &Identity, object: &ObjectState, may_apply: bool, drift: 
     }
 }
 
+/// A step's name and its reason, for the debug log.
+pub(super) fn describe(step: &Step, object: &ObjectState, now: u64) -> (&'static str, &'static str) {
+    match (step, Phase::of(object, now)) {
+        (Step::Get(_), Phase::Terminating) => ("read", "it is being deleted"),
+        (Step::Get(_), Phase::DueForApply(_)) if object.is_contested() => {
+            ("read", "another field manager keeps changing it")
+        }
+        (Step::Get(_), Phase::DueForApply(_)) => ("read", "someone may have created it since the last read"),
+        (Step::Get(_), _) => ("read", "its state or its owner is not known"),
+        (Step::Preflight(_), _) => ("dry-run", "the release is checked before anything is written"),
+        (Step::Apply(_, ApplyReason::Content), _) if object.exists() => ("apply", "the release changes it"),
+        (Step::Apply(_, ApplyReason::Content), _) => ("apply", "it does not exist yet"),
+        (Step::Apply(_, ApplyReason::Drifted), _) => ("apply", "it was changed outside Drover"),
+        (Step::Apply(_, ApplyReason::Missing), _) => ("apply", "it was deleted outside Drover"),
+        (Step::CheckEndpoints(_), _) => ("check endpoints", "its webhooks must answer before it is created"),
+        (Step::Orphan(_), _) => ("orphan", "the release no longer has it, and it must stay"),
+        (Step::Delete(_), _) if object.target.is_none() => ("delete", "the release no longer has it"),
+        (Step::Delete(_), _) if object.preflight.recreate => ("delete", "it cannot be changed in place"),
+        (Step::Delete(_), Phase::DueForDeletion) => ("delete", "it is a finished hook that asks for its deletion"),
+        (Step::Delete(_), _) => ("delete", "it is a hook that runs again"),
+        (Step::CreateNamespace(_) | Step::FindUsers(_), _) => ("prepare", "other steps need it"),
+    }
+}
+
 /// The GETs for a bundle that must not be changed.
 pub(super) fn read_only(
     bundle: &mut Bundle,

@@ -124,6 +124,7 @@ impl ObjectHandler<'_> {
     /// Records a failed request and schedules the retry.
     pub(super) fn fail(&mut self, operation: Operation, failure: &Failure) {
         let identity = self.identity;
+        self.env.trace(self.name, Some(identity), "failed", &failure.message);
         let (seed, now) = (format!("{}{identity}", self.name), self.now);
         self.update_object(|object| {
             object.requests.retry =
@@ -134,6 +135,7 @@ impl ObjectHandler<'_> {
     /// Records why an operation cannot proceed and schedules the retry.
     pub(super) fn block(&mut self, operation: Operation, message: String, is_final: bool) {
         let identity = self.identity;
+        self.env.trace(self.name, Some(identity), "blocked", &message);
         let (seed, now) = (format!("{}{identity}", self.name), self.now);
         self.update_object(|object| {
             object.requests.retry =
