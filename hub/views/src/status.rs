@@ -71,7 +71,7 @@ pub use lapse::lapse_warning;
 pub use live_fields::LiveField;
 pub use message::Message;
 pub use names::{NameError, resolve_bundle, unknown_cluster};
-pub use problem::cause_of_status;
+pub use problem::describe_cause;
 pub use replica::{Connection, ConnectionState, Defect, Nack, ReceivedFields, StatusSource};
 pub use review::{
     action_warning, approval_warning, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,

@@ -216,11 +216,12 @@ const _: () = assert!(OPENING_STEP_SECS <= CONNECT_SECS_MAX && OPENING_STEP_SECS
 const _: () = assert!(OPENING_STEP_SECS <= HELLO_SECS_MAX && OPENING_STEP_SECS <= WELCOME_SECS_MAX);
 // Chunks arrive in TLS records of up to 16 KiB, and the wait for one must not look like silence.
 const _: () = assert!(2 * thin_link_millis(16 * 1024, 1) + RECEIVING_MILLIS_MIN <= NEED_MILLIS_MAX);
-// A problem's message, with the longest names of kind, group, namespace and object.
+// A problem's message, with the longest names of kind, group, namespace and object. The first one also has its parts.
 const _: () = {
     let images = crate::verdict::IMAGES_MAX * (PROBLEM_BYTES_MAX + 8);
     assert!(
         (PROBLEMS_PER_REPORT_MAX + crate::verdict::NOTES_MAX) * (PROBLEM_BYTES_MAX + 63 + 253 + 63 + 253 + 64)
+            + 3 * PROBLEM_BYTES_MAX
             + images
             + 512
             <= SYNC_REPORT_BYTES_MAX

@@ -1,9 +1,7 @@
 //! Prefixes of spoke messages that stand in for reason codes in older releases.
 //!
 //! **Do not reword these.** Released spokes send them and released hubs and CLIs match on them. The text after a prefix
-//! may change, except where a comment says what must follow.
-
-use crate::{ObjectProblem, ProblemReason};
+//! may change, except where a comment says what must follow. [`old_text`](crate::old_text) reads them.
 
 /// Starts a Nack for content that needs a newer spoke.
 pub const SPOKE_TOO_OLD: &str = "spoke too old";
@@ -19,27 +17,6 @@ pub const OWNED_BY_BUNDLE: &str = "belongs to bundle ";
 pub const NOT_OWNED: &str = "exists, not ours";
 /// Part of the error for a live diff that a host spoke is still computing. A later request gets the result.
 pub const DIFF_PENDING: &str = "the playbook has not finished in check mode yet";
-
-/// Completes a received problem from its prefix. Older spokes send no reason, and older replicas drop it when they relay.
-#[must_use]
-pub fn classify(mut problem: ObjectProblem) -> ObjectProblem {
-    for (prefix, reason) in [
-        (SUSPENDED_LOCALLY, ProblemReason::SuspendedLocally),
-        (SUSPENDED_AT_HUB, ProblemReason::SuspendedAtHub),
-        (WAITS_FOR_BUNDLE, ProblemReason::Dependency),
-        (OWNED_BY_BUNDLE, ProblemReason::OwnedByBundle),
-        (NOT_OWNED, ProblemReason::NotOwned),
-    ] {
-        // An object's health message can quote anything, so it must not pass for a state of the bundle.
-        let applies =
-            problem.object.is_none() || matches!(reason, ProblemReason::OwnedByBundle | ProblemReason::NotOwned);
-        let Some(rest) = problem.message.strip_prefix(prefix).filter(|_| applies) else { continue };
-        if matches!(problem.reason.get_or_insert(reason), ProblemReason::Dependency | ProblemReason::OwnedByBundle) {
-            problem.other_bundle = rest.split([' ', ',', ';', ':']).next().map(str::to_owned);
-        }
-    }
-    problem
-}
 
 #[cfg(test)]
 mod tests {

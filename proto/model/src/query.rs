@@ -33,6 +33,8 @@ pub enum Question {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Diff(BundleDiff),
+    /// A host spoke is still computing the diff. A later request gets it.
+    DiffPending,
     Objects(ObjectPage),
     Tree(ObjectTree),
     /// The log follows on a stream of its own.

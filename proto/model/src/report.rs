@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::verdict::{ReleaseStatus, Verdict};
-use crate::{Digest, Identity};
+use crate::{Digest, Identity, ProblemParts};
 
 /// Defines an enum whose variant names appear in the API. The caller imports `Serialize` and `Deserialize`.
 #[macro_export]
@@ -178,17 +178,19 @@ pub struct ObjectProblem {
     /// See [`Report::has_crashing_update`].
     #[serde(skip)]
     pub is_crashing_update: bool,
-    /// For `Dependency` and `OwnedByBundle`: the other bundle's full name. Set on receipt, by
-    /// [`classify`](crate::protocol_text::classify).
+    /// For `Dependency` and `OwnedByBundle`: the other bundle's full name.
     #[serde(skip)]
     pub other_bundle: Option<String>,
+    /// `None` if the message is all there is to say.
+    #[serde(skip)]
+    pub parts: Option<Box<ProblemParts>>,
 }
 
 impl ObjectProblem {
     /// A problem without a reason.
     #[must_use]
     pub fn new(object: Option<Identity>, is_final: bool, message: String) -> Self {
-        Self { object, is_final, message, reason: None, is_crashing_update: false, other_bundle: None }
+        Self { object, is_final, message, reason: None, is_crashing_update: false, other_bundle: None, parts: None }
     }
 
     #[must_use]

@@ -18,6 +18,10 @@ use crate::{Digest, Identity, status_enum};
 pub const APPLY_RULES: u32 = 6;
 /// The first apply rules whose verdicts allow for a bundle's dependencies, and stay current outside rollouts.
 pub const APPLICATION_RULES: u32 = 7;
+/// The first apply rules under which a repaired object that breaks again is `Failing`, and no longer "already broken".
+pub const REPAIR_RULES: u32 = 8;
+/// The length of a SHA-256 commit id.
+pub const COMMIT_BYTES_MAX: usize = 64;
 /// Notes in one report.
 pub const NOTES_MAX: usize = 5;
 /// Images in one report.
@@ -94,6 +98,8 @@ pub struct RolloutNotice {
     /// Whether to watch for restarts and lost endpoints. It ends with the stream.
     pub is_soaking: bool,
     pub rollback: Option<Rollback>,
+    /// The commit that last changed the release, only for the spoke's log. Empty if unknown.
+    pub commit: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

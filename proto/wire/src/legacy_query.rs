@@ -54,7 +54,7 @@ pub(crate) fn from_object_list(list: msg::ObjectList) -> msg::Answer {
         ListOutcome::Page(page) => Outcome::Objects(page),
         ListOutcome::Refused(reason) => Outcome::Refused(reason),
     });
-    msg::Answer { id: list.id, outcome }
+    msg::Answer { id: list.id, outcome, diff_pending: false }
 }
 
 #[cfg(test)]
@@ -104,7 +104,7 @@ mod tests {
         });
         let chunk = |data: Vec<u8>| msg::Chunk { data: data.into(), last: true };
         let list = |outcome| Sent::ObjectList(chunk(msg::ObjectList { id: 1, outcome: Some(outcome) }.encode_to_vec()));
-        let refusal = msg::Answer { id: 1, outcome: Some(Outcome::Refused("no".into())) };
+        let refusal = msg::Answer { id: 1, outcome: Some(Outcome::Refused("no".into())), diff_pending: false };
         let page = Answer::Objects(ObjectPage { total: 3, ..Default::default() });
         for (id, result, kind) in [
             (diff_id, Err("no".into()), Sent::Answer(chunk(refusal.encode_to_vec()))),

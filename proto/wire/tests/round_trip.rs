@@ -216,14 +216,29 @@ fn identity() -> impl Strategy<Value = Identity> {
 
 fn problem() -> impl Strategy<Value = ObjectProblem> {
     let reason = proptest::option::of(proptest::sample::select(proto_model::ProblemReason::ALL));
-    (proptest::option::of(identity()), any::<bool>(), "[ -~]{1,240}", reason, any::<bool>()).prop_map(
-        |(object, is_final, message, reason, is_crashing_update)| ObjectProblem {
+    let parts = (prop::array::uniform7("[ -~]{1,30}"), any::<bool>()).prop_map(|(texts, is_init_container)| {
+        let [pod, container, condition, condition_status, state, image, detail] = texts;
+        Box::new(proto_model::ProblemParts {
+            pod,
+            container,
+            is_init_container,
+            condition,
+            condition_status,
+            state,
+            image,
+            detail,
+        })
+    });
+    let fields = (proptest::option::of(bundle()), proptest::option::of(parts));
+    (proptest::option::of(identity()), any::<bool>(), "[ -~]{1,240}", reason, any::<bool>(), fields).prop_map(
+        |(object, is_final, message, reason, is_crashing_update, (other_bundle, parts))| ObjectProblem {
             object,
             is_final,
             message,
             reason,
             is_crashing_update,
-            other_bundle: None,
+            other_bundle,
+            parts,
         },
     )
 }
@@ -274,7 +289,14 @@ fn to_hub_payload() -> impl Strategy<Value = ToHub> {
         (any::<u64>(), "[ -~]{0,240}").prop_map(|(generation, message)| ToHub::Nack { generation, message }),
         report().prop_map(ToHub::Report),
         bytes(limits::SYNC_CERTIFICATE_BYTES_MAX).prop_map(ToHub::Renew),
-        (0..=u64::MAX / 2, prop_oneof![diff().prop_map(Answer::Diff).prop_map(Ok), "[ -~]{1,80}".prop_map(Err)])
+        (
+            0..=u64::MAX / 2,
+            prop_oneof![
+                diff().prop_map(Answer::Diff).prop_map(Ok),
+                Just(Ok(Answer::DiffPending)),
+                "[ -~]{1,80}".prop_map(Err)
+            ]
+        )
             .prop_map(|(id, result)| ToHub::Answer { id, result }),
     ]
 }

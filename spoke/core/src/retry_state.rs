@@ -24,6 +24,8 @@ pub(crate) struct RetryState {
     pub(crate) reason: Option<Reason>,
     /// The code that is reported with `message`.
     pub(crate) problem: Option<ProblemReason>,
+    /// The bundle that owns the object.
+    pub(crate) other_bundle: Option<String>,
     pub(crate) message: String,
     /// Retrying is unlikely to help: the bundle is reported as Failed and retried at the longest interval.
     pub(crate) is_final: bool,
@@ -64,6 +66,6 @@ impl RetryState {
         let previous = previous.filter(|previous| previous.operation == operation);
         let attempts = previous.map_or(0, |previous| previous.attempts).saturating_add(1);
         let retry_at = now + retry::wait_millis(attempts, is_final, None, seed);
-        Self { operation, reason: None, problem: None, message, is_final, attempts, retry_at }
+        Self { operation, reason: None, problem: None, other_bundle: None, message, is_final, attempts, retry_at }
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
-use proto_model::{ObjectProblem, ProblemReason, limits, report, suspend};
+use proto_model::{ObjectProblem, ProblemParts, ProblemReason, limits, suspend};
 
 use crate::context::Context;
 use crate::effect::{Effect, Now};
@@ -239,8 +239,10 @@ pub(crate) fn problem(origin: Origin, suspension: &Suspension) -> ObjectProblem 
         Origin::Cluster => (SUSPENDED_LOCALLY, ProblemReason::SuspendedLocally),
         Origin::Hub => (SUSPENDED_AT_HUB, ProblemReason::SuspendedAtHub),
     };
-    ObjectProblem::new(None, false, report::truncate_message(&format!("{prefix}{}", describe(suspension))))
-        .with_reason(reason)
+    let mut detail = describe(suspension);
+    detail.truncate(detail.floor_char_boundary(limits::PROBLEM_BYTES_MAX - prefix.len()));
+    let problem = ObjectProblem::new(None, false, format!("{prefix}{detail}")).with_reason(reason);
+    ObjectProblem { parts: Some(Box::new(ProblemParts { detail, ..ProblemParts::default() })), ..problem }
 }
 
 /// Formats `<end time>[ by <user>][: <reason>]`.

@@ -7,7 +7,6 @@ use proto_model::ansible::{Backend, Playbooks, file};
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::BundleDiff;
-use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::{Answer, Query, Question};
 use proto_model::revert::RevertPermit;
 use proto_model::variant::{Dependency, Drift, Until};
@@ -402,7 +401,8 @@ fn a_slow_diff_is_kept_for_the_next_request_and_corrects_nothing() {
         || Event::Hub(ToSpoke::Query { id: 1, query: Query { bundle: WEB.into(), question: Question::Diff } });
     world.step(request());
     world.advance(limits::LIVE_DIFF_MILLIS_MAX);
-    assert!(world.diff_response().unwrap().unwrap_err().contains(DIFF_PENDING));
+    let answers = Vec::from_iter(world.sent.extract_if(.., |message| matches!(message, ToHub::Answer { .. })));
+    assert!(matches!(answers[..], [ToHub::Answer { result: Ok(Answer::DiffPending), .. }]), "{answers:?}");
     world.finish(Purpose::Diff, changed());
     world.step(request());
     assert_eq!(world.diff_response().unwrap().unwrap().objects[0].object.name, "till");

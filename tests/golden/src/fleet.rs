@@ -21,7 +21,7 @@ use hub_desired::source::catalog::Guard;
 use hub_render::worktree::{SOURCE, Worktree};
 use hub_views::status::{self, BundleView, Connection, Defect, StatusSource};
 use proto_model::ansible::Backend;
-use proto_model::protocol_text::classify;
+use proto_model::old_text;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 
@@ -372,7 +372,7 @@ fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Optio
         (Some(_), Some(status)) => (status.sync, status.health),
     };
     let problem = |status: &ScriptedReport| {
-        classify(ObjectProblem::new(None, status.sync == Sync::Failed, status.message.clone()))
+        old_text::problem(ObjectProblem::new(None, status.sync == Sync::Failed, status.message.clone()))
     };
     Report {
         bundle: bundle.into(),

@@ -8,6 +8,7 @@ pub mod edges;
 pub mod features;
 pub mod links;
 pub mod owners;
+pub mod sentences;
 pub mod shape;
 pub mod tree;
 pub mod words;

@@ -1,7 +1,7 @@
 //! Runs every style rule on the checkout.
 
 use anyhow::Result;
-use tests_tidy::{cycles, delivery, edges, expect_none, features, links, owners, shape, tree, words};
+use tests_tidy::{cycles, delivery, edges, expect_none, features, links, owners, sentences, shape, tree, words};
 
 #[test]
 fn crates_use_only_lower_layers() -> Result<()> {
@@ -65,6 +65,15 @@ fn old_rules_stay_in_legacy_and_the_types_of_delivery_stay_small() -> Result<()>
     let files = tree::files()?;
     let sources = files.iter().filter(|file| file.is_rust() && !is_test_file(&file.path));
     expect_none(&delivery::violations(sources.map(|file| (file.path.as_str(), file.text().unwrap_or_default()))))
+}
+
+#[test]
+fn statuses_do_not_parse_sentences() -> Result<()> {
+    let files = tree::files()?;
+    let sources = files.iter().filter(|file| file.is_rust() && !is_test_file(&file.path));
+    expect_none(&Vec::from_iter(
+        sources.flat_map(|file| sentences::violations(&file.path, file.text().unwrap_or_default())),
+    ))
 }
 
 #[test]

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Guard;
 use imbl::ordmap::DiffItem;
+use proto_model::failure::Failure;
 use proto_model::{ProblemReason, Report};
 
 use crate::leader::deadlocks::DeadlockBreaker;
@@ -38,7 +39,7 @@ use crate::state::command::{
     BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
 };
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, stored_text};
+use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, StoredFailure};
 
 #[derive(Debug, Default)]
 pub struct ProposalQueue {
@@ -451,7 +452,7 @@ impl ProposalQueue {
             }
             let mut moves = moves.clone();
             for one in &mut moves {
-                one.messages = failure_messages(fleet, facts, &self.failures, &self.inputs, one);
+                one.causes = failure_causes(fleet, facts, &self.failures, &self.inputs, one);
             }
             let moves = shrink(moves);
             let clusters: u64 = moves.iter().map(|one| one.clusters.0.len()).sum();
@@ -592,32 +593,31 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<Str
     fleet.bundles().iter().filter(depend).map(|(name, _)| name.clone()).collect()
 }
 
-/// The last status messages of the clusters that fail in these moves. They go into the entry because reports are not
-/// replicated.
-fn failure_messages(
+/// Why the clusters fail in these moves. It goes into the entry because reports are not replicated.
+fn failure_causes(
     fleet: &Fleet,
     facts: &dyn Facts,
     failures: &FailureReports,
     inputs: &PlannerInputs,
     moves: &BundleMoves,
-) -> Vec<(u32, String)> {
+) -> Vec<(u32, StoredFailure)> {
     let Some(bundle) = fleet.bundles().get(&moves.bundle) else { return Vec::new() };
     let failed =
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });
-    let message = |cluster: u32| {
+    let stored = |cluster: u32| {
         let (name, _) = fleet.by_number(cluster)?;
         // A site reports its revert as it reconnects, which is before the next sample of connections.
-        let message =
+        let cause =
             match inputs.connectivity.disconnected.contains(cluster) && !bundle.reports.reverted().contains(cluster) {
-                true => stored_text::SPOKE_DISCONNECTED.to_owned(),
-                false => fleet.delivery().status_message(&moves.bundle, bundle, cluster, |bundle| {
+                true => Failure::Offline,
+                false => fleet.delivery().reported_failure(&moves.bundle, bundle, cluster, |bundle| {
                     failures.explaining(fleet, facts, name, bundle)
                 }),
             };
-        // Leave room for the state and the object, which come before the cause.
-        Some((cluster, message[..message.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX)].to_owned()))
+        let has_fields = fleet.supports(Feature::Decisions);
+        Some((cluster, if has_fields { cause.into() } else { StoredFailure::short_sentence(&cause) }))
     };
-    failed.flatten().take(FAILED_NAMED_MAX).filter_map(message).collect()
+    failed.flatten().take(FAILED_NAMED_MAX).filter_map(stored).collect()
 }
 
 /// A publish with more parts gets an entry of its own, which costs less than trying it first.

@@ -548,10 +548,10 @@ pub struct BundleMoves {
     /// Rollout steps, applied before the moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
-    /// The last status message of each cluster that fails in these steps, if known.
+    /// Why each cluster fails in these steps, if known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "words")]
-    pub messages: Vec<(u32, String)>,
+    pub causes: Vec<(u32, super::StoredFailure)>,
     /// Clusters of the first wave that get the queued goal while the rollout waits for windows. This and the following
     /// fields are from level 11.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]

@@ -27,8 +27,6 @@ pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
 pub const PROMOTION: &str = "drover-hub (promotion)";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
 pub const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
-/// The failure message of a cluster that was disconnected when it failed.
-pub(crate) const SPOKE_DISCONNECTED: &str = "its spoke was not heard";
 
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
@@ -313,21 +311,6 @@ pub(super) fn suspension(cluster: &str, scope: &str, until_unix_millis: u64) -> 
 pub(super) fn release_name(release: Digest, commit: &str) -> String {
     let commit = if commit.is_empty() { String::new() } else { format!(" of commit {commit}") };
     format!("release {}{commit}", release.short())
-}
-
-const FAILED_WHILE_HEALTHY: &str = "Healthy, but ";
-
-pub(super) fn failed_by_metric_gate(reason: &str) -> String {
-    format!("{FAILED_WHILE_HEALTHY}{reason}")
-}
-
-pub(super) fn failed_with_dependent(dependent: &str, status: Option<&String>) -> String {
-    let status = status.map(|status| format!(": {status}")).unwrap_or_default();
-    format!("failing in {dependent}, which the same commit changed{status}")
-}
-
-pub fn is_failure_by_metric_gate(message: &str) -> bool {
-    message.starts_with(FAILED_WHILE_HEALTHY)
 }
 
 /// In the result of a metric gate, these precede what the metrics server said: its error, or the labels of a series.

@@ -56,5 +56,6 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
             // Below that level, the hub does not know whether Git forbids it.
             keeps_stuck_pods: bundle.declaration.keeps_stuck_pods() || !fleet.supports(Feature::Applications),
         }),
+        commit: fleet.delivery().assigned_commit(bundle, cluster).unwrap_or_default().to_owned(),
     })
 }

@@ -228,6 +228,7 @@ impl Peer for PeerService {
         let diff = DiffRequest::decode(request.into_inner().request);
         let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let response = LiveDiffs::new(self.spokes.clone()).diff(&diff).await?;
+        let response = response.ok_or_else(|| LiveDiffs::pending(&diff.cluster))?;
         Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
     }
 

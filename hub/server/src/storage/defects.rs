@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::state::Fleet;
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::{Defect, DefectReason};
@@ -43,7 +42,9 @@ impl Defects {
     /// Below level 9, only its text shows that a bundle is still being rendered.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut found: Self = serde_json::from_slice(body).ok()?;
-        for defect in found.defects.iter_mut().filter(|defect| defect.message.starts_with(STILL_RENDERING)) {
+        for defect in
+            found.defects.iter_mut().filter(|defect| proto_model::old_text::is_still_rendering(&defect.message))
+        {
             defect.reason.get_or_insert(DefectReason::Rendering);
         }
         Some(found)

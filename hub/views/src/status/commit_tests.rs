@@ -3,6 +3,7 @@
 
 mod application_tests;
 mod backfill_tests;
+mod cause_tests;
 mod cover_tests;
 mod deadline_tests;
 mod decision_tests;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use hub_core::state::Fleet;
+use proto_model::failure::ReportedProblem;
 use proto_model::printable::truncate;
 use proto_model::verdict::Verdict;
 use proto_model::{Health, ProblemReason, Report, Sync};
@@ -55,9 +56,29 @@ impl Severity {
 pub struct Problem {
     pub message: String,
     pub reason: Option<ProblemReason>,
+    /// `None` if the message is all there is to say.
+    pub(super) fields: Option<Box<ReportedProblem>>,
     pub(super) fails_release: bool,
     /// The message without values that are specific to the cluster. Only the index sets it.
     pub(super) folded: Arc<str>,
+}
+
+impl Problem {
+    pub(super) fn new(problem: &proto_model::ObjectProblem, fails_release: bool) -> Self {
+        Self {
+            message: truncate(problem::with_object(problem), limits::STATUS_TEXT_BYTES_MAX),
+            reason: problem.reason,
+            fields: problem.parts.is_some().then(|| Box::new(problem.into())),
+            fails_release,
+            folded: Arc::default(),
+        }
+    }
+
+    /// The problem with its cause first.
+    pub(super) fn cause(&self) -> Message {
+        let worded = |fields| problem::cause_first(fields).truncated(limits::STATUS_TEXT_BYTES_MAX);
+        self.fields.as_deref().map_or_else(|| self.message.as_str().into(), worded)
+    }
 }
 
 /// In the index, deployments with equal text share it.
@@ -104,13 +125,9 @@ impl Deployment {
         // A disconnected cluster's health has been Unknown since its last message.
         let disconnected_at = target.connection.filter(|_| !is_connected).map_or(0, |last| last.seen_unix_millis);
         let since = report.and_then(|_| replica.since_unix_millis(cluster, name));
-        let problem = report.and_then(|report| report.problems.first()).map(|first| Problem {
-            message: truncate(problem::with_object(first), limits::STATUS_TEXT_BYTES_MAX),
-            reason: first.reason,
-            fails_release: is_connected
-                && report.is_some_and(|report| report.release.verdict == Some(Verdict::Failing)),
-            folded: Arc::default(),
-        });
+        let fails_release =
+            is_connected && report.is_some_and(|report| report.release.verdict == Some(Verdict::Failing));
+        let problem = report.and_then(|report| report.problems.first()).map(|first| Problem::new(first, fails_release));
         Self {
             sync: if status.0 == Sync::Pending && bundle.assignments.removing().contains(record.number) {
                 Sync::Removing
@@ -174,11 +191,11 @@ impl Deployment {
         let wait = self.hold.as_ref().map(|hold| &hold.message).or(self.suspension.as_deref());
         Some(Cow::Owned(match (&self.problem, wait) {
             (Some(first), Some(wait)) if self.is_failing() => {
-                let failure = problem::cause_first(&first.message);
+                let failure = first.cause();
                 if wait.starts_with(failure.cause()) { wait.clone() } else { failure.and(wait) }
             }
             (_, Some(wait)) => return Some(Cow::Borrowed(wait)),
-            (Some(first), None) => problem::cause_first(&first.message),
+            (Some(first), None) => first.cause(),
             (None, None) if self.connection == ConnectionState::Unknown => RECONNECTING.into(),
             (None, None) if self.drifted => "drifted: an object was changed outside Drover".into(),
             (None, None) => return None,

@@ -126,7 +126,7 @@ fn own_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bun
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
         return "the spoke has reported no cause yet".into();
     };
-    problem::cause_first(&problem::with_object(problem)).truncated(limits::STATUS_TEXT_BYTES_MAX)
+    problem::cause_first(&problem.into()).truncated(limits::STATUS_TEXT_BYTES_MAX)
 }
 
 /// The action taken when a wave exceeds its failure budget.

@@ -1,10 +1,13 @@
-//! Puts the cause of a spoke's problem first.
+//! Words a spoke's problem or a cluster's failure with its cause first.
 //!
-//! Spokes of every release, and the failures in the stored history, go from the object down to the cause:
-//! `Deployment.apps shop/web: Pod web-1, container app: CrashLoopBackOff: exit code 1`. This only reorders such text, and
-//! decides nothing by it. Text of another form stays as it is.
+//! | fields | message |
+//! |---|---|
+//! | Pod `web-1`, container `app`, `CrashLoopBackOff`, `exit code 1` | `CrashLoopBackOff: exit code 1; Job s/j: Pod web-1, container app` |
+//! | the same in `main/web`, which shares a commit | `CrashLoopBackOff: exit code 1; failing in main/web, which the same commit changed; …` |
 
-use proto_model::{Health, ObjectProblem, Sync};
+use proto_model::failure::{Failure, ReportedProblem};
+use proto_model::problem_parts::join;
+use proto_model::{ObjectProblem, ProblemParts};
 
 use super::message::Message;
 use super::words::with_more;
@@ -12,60 +15,76 @@ use super::words::with_more;
 /// Clusters whose causes are compared; the rest are only counted.
 const COMPARED_MAX: usize = 50;
 
+/// The spoke's own sentence.
 pub(super) fn with_object(problem: &ObjectProblem) -> String {
-    // Some messages already name the object.
-    match problem.object.as_ref().map(ToString::to_string) {
-        Some(object) if !problem.message.contains(&object) => format!("{object}: {}", problem.message),
-        _ => problem.message.clone(),
+    let object = problem.object.as_ref().map(ToString::to_string).unwrap_or_default();
+    name_once(&object, &problem.message)
+}
+
+/// Some messages already name the object.
+fn name_once(object: &str, message: &str) -> String {
+    if message.contains(object) { message.into() } else { format!("{object}: {message}") }
+}
+
+pub(super) fn cause_first(problem: &ReportedProblem) -> Message {
+    match problem.parts.is_complete() {
+        true => of_parts(&problem.parts, &join(": ", &[&problem.object, &problem.parts.place()])),
+        false => name_once(&problem.object, &problem.message).into(),
     }
 }
 
-pub(super) fn cause_first(text: &str) -> Message {
-    let Some((context, cause)) = split_context(text) else { return Message::new(text) };
-    match cause.strip_prefix("ImagePullBackOff: ") {
-        Some(image) => {
-            let image = image
-                .strip_suffix(" not found")
-                .filter(|name| !name.contains(' '))
-                .map_or_else(|| image.to_owned(), |name| format!("{name}: not found"));
-            Message::new(format!("cannot pull image {image}")).detail(&format!("{context}: ImagePullBackOff"))
-        }
-        None => Message::new(cause).detail(context),
+/// `context` names the object and the place in it.
+fn of_parts(parts: &ProblemParts, context: &str) -> Message {
+    let ProblemParts { condition, state, image, detail, .. } = parts;
+    if !image.is_empty() {
+        Message::new(format!("cannot pull image {}", join(": ", &[image, detail])))
+            .detail(&join(": ", &[context, state]))
+    } else if !condition.is_empty() && !detail.is_empty() {
+        // A condition's reason is a code for programs.
+        Message::new(detail).detail(&join(": ", &[context, state]))
+    } else {
+        Message::new(join(": ", &[state, detail])).detail(context)
     }
 }
 
-/// The context is the object's kind and name, with the Pod, container or condition.
-fn split_context(text: &str) -> Option<(&str, &str)> {
-    let below_object = text.splitn(3, ' ').nth(2).filter(|_| text.starts_with(char::is_uppercase))?;
-    let (part, rest) = below_object.split_once(": ")?;
-    let cause = match part.split(' ').next()? {
-        "Pod" | "container" | "init" => rest,
-        "condition" => {
-            rest.split_once(": ").filter(|(reason, _)| !reason.contains(' ')).map_or(rest, |(_, cause)| cause)
-        }
-        _ => return None,
-    };
-    Some((text.strip_suffix(cause)?.strip_suffix(": ")?, cause))
+/// What there is to say about one cluster.
+pub(super) enum ClusterStatus {
+    Cause(Message),
+    /// Continues `NAME is`, such as `offline`.
+    State(String),
 }
 
-/// Reorders a status such as `Degraded: PROBLEM`; `None` if it has no problem.
-pub(super) fn of_status(status: &str) -> Option<Message> {
-    if let Some(gate) = status.strip_prefix("Healthy, but ") {
-        return Some(Message::new(gate));
+impl From<&Failure> for ClusterStatus {
+    fn from(failure: &Failure) -> Self {
+        Self::Cause(match failure {
+            Failure::Offline => return Self::State("offline".into()),
+            Failure::MetricGate { reason } => Message::new(reason),
+            Failure::Reported { problem: Some(problem), .. } if problem.parts.is_complete() => {
+                of_parts(&problem.parts, &join(" ", &[&problem.object, &problem.parts.place()]))
+            }
+            Failure::Reported { problem: Some(problem), .. } => problem.to_string().into(),
+            Failure::InDependent { bundle, cause } => message_of(cause).after(&format!("dependent {bundle}: ")),
+            Failure::InSameCommit { bundle, cause: Some(cause) } if let Self::Cause(cause) = Self::from(&**cause) => {
+                cause.leading_to(&format!("failing in {bundle}, which the same commit changed"))
+            }
+            Failure::Reported { .. } | Failure::InSameCommit { .. } | Failure::Undecoded { .. } => {
+                return Self::State(failure.to_string());
+            }
+        })
     }
-    let (state, problem) = status.split_once(": ")?;
-    if let Some(dependent) = state.strip_prefix("unhealthy in its ") {
-        return Some(of_status(problem).unwrap_or_else(|| problem.into()).after(&format!("{dependent}: ")));
-    }
-    let is_state = Health::ALL.iter().any(|known| known.as_str() == state)
-        || Sync::ALL.iter().any(|known| known.as_str() == state);
-    is_state.then(|| cause_first(problem))
 }
 
-/// A cluster's status as text, with its cause first.
+fn message_of(failure: &Failure) -> Message {
+    match failure.into() {
+        ClusterStatus::Cause(cause) => cause,
+        ClusterStatus::State(_) => failure.to_string().into(),
+    }
+}
+
+/// A failure as text, with its cause first.
 #[must_use]
-pub fn cause_of_status(status: String) -> String {
-    of_status(&status).map_or(status, String::from)
+pub fn describe_cause(failure: &Failure) -> String {
+    message_of(failure).into()
 }
 
 /// Such as `berlin and 2 more`.
@@ -76,23 +95,33 @@ pub(super) fn place(first: &str, others: u64) -> String {
 /// Gives the first cluster's cause once for all that share it. `statuses` has the names and statuses of up to `total`
 /// clusters, and `verb` joins the two where there is no cause.
 pub(super) fn of_clusters<'a>(
-    mut statuses: impl Iterator<Item = (&'a str, String)>,
+    mut statuses: impl Iterator<Item = (&'a str, ClusterStatus)>,
     total: u64,
     verb: &str,
 ) -> Option<Message> {
-    let (cluster, status) = statuses.next()?;
-    let Some(first) = of_status(&status) else {
-        return Some(with_more(format!("{cluster} {verb} {status}"), total - 1).into());
+    let (cluster, first) = match statuses.next()? {
+        (cluster, ClusterStatus::Cause(cause)) => (cluster, cause),
+        (cluster, ClusterStatus::State(state)) => {
+            return Some(with_more(format!("{cluster} {verb} {state}"), total - 1).into());
+        }
     };
-    let others = statuses.take(COMPARED_MAX).filter_map(|(_, status)| of_status(&status));
-    let sharing = others.filter(|other| other.cause() == first.cause()).count() as u64;
+    let has_same_cause =
+        |status: &ClusterStatus| matches!(status, ClusterStatus::Cause(other) if other.cause() == first.cause());
+    let sharing = statuses.take(COMPARED_MAX).filter(|(_, status)| has_same_cause(status)).count() as u64;
     let message = Message::at(first.cause(), &place(cluster, sharing)).detail(first.details());
     Some(if sharing + 1 < total { message.detail(&format!("{total} clusters in all")) } else { message })
 }
 
 #[cfg(test)]
 mod tests {
+    use proto_model::old_text;
+
     use super::*;
+
+    fn describe(stored: [&str; 2]) -> Option<String> {
+        let statuses = stored.map(|sentence| ClusterStatus::from(&old_text::failure(sentence)));
+        of_clusters(["a", "b"].into_iter().zip(statuses), 2, "is").map(String::from)
+    }
 
     #[test]
     fn cause_comes_first_and_once() {
@@ -109,10 +138,21 @@ mod tests {
             ("unhealthy in its dependent m/w: Degraded: down", "dependent m/w: down (a and 1 more)"),
             ("Pending", "a is Pending (and 1 more cluster)"),
         ] {
-            let statuses = ["a", "b"].into_iter().map(|cluster| (cluster, status.to_owned()));
-            assert_eq!(of_clusters(statuses, 2, "is").as_deref(), Some(expected));
+            assert_eq!(describe([status; 2]).as_deref(), Some(expected));
         }
-        let different = [("a", "Failed: x".to_owned()), ("b", "Failed: y".to_owned())];
-        assert_eq!(of_clusters(different.into_iter(), 2, "is").as_deref(), Some("x (a); 2 clusters in all"));
+        assert_eq!(describe(["Failed: x", "Failed: y"]).as_deref(), Some("x (a); 2 clusters in all"));
+    }
+
+    #[test]
+    fn failure_in_the_same_commit_leads_with_its_cause_and_merges_with_it() {
+        let crash = |pod: &str| format!("Degraded: Job s/j Pod {pod}, container c: CrashLoopBackOff: exit code 1");
+        let shared = format!("failing in m/w, which the same commit changed: {}", crash("j-1"));
+        assert_eq!(
+            describe([&shared, &crash("j-2")]).as_deref(),
+            Some(
+                "CrashLoopBackOff: exit code 1 (a and 1 more); failing in m/w, which the same commit changed; Job s/j Pod \
+                 j-1, container c"
+            )
+        );
     }
 }

@@ -94,7 +94,7 @@ pub struct Nack {
 impl From<String> for Nack {
     /// A spoke that is too old can say so only in the text.
     fn from(message: String) -> Self {
-        Self { is_spoke_too_old: message.contains(proto_model::protocol_text::SPOKE_TOO_OLD), message }
+        Self { is_spoke_too_old: proto_model::old_text::is_spoke_too_old(&message), message }
     }
 }
 

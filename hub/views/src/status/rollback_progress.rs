@@ -297,7 +297,8 @@ impl<'a> RollbackCheck<'a> {
                 Obstacle::Unhealthy => self
                     .fleet
                     .delivery()
-                    .status_message(self.name, self.bundle, *number, |name| self.replica.report(cluster, name)),
+                    .reported_failure(self.name, self.bundle, *number, |name| self.replica.report(cluster, name))
+                    .to_string(),
                 Obstacle::Updating if let Some(dependent) = self.bundle.harmed_dependent(*number) => {
                     format!("its dependent {dependent} has yet to recover")
                 }

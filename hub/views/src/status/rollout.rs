@@ -6,7 +6,7 @@ use hub_core::planner::WaveProgress;
 use hub_core::planner::decision::Reason;
 use hub_core::planner::rollout::{self, RolloutInputs, WaveState};
 use hub_core::state::rollout::{Attribution, Rollout, State};
-use hub_core::state::{Bundle, Fleet, RolloutRecord, stored_text};
+use hub_core::state::{Bundle, Fleet, RolloutRecord};
 use hub_desired::waves::{WaveGroup, title};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -337,14 +337,14 @@ impl ViewBuilder<'_> {
             return super::prepull::describe(progress);
         }
         if self.bundle.is_passing(cluster) {
-            let stored = self.rollout.failed_messages.get(&cluster);
-            let by_gate = stored.filter(|message| stored_text::is_failure_by_metric_gate(message));
-            return by_gate.cloned().unwrap_or_else(|| "healthy again".into());
+            let stored = self.rollout.failure_causes.get(&cluster);
+            let by_gate = stored.filter(|stored| stored.is_by_metric_gate()).and_then(|stored| stored.cause());
+            return by_gate.map_or_else(|| "healthy again".into(), |cause| cause.to_string());
         }
         let status = self
             .fleet
             .delivery()
-            .status_message(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle));
-        super::problem::cause_of_status(status)
+            .reported_failure(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle));
+        super::problem::describe_cause(&status)
     }
 }

@@ -2,9 +2,10 @@
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Column, Fleet, PairId, stored_text};
+use hub_core::state::{Bundle, Column, Fleet, PairId, StoredFailure};
 use hub_desired::waves::{GroupMembers, wave_label};
 use proto_model::ansible::Backend;
+use proto_model::failure::Failure;
 use proto_model::{Health, Sync, time, verdict};
 use roaring::RoaringBitmap;
 
@@ -90,7 +91,7 @@ impl Progress {
         let reported = bundle.passing() & &all;
         let mut failed = &*bundle.reports.with_sync(Sync::Failed) & (&at_goal | &bundle.assignments.removing().0);
         failed |= (&*bundle.reports.with_health(Health::Degraded) & &at_goal) - &reported;
-        failed -= disconnected;
+        failed -= disconnected | excused_after_rollout(bundle);
         if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
             // The rollout gives the clusters that it updated until their deadline.
             failed -= &rollout.moved.0;
@@ -126,9 +127,14 @@ pub(super) fn stranded(bundle: &Bundle) -> RoaringBitmap {
     unrestored.filter(|cluster| bundle.has_goal(*cluster) && !bundle.can_restore(*cluster)).collect()
 }
 
+/// The clusters in which a finished release does not work, and another bundle is the likelier cause.
+pub(super) fn excused_after_rollout(bundle: &Bundle) -> RoaringBitmap {
+    if bundle.is_soaking() { RoaringBitmap::new() } else { bundle.with_effect(hub_core::state::Effect::is_excuse) }
+}
+
 /// A metric gate fails clusters that are healthy, so they have nothing to recover from.
 fn has_failed_by_gate(rollout: &Rollout) -> bool {
-    rollout.failed_messages.values().any(|message| stored_text::is_failure_by_metric_gate(message))
+    rollout.failure_causes.values().any(StoredFailure::is_by_metric_gate)
 }
 
 /// The failed clusters in which the release works again.
@@ -165,13 +171,16 @@ pub(super) fn describe_clusters(
     clusters: &RoaringBitmap,
 ) -> Option<Message> {
     let status = |number: u32| {
-        let Some((cluster, record)) = fleet.by_number(number) else { return ("a removed cluster", "offline".into()) };
+        let Some((cluster, record)) = fleet.by_number(number) else {
+            return ("a removed cluster", (&Failure::Offline).into());
+        };
         let status = match ConnectionState::read(replica, cluster, record) {
             ConnectionState::Connected => {
-                fleet.delivery().status_message(name, bundle, number, |bundle| replica.report(cluster, bundle))
+                (&fleet.delivery().reported_failure(name, bundle, number, |bundle| replica.report(cluster, bundle)))
+                    .into()
             }
-            ConnectionState::Unknown => "expected to reconnect".into(),
-            ConnectionState::Offline | ConnectionState::NotJoined => "offline".into(),
+            ConnectionState::Unknown => problem::ClusterStatus::State("expected to reconnect".into()),
+            ConnectionState::Offline | ConnectionState::NotJoined => (&Failure::Offline).into(),
         };
         (cluster, status)
     };

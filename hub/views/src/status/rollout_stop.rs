@@ -232,8 +232,8 @@ pub(super) fn describe_failure(failed: &FailedCluster) -> Option<Message> {
     problem::of_clusters([status_of(failed)].into_iter(), 1, "was")
 }
 
-fn status_of(failed: &FailedCluster) -> (&str, String) {
-    (&failed.0, if failed.was_offline() { "offline".into() } else { failed.reason() })
+fn status_of(failed: &FailedCluster) -> (&str, problem::ClusterStatus) {
+    (&failed.0, (&*failed.cause()).into())
 }
 
 /// The cause and next step if the bundle's release was rolled back, such as "bad image (a); rolled back; …".

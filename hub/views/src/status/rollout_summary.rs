@@ -210,7 +210,7 @@ impl Summarizer<'_> {
         if let Some(defect) = defect {
             return Some(match defect.reason {
                 Some(DefectReason::Rendering) => {
-                    let progress = defect.message.split_once(STILL_RENDERING).map_or("", |(_, progress)| progress);
+                    let progress = proto_model::old_text::rendering_progress(&defect.message);
                     (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}").into())
                 }
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
@@ -253,16 +253,21 @@ impl Summarizer<'_> {
         let without_evidence = (bundle.without_evidence() & &remaining) - &offline - &skipped;
         let updating = &remaining - &offline - &skipped - &without_evidence;
         // The health of a cluster that has settled on an earlier release does not say why it is behind.
-        let behind =
-            updating.min().filter(|number| self.progress.settled.contains(*number) || !bundle.has_goal(*number));
+        let excused = super::rollout_progress::excused_after_rollout(bundle);
+        let behind = updating.min().filter(|number| {
+            self.progress.settled.contains(*number) || !bundle.has_goal(*number) || excused.contains(*number)
+        });
         let hold = behind.and_then(|number| describe_hold(fleet, replica, name, number));
         if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
             let is_suspended = |number: u32| {
                 let at_hub = |cluster: &String| fleet.suspension(cluster, name).is_some();
                 bundle.reports.suspended().contains(number) || fleet.names().get(&number).is_some_and(at_hub)
             };
-            let state =
-                if updating.iter().all(is_suspended) { RolloutState::Incomplete } else { RolloutState::Running };
+            let state = if (updating - excused).iter().all(is_suspended) {
+                RolloutState::Incomplete
+            } else {
+                RolloutState::Running
+            };
             return (state, message);
         }
         let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];

@@ -80,6 +80,10 @@ pub(super) fn restrict(fleet: &Fleet, visible: &Visible, deployment: &mut Deploy
     }
     if let Some(problem) = deployment.problem.as_mut().map(Arc::make_mut) {
         problem.message = visible.mask(fleet, &problem.message);
+        if let Some(fields) = &mut problem.fields {
+            let texts = fields.parts.texts_mut().into_iter().chain([&mut fields.object, &mut fields.message]);
+            texts.for_each(|text| *text = visible.mask(fleet, text));
+        }
     }
 }
 
@@ -88,7 +92,8 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
     view.failing = view.failing.take().map(|failing| failing.masked(fleet, visible));
     if let Some(report) = view.report.as_mut().filter(|report| !report.problems.is_empty()) {
         for problem in &mut Arc::make_mut(report).problems {
-            problem.message = visible.mask(fleet, &problem.message);
+            let parts = problem.parts.iter_mut().flat_map(|parts| parts.texts_mut());
+            parts.chain([&mut problem.message]).for_each(|text| *text = visible.mask(fleet, text));
         }
     }
 }

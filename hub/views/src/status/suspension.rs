@@ -2,7 +2,6 @@
 //! reports.
 
 use hub_core::state::{Fleet, Suspension};
-use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::suspend::CLUSTER;
 use proto_model::{ProblemReason, Report, time};
 
@@ -40,7 +39,7 @@ pub(super) fn of_bundle(
     let mut problems = report.into_iter().flat_map(|report| &report.problems);
     let local = problems.find(|problem| problem.reason == Some(ProblemReason::SuspendedLocally));
     // An older spoke reports only the flag, without details.
-    let message = match local.map(|problem| problem.message.trim_start_matches(SUSPENDED_LOCALLY)) {
+    let message = match local.and_then(|problem| Some(&problem.parts.as_ref()?.detail)) {
         Some(rest) => Message::new(format!("suspended in the cluster until {rest}"))
             .advise("run `drover-spoke resume` there to end it"),
         None if reported_suspended && all.is_empty() => {

@@ -15,7 +15,7 @@ use hub_core::state::command::{
 use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
-use proto_model::protocol_text::classify;
+use proto_model::old_text;
 use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync};
 
 use super::*;
@@ -137,7 +137,7 @@ impl Fixture {
             bundles: vec!["main/web".into()],
             items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
         }));
-        let problems = problem.map(|message| classify(ObjectProblem::new(None, false, message.into())));
+        let problems = problem.map(|message| old_text::problem(ObjectProblem::new(None, false, message.into())));
         let report = Report {
             bundle: "main/web".into(),
             generation,

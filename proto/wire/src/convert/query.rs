@@ -2,6 +2,8 @@
 
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
+use proto_model::old_text;
+use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::{Answer, Query, QueryKind, QueryResult, Question};
 
 use super::{
@@ -60,6 +62,7 @@ pub fn read_query(query: msg::Query) -> Result<Query, WireError> {
 pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
     let outcome = match result {
         Ok(Answer::Diff(diff)) => Outcome::Diff(live_diff::write_diff(diff)),
+        Ok(Answer::DiffPending) => Outcome::Refused(format!("{DIFF_PENDING}; ask again for its result")),
         Ok(Answer::Objects(page)) => Outcome::Objects(object_list::write_page(page)),
         Ok(Answer::Tree(tree)) => Outcome::Tree(object_tree::write_tree(tree)),
         Ok(Answer::LogAccepted) => Outcome::Log(msg::LogAccepted {}),
@@ -68,7 +71,7 @@ pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
         Ok(Answer::Comparison(page)) => Outcome::Comparison(comparison::write_page(page)),
         Err(reason) => Outcome::Refused(reason.clone()),
     };
-    msg::Answer { id, outcome: Some(outcome) }
+    msg::Answer { id, outcome: Some(outcome), diff_pending: matches!(result, Ok(Answer::DiffPending)) }
 }
 
 pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
@@ -80,6 +83,9 @@ pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
         Outcome::DryRun(finding) => Ok(Answer::DryRun(dry_run::read_finding(finding))),
         Outcome::Prepull(progress) => Ok(Answer::Prepull(prepull::read_progress(progress))),
         Outcome::Comparison(page) => Ok(Answer::Comparison(comparison::read_page(page)?)),
+        Outcome::Refused(reason) if answer.diff_pending || old_text::is_diff_pending(&reason) => {
+            Ok(Answer::DiffPending)
+        }
         Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
     })
 }

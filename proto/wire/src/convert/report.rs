@@ -1,7 +1,8 @@
 //! Converts a spoke's bundle status reports to and from protobuf.
 
+use prost::Message as _;
 use proto_model::name::check_full_bundle;
-use proto_model::{Identity, ObjectProblem, ProblemReason, Report, limits, protocol_text};
+use proto_model::{Identity, ObjectProblem, ProblemParts, ProblemReason, Report, limits, old_text};
 
 use super::enums::{read_health, read_sync, write_health, write_sync};
 use super::verdict::{read_release, write_note};
@@ -10,7 +11,7 @@ use crate::sync as msg;
 
 impl From<&Report> for msg::Report {
     fn from(report: &Report) -> Self {
-        Self {
+        let mut message = Self {
             bundle: report.bundle.clone(),
             generation: report.generation,
             variant: optional_bytes(report.variant.as_ref()),
@@ -32,7 +33,12 @@ impl From<&Report> for msg::Report {
             has_failed_hook: report.release.has_failed_hook,
             has_unreverted_hook: report.release.has_unreverted_hook,
             is_own_fault: report.release.is_own_fault,
+        };
+        // The limit is older than the parts. Only the first problem's are shown, and the hub can decode the others.
+        if message.problems.len() > 1 && message.encoded_len() > limits::SYNC_REPORT_BYTES_MAX {
+            message.problems.iter_mut().skip(1).for_each(|problem| problem.parts = None);
         }
+        message
     }
 }
 
@@ -68,19 +74,60 @@ fn write_problem(problem: &ObjectProblem) -> msg::Problem {
         message: problem.message.clone(),
         reason: problem.reason.map(|reason| reason.to_string()).unwrap_or_default(),
         crashing_update: problem.is_crashing_update,
+        parts: Some(write_parts(problem)),
+    }
+}
+
+fn write_parts(problem: &ObjectProblem) -> msg::ProblemParts {
+    let ProblemParts { pod, container, is_init_container, condition, condition_status, state, image, detail } =
+        problem.parts.as_deref().cloned().unwrap_or_default();
+    msg::ProblemParts {
+        pod,
+        container,
+        init_container: is_init_container,
+        condition,
+        condition_status,
+        state,
+        image,
+        detail,
+        other_bundle: problem.other_bundle.clone().unwrap_or_default(),
     }
 }
 
 fn read_problem(problem: msg::Problem) -> Result<ObjectProblem, WireError> {
     let message = required_text("problem.message", problem.message, limits::PROBLEM_BYTES_MAX)?;
-    Ok(protocol_text::classify(ObjectProblem {
-        object: problem.object.map(read_identity).transpose()?,
-        is_final: problem.r#final,
-        message,
+    let mut read = ObjectProblem {
         reason: ProblemReason::from_name(&problem.reason),
         is_crashing_update: problem.crashing_update,
-        other_bundle: None,
-    }))
+        ..ObjectProblem::new(problem.object.map(read_identity).transpose()?, problem.r#final, message)
+    };
+    let Some(sent) = problem.parts else { return Ok(old_text::problem(read)) };
+    let msg::ProblemParts {
+        pod,
+        container,
+        init_container,
+        condition,
+        condition_status,
+        state,
+        image,
+        detail,
+        other_bundle,
+    } = sent;
+    let mut parts = ProblemParts {
+        pod,
+        container,
+        is_init_container: init_container,
+        condition,
+        condition_status,
+        state,
+        image,
+        detail,
+    };
+    at_most("problem.parts", parts.texts_mut().iter().map(|text| text.len()).sum(), limits::PROBLEM_BYTES_MAX)?;
+    at_most("problem.parts.other_bundle", other_bundle.len(), limits::PROBLEM_BYTES_MAX)?;
+    read.parts = (parts != ProblemParts::default()).then(|| Box::new(parts));
+    read.other_bundle = Some(other_bundle).filter(|name| !name.is_empty());
+    Ok(read)
 }
 
 pub(super) fn write_identity(identity: &Identity) -> msg::Identity {
@@ -123,16 +170,16 @@ mod tests {
             (Some(&map), "exists, not ours: ConfigMap shop/a", Some(NotOwned), None),
             (Some(&map), "is suspended until its controller says so", None, None),
         ] {
-            let read =
-                read_problem(write_problem(&ObjectProblem::new(object.cloned(), false, message.into()))).unwrap();
+            let plain = ObjectProblem::new(object.cloned(), false, message.into());
+            assert_eq!(read_problem(write_problem(&plain)).unwrap(), plain, "a current spoke's message is not parsed");
+            let read = read_problem(msg::Problem { parts: None, ..write_problem(&plain) }).unwrap();
             assert_eq!((read.reason, read.other_bundle.as_deref(), &*read.message), (reason, other_bundle, message));
         }
     }
 
-    #[test]
-    fn unknown_or_dropped_reasons_keep_the_digest() {
+    fn crashing_report() -> Report {
         let problem = ObjectProblem::new(None, false, "crashes".into());
-        let report = Report {
+        Report {
             bundle: "main/web".into(),
             generation: 1,
             variant: None,
@@ -151,7 +198,12 @@ mod tests {
             problems_more: 0,
             release: Default::default(),
             since_unix_millis: 1,
-        };
+        }
+    }
+
+    #[test]
+    fn unknown_or_dropped_reasons_keep_the_digest() {
+        let report = crashing_report();
         assert!(Report::try_from(msg::Report::from(&report)).unwrap().has_crashing_update());
         for reason in ["", "FromALaterRelease"] {
             let mut message = msg::Report::from(&report);
@@ -160,5 +212,30 @@ mod tests {
             assert_eq!((received.problems[0].reason, received.has_crashing_update()), (None, false));
             assert_eq!(received.digest(), report.digest());
         }
+    }
+
+    #[test]
+    fn largest_report_fits_and_keeps_the_parts_of_its_first_problem() {
+        use proto_model::verdict::{IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus};
+        let kind = proto_model::GroupKind::of(&format!("{}/v1", "g".repeat(253)), &"K".repeat(63));
+        let object = Identity { kind, namespace: "n".repeat(63), name: "a".repeat(253) };
+        let text = "x".repeat(limits::PROBLEM_BYTES_MAX);
+        let problem = ObjectProblem {
+            parts: Some(Box::new(ProblemParts { detail: text.clone(), ..ProblemParts::default() })),
+            other_bundle: Some("b".repeat(127)),
+            ..ObjectProblem::new(Some(object.clone()), false, text.clone())
+        };
+        let report = Report {
+            problems: vec![problem.clone(); limits::PROBLEMS_PER_REPORT_MAX],
+            release: ReleaseStatus {
+                notes: vec![Note { object, message: text.clone() }; NOTES_MAX],
+                idle_images: vec![text; IMAGES_MAX],
+                ..ReleaseStatus::default()
+            },
+            ..crashing_report()
+        };
+        let message = msg::Report::from(&report);
+        assert!(message.encoded_len() <= limits::SYNC_REPORT_BYTES_MAX);
+        assert_eq!(Report::try_from(message).unwrap().problems[0], problem);
     }
 }

@@ -2,7 +2,9 @@
 
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
-use proto_model::verdict::{IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus, Rollback, RolloutNotice, Verdict};
+use proto_model::verdict::{
+    COMMIT_BYTES_MAX, IMAGES_MAX, NOTES_MAX, Note, ReleaseStatus, Rollback, RolloutNotice, Verdict,
+};
 
 use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
@@ -19,6 +21,7 @@ impl From<&RolloutNotice> for msg::RolloutNotice {
             upgrade_hooks: notice.rollback.is_some_and(|rollback| rollback.runs_upgrade_hooks),
             automatic: notice.rollback.is_some_and(|rollback| rollback.is_automatic),
             keep_stuck_pods: notice.rollback.is_some_and(|rollback| rollback.keeps_stuck_pods),
+            commit: notice.commit.clone(),
         }
     }
 }
@@ -28,7 +31,11 @@ impl TryFrom<msg::RolloutNotice> for RolloutNotice {
 
     fn try_from(notice: msg::RolloutNotice) -> Result<Self, WireError> {
         check_full_bundle(&notice.bundle)?;
+        // It is only logged, so an unexpected form is no reason to end the stream.
+        let is_commit =
+            notice.commit.len() <= COMMIT_BYTES_MAX && notice.commit.bytes().all(|byte| byte.is_ascii_hexdigit());
         Ok(Self {
+            commit: if is_commit { notice.commit } else { String::new() },
             bundle: notice.bundle,
             release: digest("rollout_notice.release", &notice.release)?,
             compared_with: optional_digest("rollout_notice.compared_with", &notice.compared_with)?,

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::ansible;
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, MASK, ObjectDiff};
 use proto_model::printable::truncate;
-use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::Answer;
 use serde_json::Value as Json;
 
@@ -68,8 +67,10 @@ impl LiveDiffs {
     pub(super) fn respond_if_due(&mut self, cx: &mut Context) {
         let is_due = |request: &mut Request| self.results.contains_key(&request.bundle) || request.deadline <= cx.now();
         let Some(Request { id, bundle, .. }) = self.request.take_if(is_due) else { return };
-        let pending = || Err(format!("{DIFF_PENDING}; ask again for its result"));
-        cx.answer(id, self.results.remove(&bundle).map_or_else(pending, |(result, _)| result.map(Answer::Diff)));
+        cx.answer(
+            id,
+            self.results.remove(&bundle).map_or(Ok(Answer::DiffPending), |(result, _)| result.map(Answer::Diff)),
+        );
     }
 }
 

@@ -58,6 +58,8 @@ pub(super) fn summarize_host<'a>(bundle: &'a HostBundle, entry: &Entry, identity
         health,
         message,
         reason: None,
+        parts: None,
+        other_bundle: None,
         is_crashing_update: false,
         is_drifted: drift.is_some(),
         failure: failure.map(|failure| (failure.message.as_str(), is_final(bundle, failure))),

@@ -71,7 +71,7 @@ fn redacted(mut assessment: Assessment, object: &serde_json::Value) -> Assessmen
     if !assessment.message.is_empty()
         && let Some(redactor) = Redactor::of(object)
     {
-        assessment.message = redactor.redact(&assessment.message);
+        assessment.message = assessment.message.redacted(&redactor);
     }
     assessment
 }
@@ -153,7 +153,7 @@ impl LiveSummary {
         let mut assessment = health::assess(kind, object, &checks);
         if !assessment.message.is_empty() {
             let message = format!("{} {}: {}", identity.kind.kind, identity.name, assessment.message);
-            assessment.message = redactor.map(|redactor| redactor.redact(&message)).unwrap_or(message);
+            assessment.message = redactor.map(|redactor| redactor.redact(&message)).unwrap_or(message).into();
         }
         let live = Live::read(&Kind { kind: kind.clone(), version: "v1".into() }, &object["metadata"], None);
         Some(Self {

@@ -58,7 +58,7 @@ impl OwnedWorkloads {
     pub(super) fn remember_job_failures(&mut self) {
         let failing = self
             .counting()
-            .filter_map(|(identity, job)| Some((identity.clone(), job.failed_attempt()?.message.clone())));
+            .filter_map(|(identity, job)| Some((identity.clone(), job.failed_attempt()?.message.to_string())));
         self.job_failures.extend(Vec::from_iter(failing));
     }
 

@@ -15,7 +15,7 @@ use super::exposure::Exposure;
 use crate::effect::Now;
 use crate::limits;
 use crate::object::health::pods::{Cause, Evictions, Finding, PodFacts, Revision};
-use crate::object::health::{Assessment, Workload};
+use crate::object::health::{Assessment, Explanation, Workload};
 
 #[derive(Debug, Default)]
 pub(super) struct PodMonitor {
@@ -34,7 +34,7 @@ pub(super) struct PodMonitor {
 #[derive(Debug, Default)]
 struct SubjectState {
     /// The object's own health and message, and since when it has had them.
-    assessed: Option<(Health, String, u64)>,
+    assessed: Option<(Health, Explanation, u64)>,
     /// With the [`Workload::revision_marker`] that it was found for.
     revision: Option<(String, Revision)>,
     read_due_at: Option<u64>,
@@ -79,7 +79,7 @@ enum JobProgress {
 #[derive(Debug)]
 pub(super) struct Diagnosis {
     pub(super) health: Health,
-    pub(super) message: String,
+    pub(super) message: Explanation,
     pub(super) reason: Option<ProblemReason>,
     pub(super) is_crashing_update: bool,
     /// It applies even while the workload's own status is Healthy.
@@ -282,7 +282,7 @@ impl PodMonitor {
 
     fn judge(&self, inputs: &MonitorInputs<'_>, unchanged_millis: u64) -> Option<Diagnosis> {
         let MonitorInputs { workload, assessment, .. } = *inputs;
-        let own = |health, message: String| Diagnosis {
+        let own = |health, message: Explanation| Diagnosis {
             health,
             message,
             reason: assessment.reason,
@@ -295,14 +295,14 @@ impl PodMonitor {
         }
         if self.state.is_between_runs {
             return Some(match inputs.exposure {
-                Exposure::Unselected => Diagnosis { reason: None, ..own(Health::Healthy, String::new()) },
+                Exposure::Unselected => Diagnosis { reason: None, ..own(Health::Healthy, Explanation::default()) },
                 _ => own(Health::Progressing, "has exited with code 0, and is waiting for its restart".into()),
             });
         }
         let finding = match &self.state.pods {
             Pods::Unread => return None,
             Pods::Forbidden(permission) => {
-                let diagnosis = own(assessment.health, with_missing_permission(&assessment.message, permission));
+                let diagnosis = own(assessment.health, with_missing_permission(&assessment.message, permission).into());
                 return Some(Diagnosis {
                     reason: assessment.reason.or(Some(ProblemReason::PodsForbidden)),
                     ..diagnosis
@@ -321,17 +321,14 @@ impl PodMonitor {
             return (is_stalled || is_outage).then(|| own(Health::Degraded, assessment.message.clone()));
         };
         if workload.is_failed_job() {
-            return Some(own(
-                Health::Degraded,
-                truncate_message(&format!("{}; {}", finding.message, assessment.message)),
-            ));
+            return Some(own(Health::Degraded, finding.message.followed_by(&assessment.message)));
         }
         if let Some(refusal) = self.state.deletion_refusal.as_ref().filter(|_| finding.cause == Cause::Stuck) {
             let message =
                 format!("Pod {} is stuck on an abandoned revision and cannot be deleted: {refusal}", finding.pod);
             return Some(Diagnosis {
                 reason: Some(finding.cause.reason()),
-                ..own(Health::Degraded, truncate_message(&message))
+                ..own(Health::Degraded, Explanation::about_pod(finding.pod.clone(), &message))
             });
         }
         let is_update = !workload.is_job() && (self.ran_before || inputs.was_installed && workload.is_revised);

@@ -91,8 +91,20 @@ pub(super) fn refresh(
     }
     env.publisher.mark_dirty(env.cx.now());
     record_transitions(env, bundle, &report);
+    trace(env, &report);
     bundle.report = Some(report);
     true
+}
+
+fn trace(env: &mut Env<'_>, report: &Report) {
+    if !env.cx.trace.is_enabled() {
+        return;
+    }
+    let first = report.problems.first();
+    let verdict = report.release.verdict.map(|verdict| format!(", {verdict}")).unwrap_or_default();
+    let problem = first.map(|first| format!(": {}", first.message)).unwrap_or_default();
+    let status = format!("{}, {}{verdict}{problem}", report.sync, report.health);
+    env.trace(&report.bundle, first.and_then(|first| first.object.as_ref()), "report", &status);
 }
 
 /// The hub already knows its own suspensions.
@@ -190,6 +202,12 @@ pub(super) fn summarize_object<'a>(
         health,
         message,
         reason,
+        parts: if !message.is_empty() && message == object.judged().health().1 {
+            object.judged().parts()
+        } else {
+            None
+        },
+        other_bundle: object.requests.retry.as_ref().and_then(|retry| retry.other_bundle.as_deref()),
         is_crashing_update: health != Health::Unknown && object.judged().is_crashing_update(identity),
         is_drifted: object.is_drifted(),
         failure,
@@ -213,7 +231,8 @@ fn summarize_removal(bundle: &Bundle, is_scan_pending: bool) -> Summary {
 fn prune_problems(bundle: &Bundle) -> impl Iterator<Item = ObjectProblem> {
     bundle.objects.iter().filter_map(|(identity, object)| {
         let retry = object.requests.retry.as_ref().filter(|_| object.awaits_pruning())?;
-        Some(report::problem(identity, retry.is_final, &retry.message).with_reason(retry.problem))
+        let (reason, other_bundle) = (retry.problem, retry.other_bundle.clone());
+        Some(ObjectProblem { reason, other_bundle, ..report::problem(identity, retry.is_final, &retry.message) })
     })
 }
 

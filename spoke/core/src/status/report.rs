@@ -3,7 +3,7 @@
 use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use proto_model::report::abridge_message;
 use proto_model::variant::{Dependency, Until};
-use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Sync, limits};
+use proto_model::{Health, Identity, ObjectProblem, ProblemParts, ProblemReason, Sync, limits};
 
 pub(crate) use crate::object::problem::describe;
 
@@ -19,6 +19,10 @@ pub struct ObjectSummary<'a> {
     pub message: &'a str,
     /// The code for `failure` if there is one, and otherwise for `message`.
     pub reason: Option<ProblemReason>,
+    /// The facts behind `message`.
+    pub parts: Option<&'a ProblemParts>,
+    /// The bundle that owns the object, if that is the `failure`.
+    pub other_bundle: Option<&'a str>,
     pub is_crashing_update: bool,
     /// Whether it was changed or deleted and has not been corrected.
     pub is_drifted: bool,
@@ -56,11 +60,13 @@ pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Sum
     let mut unhealthy = Vec::new();
     for object in objects {
         if let Some((message, is_final)) = object.failure {
-            failed.push(problem(object.identity, is_final, message).with_reason(object.reason));
+            let (reason, other_bundle) = (object.reason, object.other_bundle.map(str::to_owned));
+            failed.push(ObjectProblem { reason, other_bundle, ..problem(object.identity, is_final, message) });
         } else if object.is_applied && !object.message.is_empty() {
             let ObjectSummary { reason, is_crashing_update, .. } = *object;
+            let parts = object.parts.cloned().map(Box::new);
             let problem =
-                ObjectProblem { reason, is_crashing_update, ..problem(object.identity, false, object.message) };
+                ObjectProblem { reason, is_crashing_update, parts, ..problem(object.identity, false, object.message) };
             unhealthy.push((object.health, problem));
         }
     }
@@ -138,7 +144,8 @@ pub(crate) fn former_dependent(bundle: &str) -> ObjectProblem {
 
 fn waiting_for(bundle: &str, detail: &str) -> ObjectProblem {
     let message = abridge_message(&format!("{WAITS_FOR_BUNDLE}{bundle}{detail}"));
-    ObjectProblem::new(None, false, message).with_reason(ProblemReason::Dependency)
+    let problem = ObjectProblem::new(None, false, message).with_reason(ProblemReason::Dependency);
+    ObjectProblem { other_bundle: Some(bundle.into()), ..problem }
 }
 
 fn health(objects: &[ObjectSummary<'_>], is_unplanned: bool) -> Health {
@@ -172,6 +179,8 @@ mod tests {
             health: Health::Healthy,
             message: "",
             reason: None,
+            parts: None,
+            other_bundle: None,
             is_crashing_update: false,
             is_drifted: false,
             failure: None,

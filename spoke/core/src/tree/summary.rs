@@ -50,7 +50,7 @@ pub(super) fn summarize(identity: &Identity, object: &Json, secrets: &Secrets, n
             let is_healthy = health == Health::Healthy;
             // Masking comes first, because a message that has been shortened may end within a secret.
             let masked = (!is_healthy).then(|| secrets.with_masked_status(object));
-            let message = masked.map(|masked| health::assess(&identity.kind, &masked, &checks).message);
+            let message = masked.map(|masked| health::assess(&identity.kind, &masked, &checks).message.to_string());
             (health, message.unwrap_or_default(), if is_healthy { Urgency::None } else { Urgency::Unhealthy }, None)
         }
     };
@@ -65,10 +65,10 @@ fn assess_pod(inspector: &Inspector<'_>) -> (Health, String, Urgency) {
         _ if inspector.pod.is_terminating() => (Health::Progressing, "is being deleted".into(), Urgency::None),
         None if inspector.pod.status.phase == "Succeeded" => (Health::Healthy, String::new(), Urgency::Succeeded),
         None => (Health::Healthy, String::new(), Urgency::Running),
-        Some(finding) if finding.cause == Cause::Evicted => (Health::Degraded, finding.message, Urgency::None),
+        Some(finding) if finding.cause == Cause::Evicted => (Health::Degraded, finding.message.into(), Urgency::None),
         Some(finding) => {
             let health = if finding.cause.is_routine() { Health::Progressing } else { Health::Degraded };
-            (health, finding.message, Urgency::Failing(finding.cause))
+            (health, finding.message.into(), Urgency::Failing(finding.cause))
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
             // Their permits were dropped above.
             moves.head_starts.0.clear();
             moves.fallbacks.clear();
-            moves.messages.clear();
+            moves.causes.clear();
         }
     }
 }
@@ -53,7 +53,7 @@ fn halve_steps(moves: &mut BundleMoves) {
     moves.fallbacks.clear();
     moves.permits.clear();
     let fails = |step: &Step, cluster| matches!(step, Step::Fail(failed) if failed.contains(cluster));
-    moves.messages.retain(|(cluster, _)| moves.steps.iter().any(|step| fails(step, *cluster)));
+    moves.causes.retain(|(cluster, _)| moves.steps.iter().any(|step| fails(step, *cluster)));
 }
 
 /// The guard's holds replace the previous ones, so they cannot be split. At up to two bytes per cluster they can fill an

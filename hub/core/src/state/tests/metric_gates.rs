@@ -126,7 +126,10 @@ fn breach_fails_the_wave_whatever_its_budget() {
     let rollout = gated.fixture.rollout();
     assert!(matches!(rollout.state, State::Failed(_)) && gated.updated() == 1);
     let reason = r#"metric gate "errors" measured 0.25, above max 0.1 for {pod="p"}"#;
-    assert_eq!(rollout.failed_messages.values().collect::<Vec<_>>(), [&format!("Healthy, but {reason}")]);
+    assert_eq!(
+        rollout.failure_causes.values().collect::<Vec<_>>(),
+        [&proto_model::failure::Failure::MetricGate { reason: reason.to_string() }.into()]
+    );
 
     gated.act(RolloutAction::Retry { cluster: None });
     gated.measure(8, &value(0.0));

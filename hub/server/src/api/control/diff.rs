@@ -1,7 +1,9 @@
 //! Serves `Diff`: asks a cluster's spoke to compare a bundle's live objects with the desired state.
 
 use proto_model::live_diff::{BundleDiff, Change, ObjectDiff};
-use proto_model::query::{Answer, Question};
+use proto_model::old_text;
+use proto_model::protocol_text::DIFF_PENDING;
+use proto_model::query::{Answer, QueryKind, Question};
 use proto_wire::control as wire;
 use tonic::Status;
 
@@ -17,13 +19,30 @@ impl LiveDiffs {
         Self { spokes }
     }
 
-    pub(crate) async fn diff(&self, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
+    /// `None` while a host spoke is still computing it.
+    pub(crate) async fn diff(&self, request: &wire::DiffRequest) -> Result<Option<wire::DiffResponse>, Status> {
         let answer = match self.spokes.ask(&request.cluster, &request.bundle, Question::Diff).await {
-            Err(QueryError::OldReplica(id)) => return self.spokes.replicas().forward_diff(id, request).await,
+            Err(QueryError::OldReplica(id)) => {
+                return match self.spokes.replicas().forward_diff(id, request).await {
+                    Err(error) if old_text::is_diff_pending(error.message()) => Ok(None),
+                    response => response.map(Some),
+                };
+            }
             answer => answer?,
         };
-        let Answer::Diff(diff) = &*answer else { return Err(QueryError::WrongAnswer.into()) };
-        Ok(response(diff))
+        match &*answer {
+            Answer::Diff(diff) => Ok(Some(response(diff))),
+            Answer::DiffPending => Ok(None),
+            _ => Err(QueryError::WrongAnswer.into()),
+        }
+    }
+
+    /// The error for a caller whose response has no field for that.
+    pub(crate) fn pending(cluster: &str) -> Status {
+        let what = QueryKind::Diff.noun();
+        Status::failed_precondition(format!(
+            "the spoke of {cluster} refused the {what}: {DIFF_PENDING}; ask again for its result"
+        ))
     }
 }
 

@@ -110,7 +110,8 @@ impl Control for ControlService {
     async fn diff(&self, request: Request<DiffRequest>) -> Result<Response<DiffResponse>, Status> {
         let caller = self.auth.require(&request, Action::Read).await?;
         let DiffRequest { cluster, bundle } = request.into_inner();
-        live_diff::scoped(&self.diffs, &caller, cluster, bundle).await.map(Response::new)
+        let diff = live_diff::scoped(&self.diffs, &caller, cluster.clone(), bundle).await?;
+        diff.map(Response::new).ok_or_else(|| LiveDiffs::pending(&cluster))
     }
 
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {

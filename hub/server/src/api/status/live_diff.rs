@@ -1,7 +1,6 @@
 //! Serves `GetLiveDiff`.
 
 use hub_views::status::preview::{self, Waiting};
-use proto_model::protocol_text::DIFF_PENDING;
 use proto_wire::control::object_diff::Kind;
 use proto_wire::{control, status as wire};
 use tonic::Status;
@@ -10,19 +9,20 @@ use super::fleet_wire::count;
 use crate::api::LiveDiffs;
 use crate::api::auth::Caller;
 
-/// The diff within the caller's scope, as the message that replicas exchange and `Control` returns.
+/// The diff within the caller's scope, as the message that replicas exchange and `Control` returns. `None` while it
+/// is pending.
 pub(in crate::api) async fn scoped(
     diffs: &LiveDiffs,
     caller: &Caller,
     cluster: String,
     bundle: String,
-) -> Result<control::DiffResponse, Status> {
+) -> Result<Option<control::DiffResponse>, Status> {
     let bundle = caller.deployed_bundle(&cluster, bundle)?;
-    let mut response = diffs.diff(&control::DiffRequest { cluster, bundle }).await?;
+    let Some(mut response) = diffs.diff(&control::DiffRequest { cluster, bundle }).await? else { return Ok(None) };
     if let Some(visible) = caller.visible() {
         response.objects.iter_mut().for_each(|one| one.message = visible.mask(caller.state.fleet(), &one.message));
     }
-    Ok(response)
+    Ok(Some(response))
 }
 
 pub(super) async fn get(
@@ -32,8 +32,8 @@ pub(super) async fn get(
 ) -> Result<wire::GetLiveDiffResponse, Status> {
     let bundle = super::names::lenient_bundles(caller, &[request.bundle]).0.pop().unwrap_or_default();
     let waiting = preview::waiting(caller.state.fleet(), &bundle, &request.cluster);
-    match scoped(diffs, caller, request.cluster, bundle).await {
-        Ok(diff) => Ok(wire::GetLiveDiffResponse {
+    match scoped(diffs, caller, request.cluster, bundle).await? {
+        Some(diff) => Ok(wire::GetLiveDiffResponse {
             objects: diff.objects.into_iter().map(object).collect(),
             in_sync: count(diff.same),
             unchecked: count(diff.unseen),
@@ -46,11 +46,7 @@ pub(super) async fn get(
                 message,
             }),
         }),
-        // This text is part of the spoke protocol.
-        Err(error) if error.message().contains(DIFF_PENDING) => {
-            Ok(wire::GetLiveDiffResponse { pending: true, ..Default::default() })
-        }
-        Err(error) => Err(error),
+        None => Ok(wire::GetLiveDiffResponse { pending: true, ..Default::default() }),
     }
 }
 

@@ -63,7 +63,7 @@ impl SharedValues {
     }
 
     fn problem(&mut self, problem: Problem, cluster: &str) -> Arc<Problem> {
-        let folded = share(&mut self.texts, errors::fold(&problem.message, problem.reason, cluster));
+        let folded = share(&mut self.texts, String::from(errors::fold(&problem, cluster)));
         share(&mut self.problems, Problem { folded, ..problem })
     }
 }

@@ -4,29 +4,46 @@ use core::net::Ipv4Addr;
 
 use proto_model::ProblemReason;
 
+use crate::limits;
+use crate::status::deployment::Problem;
+use crate::status::message::Message;
+use crate::status::problem::cause_first;
+
 /// The characters of the suffixes that Kubernetes generates.
 const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
 /// A shorter cluster name without a digit could be an ordinary word.
 const NAME_BYTES_MIN: usize = 5;
 
-/// Replaces the cluster's name, IPv4 addresses and the names of Pods with placeholders. `reason` tells which other parts
-/// differ between clusters that have the same cause.
-pub(super) fn fold(message: &str, reason: Option<ProblemReason>, cluster: &str) -> String {
-    match reason {
-        None => fold_words(message, cluster),
-        Some(ProblemReason::Unschedulable) => fold_words(&without_node_counts(&without_pod_name(message)), cluster),
-        Some(ProblemReason::PodsForbidden) => fold_words(&without_counts(message), cluster),
-        // The amounts that a quota lists as used differ.
-        Some(ProblemReason::ReplicaFailure) => fold_words(message.split(", used: ").next().unwrap_or(message), cluster),
-        Some(ProblemReason::ProgressDeadline) => fold_words(&without_replica_set_name(message), cluster),
-        Some(_) => fold_words(&without_pod_name(message), cluster),
-    }
+/// The problem with its cause first, and with placeholders for the cluster's name, IPv4 addresses and the names of Pods.
+pub(super) fn fold(problem: &Problem, cluster: &str) -> Message {
+    let general = match problem.fields.as_deref() {
+        Some(fields) => {
+            let mut fields = fields.clone();
+            // The problem names the workload, so the Pod's name adds only a suffix or an ordinal.
+            if !fields.parts.pod.is_empty() {
+                let pod = std::mem::replace(&mut fields.parts.pod, "<pod>".into());
+                fields.message = fields.message.replacen(&pod, "<pod>", 1);
+            }
+            for text in [&mut fields.parts.detail, &mut fields.message] {
+                *text = without_amounts(text, problem.reason);
+            }
+            cause_first(&fields).truncated(limits::STATUS_TEXT_BYTES_MAX)
+        }
+        None => without_amounts(&problem.message, problem.reason).into(),
+    };
+    general.masked(|text| fold_words(text, cluster))
 }
 
-/// The problem names the workload, so the Pod's name adds only a suffix or an ordinal.
-fn without_pod_name(message: &str) -> String {
-    let Some((before, rest)) = message.split_once(": Pod ") else { return message.to_owned() };
-    format!("{before}: Pod <pod>{}", rest.trim_start_matches(|c| !matches!(c, ' ' | ',' | ':')))
+/// Kubernetes has no fields for these. `reason` tells which of its words differ between clusters that have the same cause.
+fn without_amounts(text: &str, reason: Option<ProblemReason>) -> String {
+    match reason {
+        Some(ProblemReason::Unschedulable) => without_node_counts(text),
+        Some(ProblemReason::PodsForbidden) => without_counts(text),
+        // The amounts that a quota lists as used differ.
+        Some(ProblemReason::ReplicaFailure) => text.split(", used: ").next().unwrap_or(text).into(),
+        Some(ProblemReason::ProgressDeadline) => without_replica_set_name(text),
+        _ => text.into(),
+    }
 }
 
 /// Its hash covers variables.
@@ -90,7 +107,16 @@ fn push_without_name(out: &mut String, word: &str, cluster: &str) {
 
 #[cfg(test)]
 mod tests {
+    use proto_model::{GroupKind, Identity, ObjectProblem, old_text};
+
     use super::*;
+
+    /// Folds an old spoke's sentence about a Job.
+    fn fold_sentence(text: &str, reason: ProblemReason, cluster: &str) -> Message {
+        let job = Identity { kind: GroupKind::of("batch/v1", "Job"), namespace: "shop".into(), name: "a".into() };
+        let reported = old_text::problem(ObjectProblem::new(Some(job), false, text.into()).with_reason(reason));
+        fold(&Problem::new(&reported, false), cluster)
+    }
 
     #[test]
     fn replaces_only_cluster_specific_values() {
@@ -100,9 +126,9 @@ mod tests {
             ("pod shop/web-5d8c7b9f6-x2k9p: “crashed”", "pod shop/web-<pod>: “crashed”"),
             ("store-71 has no web-https, exit code 137", "store-71 has no web-https, exit code 137"),
         ] {
-            assert_eq!(fold(message, None, "store-7"), folded);
+            assert_eq!(fold_words(message, "store-7"), folded);
         }
-        assert_eq!(fold("not a number", None, "a"), "not a number");
+        assert_eq!(fold_words("not a number", "a"), "not a number");
     }
 
     #[test]
@@ -132,13 +158,13 @@ mod tests {
                 ],
             ),
         ] {
-            let folded = |text: &str, cluster| fold(&format!("Kind shop/web: {text}"), Some(reason), cluster);
+            let folded = |text: &str, cluster| fold_sentence(text, reason, cluster);
             assert_eq!(folded(&one, "store-1"), folded(&same, "store-2"));
             assert_ne!(folded(&one, "store-1"), folded(&other, "store-1"));
         }
         assert_eq!(
-            fold(&format!("Job.batch shop/a: {}", crash("a-x2k9p", 1)), Some(CrashLoop), "store-1"),
-            "Job.batch shop/a: Pod <pod>, container app: CrashLoopBackOff: exit code 1"
+            fold_sentence(&crash("a-x2k9p", 1), CrashLoop, "store-1"),
+            "CrashLoopBackOff: exit code 1; Job.batch shop/a: Pod <pod>, container app"
         );
     }
 }

@@ -18,7 +18,6 @@ use super::{ClusterRow, ConnectionState, Deployment, Severity};
 use crate::limits;
 use crate::status::hold_kind::HoldKind;
 use crate::status::message::Message;
-use crate::status::problem::cause_first;
 
 /// Selects deployments, and the clusters and bundles that have one. All conditions must hold; an empty one always does.
 #[derive(Clone, Debug, Default)]
@@ -351,12 +350,17 @@ impl<'a> Selection<'a> {
                 (self.index, bundle.table, bundle.name);
             let members = members & &bundle.clusters;
             let first = members.min().and_then(|number| table.rows.get(&number)?.problem.as_ref());
-            // Placeholders would only hide the details of an error that one cluster has.
-            let only = first.filter(|_| clusters == 1);
+            let cluster = members.min().and_then(|number| index.clusters.rows.get(&number));
+            let message = match first.zip(cluster) {
+                // Placeholders would only hide the details of an error that one cluster has.
+                Some((problem, _)) if clusters == 1 => problem.cause(),
+                Some((problem, cluster)) => super::errors::fold(problem, &cluster.name),
+                None => (&**folded).into(),
+            };
             let examples = members.iter().filter_map(|number| Some(&*index.clusters.rows.get(&number)?.name));
             ErrorCount {
                 bundle: name,
-                message: cause_first(only.map_or(&**folded, |problem| problem.message.as_str())),
+                message,
                 reason: first.and_then(|problem| problem.reason),
                 clusters,
                 example_clusters: examples.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect(),

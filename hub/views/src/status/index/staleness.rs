@@ -379,7 +379,7 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
                 unapproved,
                 &rollout.approval_scope,
                 (is_held_by_revert(rollout), rollout.lapsed_gate()),
-                matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failed_messages)),
+                matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failure_causes)),
                 // For `Reason::Unproven`.
                 bundle
                     .proofs

@@ -64,7 +64,7 @@ fn assess(number: usize, object: &Json, checks: &Checks) -> Result<Verdict, Inva
     let Assessment { health, message, lacks_status, .. } = health::assess(&identity.kind, object, checks);
     let secs = limits::STATUS_WAIT_MILLIS / 1000;
     let (health, reason) = if !lacks_status {
-        (health, message)
+        (health, message.into())
     } else if health::gets_status(&identity.kind) {
         (Health::Progressing, format!("has no status yet; a spoke waits {secs} s for it"))
     } else {

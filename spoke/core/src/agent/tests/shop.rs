@@ -62,6 +62,7 @@ impl Shop {
             compared_with: None,
             is_soaking: true,
             rollback: None,
+            commit: String::new(),
         };
         let mut shop = Self { world: World::new(), notice, settings: Settings::default() };
         for name in dependencies {

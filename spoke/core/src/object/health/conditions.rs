@@ -1,9 +1,9 @@
 //! Reads `status.conditions`.
 
-use proto_model::report::truncate_message;
+use proto_model::ProblemParts;
 use serde_json::Value as Json;
 
-use super::{Assessment, text};
+use super::{Assessment, Explanation, text};
 
 pub(super) struct Condition<'a> {
     pub(super) name: &'a str,
@@ -26,15 +26,14 @@ impl Condition<'_> {
     }
 
     /// Formats the condition for a health message.
-    pub(super) fn describe(&self) -> String {
-        let mut message = format!("condition {} is {}", self.name, self.status);
-        for part in [self.reason.trim(), self.message.trim()] {
-            if !part.is_empty() {
-                message.push_str(": ");
-                message.push_str(part);
-            }
-        }
-        truncate_message(&message)
+    pub(super) fn describe(&self) -> Explanation {
+        Explanation::of(ProblemParts {
+            condition: self.name.into(),
+            condition_status: self.status.into(),
+            state: self.reason.trim().into(),
+            detail: self.message().into(),
+            ..ProblemParts::default()
+        })
     }
 }
 

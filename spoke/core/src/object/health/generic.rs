@@ -171,6 +171,6 @@ fn with_message(fact: &str, status: &Json) -> String {
     }
 }
 
-fn finding(is_failure: bool, message: String) -> Assessment {
+fn finding(is_failure: bool, message: impl Into<super::Explanation>) -> Assessment {
     if is_failure { Assessment::degraded(message) } else { Assessment::progressing(message) }
 }

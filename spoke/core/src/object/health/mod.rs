@@ -8,6 +8,7 @@
 
 mod checks;
 mod conditions;
+mod explanation;
 mod generic;
 mod library;
 pub(crate) mod pods;
@@ -20,6 +21,7 @@ use serde_json::Value as Json;
 use crate::object::live::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
+pub use explanation::Explanation;
 pub use pods::Workload;
 
 /// The health of one object.
@@ -27,7 +29,7 @@ pub use pods::Workload;
 pub struct Assessment {
     pub health: Health,
     /// The reason it is not Healthy; empty if it is.
-    pub message: String,
+    pub message: Explanation,
     pub reason: Option<ProblemReason>,
     /// For a finished Job or hook Pod that may be cleaned up: whether it succeeded.
     pub finished: Option<bool>,
@@ -44,7 +46,7 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    fn new(health: Health, message: String) -> Self {
+    fn new(health: Health, message: Explanation) -> Self {
         Self {
             health,
             message,
@@ -63,21 +65,21 @@ impl Assessment {
 
     #[must_use]
     pub fn healthy() -> Self {
-        Self::new(Health::Healthy, String::new())
+        Self::new(Health::Healthy, Explanation::default())
     }
 
     #[must_use]
-    pub fn unknown(message: impl Into<String>) -> Self {
+    pub fn unknown(message: impl Into<Explanation>) -> Self {
         Self::new(Health::Unknown, message.into())
     }
 
     #[must_use]
-    pub fn progressing(message: impl Into<String>) -> Self {
+    pub fn progressing(message: impl Into<Explanation>) -> Self {
         Self::new(Health::Progressing, message.into())
     }
 
     #[must_use]
-    pub fn degraded(message: impl Into<String>) -> Self {
+    pub fn degraded(message: impl Into<Explanation>) -> Self {
         Self::new(Health::Degraded, message.into())
     }
 }

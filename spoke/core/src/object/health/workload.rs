@@ -221,7 +221,7 @@ pub(super) fn hook_pod(object: &Json, conditions: &Conditions<'_>) -> Assessment
             // The end of a full message is its cause.
             let prefixed = format!("hook has not finished: {}", found.message);
             let message =
-                if prefixed.len() <= proto_model::limits::PROBLEM_BYTES_MAX { prefixed } else { found.message };
+                if prefixed.len() <= proto_model::limits::PROBLEM_BYTES_MAX { prefixed.into() } else { found.message };
             Assessment { reason: found.reason, ..Assessment::progressing(message) }
         }
     }

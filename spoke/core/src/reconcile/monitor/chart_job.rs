@@ -35,7 +35,7 @@ impl<'a> Judgement<'a> {
     pub(in crate::reconcile) fn chart_health(self) -> Option<(Health, &'a str)> {
         let revision = self.chart_revision()?;
         let job = self.object.readiness.chart_job.as_ref().filter(|job| job.revision == revision);
-        Some(job.map_or((Health::Progressing, UNREAD), |job| (job.result.health, &job.result.message)))
+        Some(job.map_or((Health::Progressing, UNREAD), |job| (job.result.health, job.result.message.as_str())))
     }
 }
 
@@ -88,7 +88,8 @@ impl Monitor<'_> {
         if found.health == Health::Healthy {
             job.result = found;
         } else {
-            job.result = Assessment { message: truncate_message(&format!("{name}: {}", found.message)), ..found };
+            job.result =
+                Assessment { message: truncate_message(&format!("{name}: {}", found.message)).into(), ..found };
             job.due_at = Some(next_read);
         }
     }

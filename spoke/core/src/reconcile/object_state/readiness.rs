@@ -1,6 +1,6 @@
 //! The health of one object, and the checks and waits that it depends on besides its own status.
 
-use proto_model::{Health, Identity, ProblemReason};
+use proto_model::{Health, Identity, ProblemParts, ProblemReason};
 
 use super::{Judgement, Loss, ObjectState};
 use crate::limits;
@@ -134,6 +134,16 @@ impl<'a> Judgement<'a> {
                 None => (Health::Progressing, "is missing"),
             },
         }
+    }
+
+    /// The facts behind the message of [`Self::health`].
+    pub(crate) fn parts(self) -> Option<&'a ProblemParts> {
+        let culprit = self.culprit();
+        let (_, shown) = culprit.own_health();
+        let assessments = culprit.cross_checked().into_iter().chain(culprit.object.live().map(|live| &live.assessment));
+        let diagnosis = culprit.diagnosis().map(|diagnosis| &diagnosis.message);
+        let mut sources = diagnosis.into_iter().chain(assessments.map(|assessment| &assessment.message));
+        sources.find(|source| source.as_str() == shown)?.parts()
     }
 
     /// The code for the message of [`Self::health`].

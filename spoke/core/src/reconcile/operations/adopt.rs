@@ -245,6 +245,11 @@ fn reject_owned(handler: &mut ObjectHandler<'_>, ownership: &Ownership) {
     let is_bundle = matches!(ownership, Ownership::OtherBundle(_));
     let reason = if is_bundle { ProblemReason::OwnedByBundle } else { ProblemReason::NotOwned };
     reject_foreign(handler, reason, owner::conflict_message(ownership, identity).unwrap_or_default());
+    if let Ownership::OtherBundle(other) = ownership {
+        handler.update_object(|object| {
+            object.requests.retry.iter_mut().for_each(|retry| retry.other_bundle = Some(other.clone()))
+        });
+    }
 }
 
 /// Reports that the object has another owner, and checks again after a delay.

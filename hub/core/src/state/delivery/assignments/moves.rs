@@ -31,7 +31,7 @@ use crate::state::delivery::rollouts::turns::record_head_start;
 use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Rollout, Step};
-use crate::state::{Bundle, Delivery, FAILED_NAMED_MAX, Refused, results};
+use crate::state::{Bundle, Delivery, FAILED_NAMED_MAX, Refused, StoredFailure, results};
 
 impl DeliveryHandler<'_> {
     pub(in crate::state) fn approve_deletions(
@@ -111,7 +111,7 @@ pub(in crate::state::delivery) fn apply_moves(
     park_taken_back(&mut bundle, &moves.parks.0, moved);
     for step in &moves.steps {
         if let Step::Fail(failed) = step {
-            fail_other_parts(handler, &moves.bundle, &bundle, &failed.0);
+            fail_other_parts(handler, &moves.bundle, &bundle, &failed.0, StoredFailure::in_same_commit);
         }
         if let Step::Overdue(overdue) = step {
             record_failed_catch_ups(&mut bundle, &overdue.0);
@@ -150,9 +150,9 @@ fn advance_rollout(handler: &DeliveryHandler<'_>, rollout: &mut Rollout, known: 
                 .extend(failed.0.iter().map(|cluster| (cluster, known.reports.observed_status(cluster))));
         }
     }
-    for (cluster, message) in &moves.messages {
-        if rollout.failed_messages.len() < FAILED_NAMED_MAX || rollout.failed_messages.contains_key(cluster) {
-            rollout.failed_messages.insert(*cluster, message.clone());
+    for (cluster, cause) in &moves.causes {
+        if rollout.failure_causes.len() < FAILED_NAMED_MAX || rollout.failure_causes.contains_key(cluster) {
+            rollout.failure_causes.insert(*cluster, cause.clone());
         }
     }
     let applying = moves.clusters.0.iter().filter(|number| !handler.membership.is_observing(*number));

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use hub_desired::goal::Bits;
+use proto_model::failure::Failure;
 use proto_model::verdict::Verdict;
-use proto_model::{Health, ObjectProblem, Report, Sync};
+use proto_model::{Health, Report, Sync};
 use roaring::{MultiOps as _, RoaringBitmap};
 
 use crate::state::command::Observed;
-use crate::state::delivery::rollouts::history::status_name;
 use crate::state::{ClusterId, Column, Verdicts};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -203,16 +203,10 @@ impl Reports {
         )
     }
 
-    pub(in crate::state::delivery) fn status_message(&self, cluster: ClusterId, report: Option<&Report>) -> String {
-        let status = self.observed_status(cluster);
+    pub(in crate::state::delivery) fn failure(&self, cluster: ClusterId, report: Option<&Report>) -> Failure {
         let report = report.filter(|report| !self.is_stale_report(cluster, report.generation));
-        match report.and_then(|report| report.problems.first()) {
-            Some(ObjectProblem { object: Some(object), message, .. }) => {
-                format!("{}: {object} {message}", status_name(status))
-            }
-            Some(problem) => format!("{}: {}", status_name(status), problem.message),
-            None => status_name(status),
-        }
+        let problem = report.and_then(|report| report.problems.first()).map(|first| Box::new(first.into()));
+        Failure::Reported { sync: self.sync(cluster), health: self.health(cluster), problem }
     }
 
     /// Clusters that reported their current assignment as Applied and Healthy.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use proto_model::Permit;
+use proto_model::failure::Failure;
 use roaring::RoaringBitmap;
 
 use super::records::grant_revert;
@@ -34,8 +35,8 @@ use crate::state::delivery::rollouts::turns::name_removed_member;
 use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
 use crate::state::rollout::{Rollout, Step};
 use crate::state::{
-    Bundle, Cluster, FAILED_NAMED_MAX, GateBreach, GateResult, GateVerdict, PrepullUpdate, Refused, TrackRecord,
-    stored_text,
+    Bundle, Cluster, FAILED_NAMED_MAX, GateBreach, GateResult, GateVerdict, PrepullUpdate, Refused, StoredFailure,
+    TrackRecord,
 };
 
 pub(in crate::state::delivery) fn withdraw_from_cluster(
@@ -129,7 +130,7 @@ pub(in crate::state::delivery) fn apply_moves(
     for step in &moves.steps {
         if let Step::Fail(failed) = step {
             record_failures(&mut bundle, &failed.0);
-            fail_other_parts(handler, &moves.bundle, &bundle, &failed.0);
+            fail_other_parts(handler, &moves.bundle, &bundle, &failed.0, StoredFailure::sentence_in_same_commit);
         }
     }
     if let Some(origin) = &moves.withdrawn_in {
@@ -166,9 +167,9 @@ fn advance_rollout(handler: &DeliveryHandler<'_>, rollout: &mut Rollout, known: 
                 .extend(failed.0.iter().map(|cluster| (cluster, known.reports.observed_status(cluster))));
         }
     }
-    for (cluster, message) in &moves.messages {
-        if rollout.failed_messages.len() < FAILED_NAMED_MAX || rollout.failed_messages.contains_key(cluster) {
-            rollout.failed_messages.insert(*cluster, message.clone());
+    for (cluster, cause) in &moves.causes {
+        if rollout.failure_causes.len() < FAILED_NAMED_MAX || rollout.failure_causes.contains_key(cluster) {
+            rollout.failure_causes.insert(*cluster, cause.clone());
         }
     }
     let applying = moves.clusters.0.iter().filter(|number| !handler.membership.is_observing(*number));
@@ -304,17 +305,17 @@ pub(in crate::state::delivery) fn record_gate_result(handler: &mut DeliveryHandl
     if let GateVerdict::Failed { reason } = &result.verdict {
         // Failing the measured clusters makes retry, resume and rollback work as after any other failure.
         let clusters = bundle.gated_clusters(&rollout, &rollout.members);
-        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
+        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failure_causes.len());
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.reports.observed_status(cluster))));
-        let message = stored_text::failed_by_metric_gate(reason);
-        rollout.failed_messages.extend(clusters.iter().take(room).map(|cluster| (cluster, message.clone())));
+        let cause = StoredFailure::sentence(&Failure::MetricGate { reason: reason.clone() });
+        rollout.failure_causes.extend(clusters.iter().take(room).map(|cluster| (cluster, cause.clone())));
         record_failures(&mut bundle, &clusters);
         rollout.apply_step(&Step::Fail(Bits(clusters)), now);
         rollout.apply_step(&Step::Stop(result.group.clone()), now);
     }
     let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
     bundle.rollout = Some(Arc::new(rollout));
-    fail_other_parts(handler, &result.bundle, &bundle, &failed);
+    fail_other_parts(handler, &result.bundle, &bundle, &failed, StoredFailure::sentence_in_same_commit);
     start_next_rollout(handler, &mut bundle);
     handler.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
 }

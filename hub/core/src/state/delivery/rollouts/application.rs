@@ -71,6 +71,12 @@ impl Effect {
         matches!(self, Self::Breaks | Self::Disturbs)
     }
 
+    /// Whether the release itself does not work, and another bundle is the likelier cause.
+    #[must_use]
+    pub fn is_excuse(&self) -> bool {
+        matches!(self, Self::DependencyDown | Self::BrokenBy(_))
+    }
+
     /// Whether something is broken, and only a recovery or an operator ends the wait.
     #[must_use]
     pub fn is_unresolved(&self) -> bool {
@@ -177,7 +183,7 @@ pub(in crate::state::delivery) fn awaits_other_bundle(bundle: &Bundle) -> bool {
 pub(in crate::state::delivery) fn application_for_next_rollout(bundle: &Bundle) -> Application {
     let Some(last) = &bundle.rollout else { return Application::default() };
     let mut application = last.application.clone();
-    application.findings.retain(|finding| !matches!(finding.effect, Effect::DependencyDown | Effect::BrokenBy(_)));
+    application.findings.retain(|finding| !finding.effect.is_excuse());
     application
 }
 

@@ -1,17 +1,19 @@
 //! The history of a bundle's releases and rollouts.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Bits;
 use hub_desired::waves::title;
-use proto_model::{Digest, Report, Sync};
+use proto_model::failure::Failure;
+use proto_model::{Digest, Report};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::state::command::Observed;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, ClusterId, Delivery, stored_text};
+use crate::state::{Bundle, ClusterId, Delivery, StoredFailure};
 
 /// The maximum number of failed clusters named in a record; the rest are only counted.
 pub const FAILED_NAMED_MAX: usize = 50;
@@ -69,23 +71,22 @@ pub struct RolloutRecord {
     pub is_force_pushed: bool,
 }
 
-/// A failed cluster: its name, last status and last status message.
+/// A failed cluster: its name, last status and cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub String);
+pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub StoredFailure);
 
 impl FailedCluster {
-    pub fn was_offline(&self) -> bool {
-        self.2 == stored_text::SPOKE_DISCONNECTED
+    /// The stored cause, or else the status.
+    #[must_use]
+    pub fn cause(&self) -> Cow<'_, Failure> {
+        let Observed(sync, health, _) = self.1;
+        self.2.cause().unwrap_or(Cow::Owned(Failure::Reported { sync, health, problem: None }))
     }
 
-    /// The failure message, or the status if no message was stored.
+    /// The cause as one sentence.
     #[must_use]
     pub fn reason(&self) -> String {
-        match self.2.as_str() {
-            "" => status_name(self.1),
-            _ if self.was_offline() => "the spoke was not connected".into(),
-            message => message.into(),
-        }
+        self.cause().to_string()
     }
 }
 
@@ -130,8 +131,8 @@ impl DeliveryView<'_> {
             let (name, _) = self.membership.by_number(cluster)?;
             let status =
                 rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.reports.observed_status(cluster));
-            let message = rollout.failed_messages.get(&cluster).cloned();
-            Some(FailedCluster(name.to_owned(), status, message.unwrap_or_default()))
+            let cause = rollout.failure_causes.get(&cluster).cloned();
+            Some(FailedCluster(name.to_owned(), status, cause.unwrap_or_default()))
         });
         RolloutRecord {
             number: rollout.number,
@@ -171,28 +172,22 @@ fn reached(rollout: &Rollout) -> Bits {
     Bits(if is_tested { &rollout.moved.0 | &rollout.passed.0 } else { rollout.moved.0.clone() })
 }
 
-pub(in crate::state::delivery) fn status_name(Observed(sync, health, _): Observed) -> String {
-    if sync == Sync::Applied { health.to_string() } else { sync.to_string() }
-}
-
 impl Delivery {
     /// A bundle's status in a cluster, with the first problem from its last report, or from that of a dependent which it has
-    /// broken. The result is stored in history.
-    pub fn status_message(
+    /// broken.
+    pub fn reported_failure(
         &self,
         name: &str,
         bundle: &Bundle,
         cluster: ClusterId,
         report_of: impl Fn(&str) -> Option<std::sync::Arc<Report>>,
-    ) -> String {
+    ) -> Failure {
         match bundle.harmed_dependent(cluster).and_then(|other| self.bundles.get_key_value(other)) {
-            Some((other, dependent)) => {
-                format!(
-                    "unhealthy in its dependent {other}: {}",
-                    dependent.reports.status_message(cluster, report_of(other).as_deref())
-                )
-            }
-            None => bundle.reports.status_message(cluster, report_of(name).as_deref()),
+            Some((other, dependent)) => Failure::InDependent {
+                bundle: other.clone(),
+                cause: Box::new(dependent.reports.failure(cluster, report_of(other).as_deref())),
+            },
+            None => bundle.reports.failure(cluster, report_of(name).as_deref()),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::MetricGate;
 use hub_desired::waves::WaveGroup;
+use proto_model::failure::Failure;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ use crate::state::delivery::assignments::track_record::record_failures;
 use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, stored_text};
+use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, StoredFailure};
 
 /// The latest verdict on all gates of the current group. Times are fleet time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,17 +71,17 @@ pub(in crate::state::delivery) fn record_gate_result(handler: &mut DeliveryHandl
     if let GateVerdict::Failed { reason } = &result.verdict {
         // Failing the measured clusters makes retry, resume and rollback work as after any other failure.
         let clusters = bundle.gated_clusters(&rollout, &rollout.members);
-        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
+        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failure_causes.len());
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.reports.observed_status(cluster))));
-        let message = stored_text::failed_by_metric_gate(reason);
-        rollout.failed_messages.extend(clusters.iter().take(room).map(|cluster| (cluster, message.clone())));
+        let cause = StoredFailure::from(Failure::MetricGate { reason: reason.clone() });
+        rollout.failure_causes.extend(clusters.iter().take(room).map(|cluster| (cluster, cause.clone())));
         record_failures(&mut bundle, &clusters);
         rollout.apply_step(&Step::Fail(Bits(clusters)), now);
         rollout.apply_step(&Step::Stop(result.group.clone()), now);
     }
     let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
     bundle.rollout = Some(Arc::new(rollout));
-    fail_other_parts(handler, &result.bundle, &bundle, &failed);
+    fail_other_parts(handler, &result.bundle, &bundle, &failed, StoredFailure::in_same_commit);
     start_next_rollout(handler, &mut bundle);
     handler.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
 }

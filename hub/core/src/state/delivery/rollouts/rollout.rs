@@ -96,10 +96,10 @@ pub struct Rollout {
     /// The status of each failed cluster at the time it failed.
     #[serde(rename = "failed_as")]
     pub failed_status: OrdMap<u32, Observed>,
-    /// Their status messages, for up to `FAILED_NAMED_MAX` clusters.
+    /// Why they failed, for up to `FAILED_NAMED_MAX` clusters.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     #[serde(rename = "failed_words")]
-    pub failed_messages: OrdMap<u32, String>,
+    pub failure_causes: OrdMap<u32, crate::state::StoredFailure>,
     /// When each group started, in Unix milliseconds. For display only.
     pub entered: Vec<(WaveGroup, u64)>,
     /// When each of those groups ended, in Unix milliseconds; 0 if unknown.

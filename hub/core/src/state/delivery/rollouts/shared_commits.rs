@@ -22,7 +22,7 @@ use crate::state::delivery::rollouts::linked_rollback::begin_following;
 use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId, stored_text};
+use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId, StoredFailure};
 
 /// The clusters in which a dependent's goal has a commit whose other part its dependency lacks, or fails on.
 #[derive(Clone, Debug, PartialEq)]
@@ -209,12 +209,14 @@ pub(super) fn take_dependents_back(handler: &mut DeliveryHandler<'_>, name: &str
     }
 }
 
-/// Fails the dependencies' parts of a commit where a dependent's part has just failed.
+/// Fails the dependencies' parts of a commit where a dependent's part has just failed. `cause_of` gets the
+/// dependent's name and cause.
 pub(in crate::state::delivery) fn fail_other_parts(
     handler: &mut DeliveryHandler<'_>,
     name: &str,
     bundle: &Bundle,
     failed: &RoaringBitmap,
+    cause_of: fn(&str, Option<&StoredFailure>) -> StoredFailure,
 ) {
     let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return };
     let failed = own.without_exempt(&(failed & &own.moved.0 & &bundle.reports.installed().0));
@@ -228,10 +230,9 @@ pub(in crate::state::delivery) fn fail_other_parts(
         if clusters.is_empty() {
             continue;
         }
-        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failed_messages.len());
-        let message =
-            |cluster: ClusterId| (cluster, stored_text::failed_with_dependent(name, own.failed_messages.get(&cluster)));
-        rollout.failed_messages.extend(clusters.iter().take(room).map(message));
+        let room = FAILED_NAMED_MAX.saturating_sub(rollout.failure_causes.len());
+        let cause = |cluster: ClusterId| (cluster, cause_of(name, own.failure_causes.get(&cluster)));
+        rollout.failure_causes.extend(clusters.iter().take(room).map(cause));
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.reports.observed_status(cluster))));
         rollout.apply_step(&Step::Fail(Bits(clusters)), handler.header.clock_millis());
         changed.push((other_name.to_owned(), Arc::new(Bundle { rollout: Some(Arc::new(rollout)), ..other.clone() })));

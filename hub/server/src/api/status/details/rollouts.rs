@@ -247,7 +247,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         recovered: false,
         cluster: one.0.clone(),
         failed: true,
-        message: status::cause_of_status(one.reason()),
+        message: status::describe_cause(&one.cause()),
         awaited: false,
         pulling: false,
         held: false,

@@ -55,7 +55,8 @@ pub(super) fn healthy(commit: &str) -> Deployment {
 }
 
 pub(super) fn failing(error: &str) -> Deployment {
-    let problem = Problem { message: error.into(), reason: None, fails_release: false, folded: error.into() };
+    let problem =
+        Problem { message: error.into(), reason: None, fields: None, fails_release: false, folded: error.into() };
     Deployment { health: Health::Degraded, problem: Some(Arc::new(problem)), ..healthy("new") }
 }
 

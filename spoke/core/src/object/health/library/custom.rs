@@ -211,12 +211,12 @@ pub(super) fn certificate(object: &Json, conditions: &Conditions<'_>) -> Option<
         _ if !ready.is_current => Assessment::progressing("condition Ready refers to an older generation"),
         _ if ready.status == "True" => Assessment { is_routine: issuing.is_some(), ..Assessment::healthy() },
         Some(failed) if failed.status == "False" => {
-            Assessment::degraded(truncate_message(&format!("{}; {}", ready.describe(), failed.describe())))
+            Assessment::degraded(ready.describe().followed_by(&failed.describe()))
         }
         _ if ready.reason == "Expired" => Assessment::degraded(ready.describe()),
         Some(issuing) => Assessment::progressing(match text(object, "/spec/issuerRef/name") {
             "" => issuing.describe(),
-            issuer => truncate_message(&format!("is waiting for the issuer {issuer}: {}", issuing.describe())),
+            issuer => truncate_message(&format!("is waiting for the issuer {issuer}: {}", issuing.describe())).into(),
         }),
         // cert-manager sets Issuing in a second write.
         None => Assessment::progressing(ready.describe()),

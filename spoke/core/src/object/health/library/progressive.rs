@@ -41,7 +41,7 @@ pub(super) fn rollout(object: &Json, conditions: &Conditions<'_>) -> Option<Asse
     }
     match (step, rollout_count(object)) {
         (Some(step), Some(count)) => {
-            Some(Assessment { message: format!("{}: {}", step.message, count.message), ..step })
+            Some(Assessment { message: format!("{}: {}", step.message, count.message).into(), ..step })
         }
         (step, count) => step.or(count),
     }

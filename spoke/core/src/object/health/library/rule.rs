@@ -259,7 +259,7 @@ impl Parts {
         worst(parts.iter().filter_map(|(item, conditions)| {
             let found = first_failure(self.failures, conditions).or_else(|| first_unmet(self.required, conditions))?;
             let message = truncate_message(&format!("{} {}: {}", self.noun, self.name_of(item), found.message));
-            Some(Assessment { message, ..found })
+            Some(Assessment { message: message.into(), ..found })
         }))
     }
 

@@ -4,7 +4,7 @@ use proto_model::decrypted::Redactor;
 use proto_model::time::parse_unix_secs;
 use serde_json::Value as Json;
 
-use super::{Cause, Finding, wording};
+use super::{Cause, Finding};
 use crate::limits;
 use crate::object::health::text;
 use crate::object::pod::Pod;
@@ -41,9 +41,9 @@ pub(super) fn explain(finding: &mut Finding, events: &[&Json], redactor: Option<
         finding.fits_no_node = events.iter().all(|event| !NODE_IS_COMING.contains(&text(event, "/reason")));
     } else if let Some(missing) = events.iter().find_map(|event| missing_source(event, now)) {
         let missing = redactor.map_or_else(|| missing.to_owned(), |redactor| redactor.redact(missing));
-        let message = format!("{}: FailedMount: {missing}", wording::pod(&finding.pod));
         let (since, is_outdated) = (finding.since, finding.is_outdated);
-        *finding = Finding { since, is_outdated, ..Finding::new(Cause::Config, &finding.pod, &message) };
+        *finding =
+            Finding { since, is_outdated, ..Finding::of_pod(Cause::Config, &finding.pod, "FailedMount", &missing) };
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::{Cause, Finding, Workload, wording};
+use super::{Cause, Finding, Workload};
 use crate::limits;
 use crate::object::health::text;
 use crate::object::pod::is_about_own_limits;
@@ -75,7 +75,10 @@ impl Evictions {
         } else {
             return None;
         };
-        let message = format!("{}: {label}: {}", wording::pod(&last.pod), last.message);
-        Some(Finding { exits: self.count, is_over_limit: true, ..Finding::new(cause, &last.pod, &message) })
+        Some(Finding {
+            exits: self.count,
+            is_over_limit: true,
+            ..Finding::of_pod(cause, &last.pod, label, &last.message)
+        })
     }
 }

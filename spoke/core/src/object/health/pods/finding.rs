@@ -4,10 +4,11 @@
 //! whether it is waiting, running or has just exited, and `ErrImagePull` is reported as `ImagePullBackOff`.
 
 use proto_model::decrypted::Redactor;
-use proto_model::{Digest, ProblemReason};
+use proto_model::{Digest, ProblemParts, ProblemReason};
 
 use super::wording;
 use crate::limits;
+use crate::object::health::Explanation;
 use crate::object::pod::{Container, ContainerExit, ContainerStatus, ContainerWaiting, Pod, RuntimeError};
 
 /// From the least to the most telling.
@@ -64,7 +65,7 @@ impl Cause {
 pub(crate) struct Finding {
     pub(crate) cause: Cause,
     pub(crate) pod: String,
-    pub(crate) message: String,
+    pub(crate) message: Explanation,
     /// When the trouble began, in Unix seconds by the cluster's clock.
     pub(crate) since: Option<u64>,
     /// The status lacks a detail that it shows at other moments, such as the registry's error during a back-off.
@@ -91,11 +92,22 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(cause: Cause, pod: &str, message: &str) -> Self {
+    /// A finding about the Pod as a whole.
+    pub(super) fn of_pod(cause: Cause, pod: &str, state: &str, detail: &str) -> Self {
+        let parts = ProblemParts {
+            pod: wording::pod_name(pod),
+            state: state.into(),
+            detail: detail.into(),
+            ..ProblemParts::default()
+        };
+        Self::new(cause, pod, Explanation::of(parts))
+    }
+
+    pub(super) fn new(cause: Cause, pod: &str, message: Explanation) -> Self {
         Self {
             cause,
             pod: pod.to_owned(),
-            message: proto_model::report::truncate_message(message),
+            message,
             since: None,
             is_vague: false,
             is_outdated: false,
@@ -179,7 +191,7 @@ impl Inspector<'_> {
 
     /// The finding of a Pod whose own status is no longer updated.
     pub(super) fn on_lost_node(&self) -> Finding {
-        self.worded(Cause::NodeNotReady, None, &format!("node {} is NotReady", self.pod.spec.node_name))
+        self.worded(Cause::NodeNotReady, None, "", &format!("node {} is NotReady", self.pod.spec.node_name))
     }
 
     /// What is wrong with one container, if anything.
@@ -278,9 +290,9 @@ impl Inspector<'_> {
         match probe {
             Some((kind, probe)) => {
                 let detail = format!("its {kind} probe{} is not passing", self.redact(&wording::probe(probe)));
-                Some(self.worded(Cause::NotReady, Some(container), &format!("not ready: {detail}")))
+                Some(self.worded(Cause::NotReady, Some(container), "not ready", &detail))
             }
-            None => container.is_init.then(|| self.worded(Cause::Starting, Some(container), "has not finished")),
+            None => container.is_init.then(|| self.worded(Cause::Starting, Some(container), "", "has not finished")),
         }
     }
 
@@ -291,9 +303,9 @@ impl Inspector<'_> {
         let finding = match is_repeated {
             true => {
                 let cause = Cause::CrashLoop { is_out_of_memory };
-                self.worded(cause, Some(container), &format!("CrashLoopBackOff: {detail}"))
+                self.worded(cause, Some(container), "CrashLoopBackOff", &detail)
             }
-            false => self.worded(Cause::Exited { is_out_of_memory }, Some(container), &detail),
+            false => self.worded(Cause::Exited { is_out_of_memory }, Some(container), "", &detail),
         };
         // Each restart can make the Pod ready for a moment.
         Finding {
@@ -310,35 +322,33 @@ impl Inspector<'_> {
     fn image_pull(&self, container: &Subject<'_>, label: &str, waiting: &ContainerWaiting) -> Finding {
         let image = container.spec.map_or("", |spec| &spec.image);
         let error = self.redact(&wording::pull_error(&waiting.message, image));
-        let room = limits::PROBLEM_BYTES_MAX.saturating_sub(self.heading(Some(container)).len() + label.len() + 2);
-        let detail = wording::image_and_error(&self.redact(image), &error, room);
-        let text = if detail.is_empty() { label.to_owned() } else { format!("{label}: {detail}") };
-        Finding { is_vague: error.is_empty(), ..self.worded(Cause::ImagePull, Some(container), &text) }
+        let place = self.place(Some(container));
+        let room = limits::PROBLEM_BYTES_MAX.saturating_sub(place.place().len() + label.len() + 2 * ": ".len());
+        let (image, detail) = wording::image_and_error(&self.redact(image), &error, room);
+        let parts = ProblemParts { state: label.into(), image, detail, ..place };
+        Finding { is_vague: error.is_empty(), ..self.with_parts(Cause::ImagePull, parts) }
     }
 
     /// `detail` comes from Kubernetes, and may quote the workload.
     fn finding(&self, cause: Cause, container: Option<&Subject<'_>>, label: &str, detail: &str) -> Finding {
-        match detail {
-            "" => self.worded(cause, container, label),
-            _ => self.worded(cause, container, &format!("{label}: {}", self.redact(detail))),
-        }
+        self.worded(cause, container, label, &self.redact(detail))
     }
 
-    fn worded(&self, cause: Cause, container: Option<&Subject<'_>>, text: &str) -> Finding {
-        Finding {
-            since: self.pod.not_ready_since(),
-            ..Finding::new(cause, self.pod.name(), &(self.heading(container) + text))
-        }
+    fn worded(&self, cause: Cause, container: Option<&Subject<'_>>, label: &str, detail: &str) -> Finding {
+        self.with_parts(cause, ProblemParts { state: label.into(), detail: detail.into(), ..self.place(container) })
     }
 
-    /// Such as `Pod web-6f6, container app: `.
-    fn heading(&self, container: Option<&Subject<'_>>) -> String {
-        let pod = self.names_pod.then(|| wording::pod(self.pod.name()));
-        let container = container.map(|container| {
-            format!("{}container {}", if container.is_init { "init " } else { "" }, container.status.name)
-        });
-        let parts: Vec<String> = pod.into_iter().chain(container).collect();
-        if parts.is_empty() { String::new() } else { parts.join(", ") + ": " }
+    fn with_parts(&self, cause: Cause, parts: ProblemParts) -> Finding {
+        Finding { since: self.pod.not_ready_since(), ..Finding::new(cause, self.pod.name(), Explanation::of(parts)) }
+    }
+
+    fn place(&self, container: Option<&Subject<'_>>) -> ProblemParts {
+        ProblemParts {
+            pod: if self.names_pod { wording::pod_name(self.pod.name()) } else { String::new() },
+            container: container.map(|container| container.status.name.clone()).unwrap_or_default(),
+            is_init_container: container.is_some_and(|container| container.is_init),
+            ..ProblemParts::default()
+        }
     }
 
     fn redact(&self, text: &str) -> String {

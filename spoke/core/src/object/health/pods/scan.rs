@@ -8,6 +8,7 @@ use super::evictions::PodTimes;
 use super::stuck::{PodState, StuckPod, StuckSearch};
 use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, events, wording};
 use crate::limits;
+use crate::object::health::Explanation;
 use crate::object::pod::{PlannedExits, Pod};
 
 #[derive(Debug)]
@@ -186,8 +187,10 @@ impl PodScan {
         let is_worse = |finding: &Finding| !finding.is_outdated && finding.cause > Cause::Stuck;
         let Some(pod) = stuck.as_ref().filter(|_| !worst.as_ref().is_some_and(is_worse)) else { return (worst, stuck) };
         let remedy = if replaces_stuck_pods { "replacing it" } else { "delete it, or set replaceStuckPods" };
-        let message = format!("{} is stuck on an abandoned revision; {remedy}", wording::pod(&pod.name));
-        let finding = Finding { is_outdated: true, ..Finding::new(Cause::Stuck, &pod.name, &message) };
+        let name = wording::pod_name(&pod.name);
+        let message =
+            Explanation::about_pod(name.clone(), &format!("Pod {name} is stuck on an abandoned revision; {remedy}"));
+        let finding = Finding { is_outdated: true, ..Finding::new(Cause::Stuck, &pod.name, message) };
         (Some(finding), stuck)
     }
 }

@@ -128,7 +128,7 @@ fn names_secrets_probes_init_containers_and_scheduling() {
     let mut probed = pod("web-6f6", "owner", NOW, running(NOW, false));
     probed["spec"]["containers"][0]["readinessProbe"] = json!({"httpGet": {"path": "/up?token=hunter2", "port": 8080}});
     let expected = "Pod web-6f6, container app: not ready: its readiness probe (GET /up on port 8080) is not passing";
-    assert_eq!(inspect(&probed).unwrap().message, expected);
+    assert_eq!(*inspect(&probed).unwrap().message, expected);
 
     let mut initializing = pod("web-6f6", "owner", NOW, waiting("PodInitializing", ""));
     let mut failing = crash_loop(2, NOW);
@@ -136,13 +136,13 @@ fn names_secrets_probes_init_containers_and_scheduling() {
     initializing["status"]["initContainerStatuses"] =
         json!([{"name": "done", "state": exit(0, "Completed", NOW)}, failing]);
     let expected = "Pod web-6f6, init container migrate: CrashLoopBackOff: exit code 1";
-    assert_eq!(inspect(&initializing).unwrap().message, expected);
+    assert_eq!(*inspect(&initializing).unwrap().message, expected);
 
     let cause = "0/1 nodes are available: 1 Insufficient cpu";
     let text = format!("{cause}. no new claims to deallocate, preemption: 0/1 nodes are available: 1 No victims.");
     let condition = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": text});
     let pending = json!({"metadata": {"name": "web-6f6"}, "status": {"phase": "Pending", "conditions": [condition]}});
-    assert_eq!(inspect(&pending).unwrap().message, format!("Pod web-6f6: Unschedulable: {cause}"));
+    assert_eq!(*inspect(&pending).unwrap().message, format!("Pod web-6f6: Unschedulable: {cause}"));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 //!
 //! Whatever changes from one attempt to the next is dropped, so that a report changes only when its cause does.
 
+use proto_model::problem_parts::IMAGE_NOT_FOUND;
+
 use crate::object::pod::{ContainerExit, Probe};
 
 /// The longest name that Kubernetes generates for a Pod.
@@ -27,8 +29,8 @@ const WRAPPERS: [&str; 14] = [
     "reading manifest",
 ];
 
-pub(super) fn pod(name: &str) -> String {
-    format!("Pod {}", tail(name, POD_NAME_BYTES_MAX))
+pub(super) fn pod_name(name: &str) -> String {
+    tail(name, POD_NAME_BYTES_MAX)
 }
 
 /// The end of `text`, in at most `bytes` bytes.
@@ -53,17 +55,18 @@ pub(super) fn pull_error(message: &str, image: &str) -> String {
 }
 
 /// Fits both into `bytes`. Each keeps its end, which has the tag and the root cause.
-pub(super) fn image_and_error(image: &str, error: &str, bytes: usize) -> String {
+pub(super) fn image_and_error(image: &str, error: &str, bytes: usize) -> (String, String) {
     let digest_end = image.find("@sha256:").map(|at| at + "@sha256:".len() + DIGEST_DIGITS_SHOWN);
     let image = digest_end.and_then(|end| image.get(..end)).unwrap_or(image);
     let separator = match error {
         _ if error.is_empty() || image.is_empty() => "",
-        "not found" => " ",
+        IMAGE_NOT_FOUND => " ",
         _ => ": ",
     };
     let bytes = bytes.saturating_sub(separator.len());
     let image = tail(image, bytes.saturating_sub(error.len()).max(bytes / 3));
-    format!("{image}{separator}{}", tail(error, bytes.saturating_sub(image.len())))
+    let error = tail(error, bytes.saturating_sub(image.len()));
+    (image, error)
 }
 
 /// Drops the scheduler's account of why preemption would not help.

@@ -1,0 +1,104 @@
+//! Why a cluster has failed a rollout, or does not pass it. From fleet level 12, the hub stores this with the rollout.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::stored::is_default;
+use crate::{Health, ObjectProblem, ProblemParts, Sync};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", deny_unknown_fields)]
+pub enum Failure {
+    Offline,
+    /// The cluster was healthy.
+    MetricGate {
+        reason: String,
+    },
+    /// The bundle's status, with the first problem of its spoke's report.
+    Reported {
+        sync: Sync,
+        health: Health,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        problem: Option<Box<ReportedProblem>>,
+    },
+    /// The release has broken a bundle that depends on it.
+    InDependent {
+        bundle: String,
+        cause: Box<Failure>,
+    },
+    /// A dependent's part of the same commit has failed.
+    InSameCommit {
+        bundle: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<Box<Failure>>,
+    },
+    /// An old record in a form that [`old_text`](crate::old_text) does not know.
+    Undecoded {
+        sentence: String,
+    },
+}
+
+/// An [`ObjectProblem`] as it is stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReportedProblem {
+    /// Such as `Deployment.apps shop/web`; empty for the bundle as a whole.
+    #[serde(skip_serializing_if = "is_default")]
+    pub object: String,
+    /// The name of a [`ProblemReason`](crate::ProblemReason), so that a new one needs no fleet level.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reason: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub parts: ProblemParts,
+    /// Empty if the parts are complete.
+    #[serde(skip_serializing_if = "is_default")]
+    pub message: String,
+}
+
+impl From<&ObjectProblem> for ReportedProblem {
+    fn from(problem: &ObjectProblem) -> Self {
+        let parts = problem.parts.as_deref().cloned().unwrap_or_default();
+        Self {
+            object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
+            reason: problem.reason.map(|reason| reason.to_string()).unwrap_or_default(),
+            message: if parts.is_complete() { String::new() } else { problem.message.clone() },
+            parts,
+        }
+    }
+}
+
+impl ReportedProblem {
+    /// Continues the object's name.
+    #[must_use]
+    pub fn sentence(&self) -> Cow<'_, str> {
+        if self.parts.is_complete() { self.parts.sentence().into() } else { self.message.as_str().into() }
+    }
+}
+
+impl fmt::Display for ReportedProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&crate::problem_parts::join(" ", &[&self.object, &self.sentence()]))
+    }
+}
+
+/// From the status down to the cause, for the history. The views put the cause first instead.
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Offline => f.write_str("the spoke was not connected"),
+            Self::MetricGate { reason } => write!(f, "Healthy, but {reason}"),
+            Self::Reported { sync, health, problem } => {
+                f.write_str(if *sync == Sync::Applied { health.as_str() } else { sync.as_str() })?;
+                problem.iter().try_for_each(|problem| write!(f, ": {problem}"))
+            }
+            Self::InDependent { bundle, cause } => write!(f, "unhealthy in its dependent {bundle}: {cause}"),
+            Self::InSameCommit { bundle, cause } => {
+                write!(f, "failing in {bundle}, which the same commit changed")?;
+                cause.iter().try_for_each(|cause| write!(f, ": {cause}"))
+            }
+            Self::Undecoded { sentence } => f.write_str(sentence),
+        }
+    }
+}
