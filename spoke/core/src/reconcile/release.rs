@@ -14,10 +14,10 @@ use proto_model::verdict::RolloutNotice;
 use super::bundle_state::Bundle;
 use super::failed_logs::FailedLog;
 use super::foreign_services::ForeignServices;
-use super::hook_effects;
 use super::object_state::{Loss, ObjectState, Standing};
 use super::outages::Outages;
 use super::owner_scan::Ancestry;
+use super::{hook_effects, verdict};
 use crate::effect::Now;
 use crate::ledger::release::{Baseline, Release, ReleaseRecord, WorkloadBefore};
 use crate::limits;
@@ -255,6 +255,9 @@ impl Bundle {
         let changes_resources = self
             .targets()
             .any(|(_, object)| object.live().is_some_and(|live| live.owner.is_some()) && self.changes(object));
+        // A change that no object has tried, such as a ConfigMap's, passes only because the broken object works again.
+        let rests_on_repair = self.objects.values().any(|object| object.baseline.symptom.is_some())
+            && !self.targets().any(|(identity, object)| verdict::has_tried_change(identity, object));
         let mut is_changed = false;
         for object in self.objects.values_mut().filter(|object| object.target.is_some()) {
             object.readiness.is_routine =
@@ -283,7 +286,10 @@ impl Bundle {
             object.readiness.has_run |= has_passed
                 || object.is_healthy() && !object.readiness.is_stopped_by_hand
                 || object.judged().is_only_scaling_up();
-            is_changed |= forget_repaired_symptom(object, is_judging, now);
+            if object.baseline.symptom.is_some() || object.readiness.repaired_at.is_some() {
+                let is_fix = rests_on_repair || object.judged().has_change_to_try();
+                is_changed |= forget_repaired_symptom(object, is_fix, is_judging, now);
+            }
         }
         if hook_effects::record(self) || is_changed {
             self.mark_release_unsaved(now);
@@ -366,11 +372,16 @@ fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
     }))
 }
 
-/// After its rollout, an object that has stayed Healthy is no longer "already broken" when it breaks again.
-fn forget_repaired_symptom(object: &mut ObjectState, is_judging: bool, now: u64) -> bool {
-    let has_lasted = object.readiness.repaired_at.is_some_and(|at| now >= at + limits::CRASH_RECOVERY_SECS_MAX * 1_000);
-    let is_forgotten = object.baseline.symptom.take_if(|_| has_lasted && !is_judging).is_some();
-    let is_repaired = object.baseline.symptom.is_some() && object.is_healthy();
-    object.readiness.repaired_at = is_repaired.then(|| object.readiness.repaired_at.unwrap_or(now));
+/// A repaired object is no longer "already broken" when it breaks again. A crashing Pod is Healthy for moments, so that needs
+/// two of three signs: the release can be the repair, its rollout has ended, and the object has stayed Healthy for a while.
+fn forget_repaired_symptom(object: &mut ObjectState, is_fix: bool, is_judging: bool, now: u64) -> bool {
+    let is_healthy = object.is_healthy();
+    let healthy_since = object.readiness.repaired_at.or(is_healthy.then_some(now));
+    let is_repaired = healthy_since.is_some_and(|since| {
+        let has_lasted = now >= since + limits::CRASH_RECOVERY_SECS_MAX * 1_000;
+        if is_judging { is_fix && has_lasted } else { is_fix || has_lasted }
+    });
+    let is_forgotten = object.baseline.symptom.take_if(|_| is_repaired).is_some();
+    object.readiness.repaired_at = if is_healthy && object.baseline.symptom.is_some() { healthy_since } else { None };
     is_forgotten
 }

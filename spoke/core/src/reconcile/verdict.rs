@@ -116,7 +116,7 @@ fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict
     }
 }
 
-fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
+pub(super) fn has_tried_change(identity: &Identity, object: &ObjectState) -> bool {
     let is_ordinary = object.target.as_ref().is_some_and(|target| target.role == Role::Ordinary);
     let can_tell = match object.workload() {
         Some(workload) => workload.pods.updated > 0,

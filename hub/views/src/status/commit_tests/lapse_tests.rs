@@ -93,6 +93,24 @@ fn fix_in_staging_does_not_release_the_broken_commit() {
 }
 
 #[test]
+fn hub_guesses_that_a_fix_has_broken_again_only_for_an_old_spoke() {
+    use proto_model::verdict::{REPAIR_RULES, Verdict};
+    for (rules, verdict, last) in [
+        (REPAIR_RULES - 1, Verdict::NoEvidence, "one"),
+        (REPAIR_RULES, Verdict::NoEvidence, "two"),
+        (REPAIR_RULES, Verdict::Failing, "one"),
+    ] {
+        let hub = &mut Hub::empty(hub_desired::feature::LEVEL);
+        hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(rules);
+        hub.commit_to_stages(1, "one").settle().act(APPROVE_REST).settle().commit_to_stages(2, "two").settle();
+        hub.report_with("a", STAGING, (Sync::Applied, Health::Degraded), |report| {
+            report.release.verdict = Some(verdict)
+        });
+        assert!(hub.act(APPROVE_REST).advance(1).assigns(["", "two", last]), "{rules}, {verdict}");
+    }
+}
+
+#[test]
 fn missing_data_neither_starts_nor_ends_the_wait_for_a_passed_gate() {
     assert!(pass_the_gate(&mut Hub::new()).measure(None).act(APPROVE_REST).assigns(["two"; 3]));
     let hub = &mut Hub::new();

@@ -121,6 +121,41 @@ fn change_to_a_broken_workload_counts_only_if_it_makes_a_difference() {
 }
 
 #[test]
+fn fix_that_has_passed_fails_when_the_workload_breaks_as_before() {
+    let new_image = [deployment("web", 1), deployment("printer", 2), config("settings", "1")];
+    let new_config = [deployment("web", 1), deployment("printer", 1), config("settings", "2")];
+    for objects in [new_image, new_config] {
+        for (healthy_secs, has_ended, verdict) in [(30, false, NoEvidence), (30, true, Failing), (400, false, Failing)]
+        {
+            let mut shop = with_broken_printer();
+            shop.release(&objects).pods("printer", &[ready()]).after(healthy_secs).is(Passing, "");
+            if has_ended {
+                shop.end_rollout();
+            }
+            shop.pods("printer", &[crashing()]).after(60).is(verdict, "");
+        }
+    }
+}
+
+#[test]
+fn unrelated_workload_that_works_for_a_moment_stays_already_broken() {
+    let mut shop = with_broken_printer();
+    shop.release(&[deployment("web", 2), deployment("printer", 1), config("settings", "1")]).pods("web", &[ready()]);
+    shop.pods("printer", &[ready()]).after(30).end_rollout();
+    shop.pods("printer", &[crashing()]).after(60).is(Passing, "already broken");
+}
+
+#[test]
+fn problem_has_its_pod_container_and_cause_as_fields() {
+    let report = with_broken_printer().world.report(SHOP).clone();
+    let (problem, parts) = (&report.problems[0], report.problems[0].parts.as_deref().unwrap());
+    assert!(parts.pod.starts_with("printer") && parts.is_complete(), "{parts:?}");
+    assert_eq!([&parts.container, &parts.state, &parts.detail], ["app", "CrashLoopBackOff", "exit code 1"]);
+    let without_parts = proto_model::ObjectProblem { parts: None, ..problem.clone() };
+    assert_eq!(&proto_model::old_text::problem(without_parts), problem, "old hubs read the same from the sentence");
+}
+
+#[test]
 fn damage_of_an_unfinished_release_counts_against_the_next() {
     let mut shop = Shop::new(&[deployment("web", 1), deployment("printer", 1)]);
     shop.release(&[deployment("web", 1), deployment("printer", 2)]).pods("printer", &[crashing()]).after(60).restart();

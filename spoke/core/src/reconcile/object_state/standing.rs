@@ -231,7 +231,7 @@ impl<'a> Judgement<'a> {
     }
 
     /// A new label gives a workload's Pods nothing new to run. A rollback has the earlier template, and Pods to replace.
-    pub(super) fn has_change_to_try(self) -> bool {
+    pub(crate) fn has_change_to_try(self) -> bool {
         let releases_another = self.object.target.as_ref().is_some_and(|target| target.subject.is_some());
         let Some(workload) = self.object.workload() else { return self.object.baseline.is_changed || releases_another };
         let is_updating =

@@ -79,10 +79,20 @@ pub(super) fn stage_with_later_failures(
     bundle: &Bundle,
 ) -> Option<Arc<Stage>> {
     if handler.header.supports(Feature::LapsedProofs) {
-        lapse::stage_with_later_failures(handler, name, bundle)
+        lapse::stage_with_failures(handler, name, bundle, broken_again(bundle))
     } else {
         None
     }
+}
+
+/// A spoke before apply rules 8 gives the verdict "no evidence" when a fix breaks like the release before it. Once no cluster
+/// passes, those that proved the fix must be among these.
+pub(in crate::state::delivery) fn broken_again(bundle: &Bundle) -> RoaringBitmap {
+    if bundle.goals.stage.is_none() || bundle.is_soaking() {
+        return RoaringBitmap::new();
+    }
+    let broken = &bundle.reports.verdicts().no_evidence.0 & &*bundle.reports.with_health(proto_model::Health::Degraded);
+    if !broken.is_empty() && bundle.passing().is_empty() { broken } else { RoaringBitmap::new() }
 }
 
 pub(super) fn record_baselines(

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
-use proto_model::Health;
+use proto_model::verdict::REPAIR_RULES;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
-use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::{DeliveryHandler, legacy};
 use crate::state::{Bundle, Delivery};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +67,22 @@ pub(in crate::state::delivery) fn stage_with_later_failures(
     name: &str,
     bundle: &Bundle,
 ) -> Option<Arc<Stage>> {
+    let has_old_spoke = |cluster: &u32| {
+        handler.membership.by_number(*cluster).is_some_and(|(_, known)| known.supported_rules() < REPAIR_RULES)
+    };
+    let guessed = legacy::records::broken_again(bundle).into_iter().filter(has_old_spoke).collect();
+    stage_with_failures(handler, name, bundle, guessed)
+}
+
+/// `guessed` are the clusters that count as failing although their spokes do not say so.
+pub(in crate::state::delivery) fn stage_with_failures(
+    handler: &DeliveryHandler<'_>,
+    name: &str,
+    bundle: &Bundle,
+    guessed: RoaringBitmap,
+) -> Option<Arc<Stage>> {
     let stage = bundle.goals.stage.as_deref()?;
-    let failing = bundle.failing() | bundle.reports.apply_failed() | broken_again(bundle);
+    let failing = bundle.failing() | bundle.reports.apply_failed() | guessed;
     let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
     if troubled.is_empty() || handler.delivery.bundles.values().all(|other| other.goals.promoted_from() != Some(name)) {
         return None;
@@ -104,15 +118,4 @@ pub(in crate::state::delivery) fn stage_with_later_failures(
         }
     }
     changed.map(Arc::new)
-}
-
-/// A fix that breaks like the release before it gets the verdict "no evidence". Once no cluster passes, those that proved it
-/// must be among these.
-fn broken_again(bundle: &Bundle) -> RoaringBitmap {
-    let broken = &bundle.reports.verdicts().no_evidence.0 & &*bundle.reports.with_health(Health::Degraded);
-    if !broken.is_empty() && !bundle.is_soaking() && bundle.passing().is_empty() {
-        broken
-    } else {
-        RoaringBitmap::new()
-    }
 }
