@@ -10,6 +10,7 @@
 //! | both, by two commits | `app` | `TwoCommits` | `TwoCommits` |
 //! | `app`, and `data` after that wave had ended | `app` | `Breaks` | `BrokenBy` |
 //! | `data`, and `app` after that wave had ended | `app` | nothing | its own verdict |
+//! | `data`, after the rollout of `app` had ended | `app` | `Breaks` | `BrokenBy` |
 //!
 //! A sibling, a dependent in another source and any bundle under `watch: all` is a *neighbour*: it holds a release, and never
 //! fails it.
@@ -27,13 +28,13 @@ use roaring::RoaringBitmap;
 use suspects::{Blame, Suspects};
 
 use super::decision::{Holds, Reason};
-use crate::state::rollout::Rollout;
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId, Effect, Finding, Fleet, Links, is_same_source};
 
 /// Replaces the holds that follow from findings.
 pub(super) fn set_holds(holds: &mut Holds, rollout: &Rollout) {
     let with = |is_selected: fn(&Effect) -> bool| rollout.application.clusters_where(is_selected) & &rollout.moved.0;
-    holds.set(Reason::DependencyDown, with(|effect| matches!(effect, Effect::DependencyDown | Effect::BrokenBy(_))));
+    holds.set(Reason::DependencyDown, with(Effect::is_excuse));
     holds.set(Reason::TwoCommits, with(|effect| matches!(effect, Effect::TwoCommits { .. })));
     holds.set(Reason::Neighbour, with(|effect| matches!(effect, Effect::NeighbourBroken | Effect::NeighbourUnready)));
 }
@@ -50,7 +51,8 @@ pub(super) fn new_findings<'a>(
     if !links.is_linked(name, bundle) && bundle.findings().is_empty() {
         return None;
     }
-    let scope = if bundle.is_soaking() {
+    let is_finished = rollout.state == State::Done && !rollout.is_rollback;
+    let scope = if bundle.is_soaking() || is_finished {
         &rollout.moved.0 - &rollout.skipped.0
     } else if rollout.is_rollback {
         bundle.assignments.unrestored().keys().copied().collect::<RoaringBitmap>() & &rollout.moved.0
@@ -58,7 +60,11 @@ pub(super) fn new_findings<'a>(
         RoaringBitmap::new()
     };
     let mut judge = Judge { fleet, links, name, bundle, rollout, scope, found: BTreeMap::new() };
-    judge.keep_earlier();
+    if is_finished {
+        judge.excuse_finished();
+        return Some(judge.finish()).filter(|findings| findings != bundle.findings());
+    }
+    judge.keep_earlier(|_| true);
     // The last report of an offline site may be a moment of its shutdown.
     judge.scope -= offline - bundle.with_effect(|effect| *effect == Effect::Breaks || effect.is_unresolved());
     if bundle.is_soaking() {
@@ -105,8 +111,8 @@ impl<'a> Judge<'a> {
     }
 
     /// Outside the scope, a finding lasts until its bundle has recovered.
-    fn keep_earlier(&mut self) {
-        for finding in self.bundle.findings() {
+    fn keep_earlier(&mut self, is_kept: impl Fn(&Effect) -> bool) {
+        for finding in self.bundle.findings().iter().filter(|finding| is_kept(&finding.effect)) {
             let Some(other) = self.fleet.bundles().get(&finding.bundle) else { continue };
             let lasting = ((&finding.clusters.0 - &self.scope) & other.unready()).into_iter();
             let deployed = lasting.filter(|cluster| self.bundle.assigned().contains_key(cluster));
@@ -150,6 +156,36 @@ impl<'a> Judge<'a> {
                 Blame::Other(other) | Blame::Rollback(other) => Effect::BrokenBy(other.into()),
             };
             self.add(effect, name, [cluster].into());
+        }
+    }
+
+    /// A finished rollout can still fail a cluster. It must not while a dependency is down there, or has a later release on
+    /// trial or in its rollback.
+    fn excuse_finished(&mut self) {
+        let Self { fleet, name, bundle, .. } = *self;
+        let judged = std::mem::take(&mut self.scope);
+        let troubled =
+            (bundle.unready() & &judged) - &bundle.reports.verdicts().with_own_fault.0 - bundle.reports.apply_failed();
+        self.keep_earlier(|effect| !effect.is_excuse());
+        if troubled.is_empty() {
+            return;
+        }
+        self.scope = judged;
+        self.excuse();
+        for (other_name, other) in fleet.delivery().dependencies(bundle) {
+            let Some(release) = other.rollout.as_deref() else { continue };
+            let suspected = if other.is_soaking() {
+                &release.moved.0 - release.application.baseline(name).broken.0
+            } else {
+                other.assignments.unrestored().key_set()
+            };
+            let is_later =
+                |cluster: &ClusterId| other.reports.generation(*cluster) > bundle.reports.generation(*cluster);
+            self.add(
+                Effect::BrokenBy(other_name.into()),
+                name,
+                (suspected & &troubled).into_iter().filter(is_later).collect(),
+            );
         }
     }
 

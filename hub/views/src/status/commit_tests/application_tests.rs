@@ -110,6 +110,44 @@ fn broken_dependent_fails_the_release_after_the_grace_and_the_rollback_waits_for
     hub.works(WEB).shows(DB, RolloutState::RolledBack, "main/web");
 }
 
+/// `web` has finished a rollout of its own.
+fn with_finished_dependent() -> Hub {
+    let mut hub = linked();
+    hub.commit(3, "two").settle().advance(11).settle().shows(WEB, RolloutState::Succeeded, "");
+    hub
+}
+
+fn crashes(report: &mut Report) {
+    report.release.verdict = Some(Verdict::Failing);
+    report.problems[0].is_crashing_update = true;
+}
+
+fn has_failed(hub: &Hub, bundle: &str) -> bool {
+    let bundle = &hub.fleet.bundles()[bundle];
+    !bundle.rollout.as_ref().unwrap().failed.is_empty()
+        || bundle.past.rollouts().iter().any(|record| !record.failed.is_empty())
+}
+
+#[test]
+fn bad_release_of_a_dependency_is_no_failure_of_its_dependents_finished_rollout() {
+    let mut hub = with_finished_dependent();
+    hub.commit_db(4, "db2").works(DB).report_with("a", WEB, (Sync::Applied, Health::Degraded), crashes);
+    hub.shows(WEB, RolloutState::Incomplete, "a recent change of bundle main/db may be the cause");
+    assert!(hub.advance(1).advance(1).assigns_db(["db1"; 3]));
+    hub.advance(3).works(DB).advance(3).works(WEB).advance(16);
+    hub.shows(DB, RolloutState::RolledBack, "dependent main/web").shows(WEB, RolloutState::Succeeded, "");
+    assert!(has_failed(&hub, DB) && !has_failed(&hub, WEB));
+}
+
+#[test]
+fn finished_rollout_fails_only_by_itself_once_its_dependency_is_back() {
+    let mut hub = with_finished_dependent();
+    hub.fails(DB).says(WEB, Verdict::Pending).advance(60);
+    assert!(!has_failed(hub.shows(WEB, RolloutState::Incomplete, "dependency main/db is not ready"), WEB));
+    assert!(!has_failed(hub.works(DB).fails(WEB).advance(10), WEB), "the deadline starts over");
+    assert!(has_failed(hub.advance(6).shows(WEB, RolloutState::Failed, "bad image"), WEB));
+}
+
 #[test]
 fn rollback_that_leaves_the_dependent_broken_says_so() {
     let mut hub = linked();
@@ -236,6 +274,8 @@ fn failed_part_of_a_dependent_takes_the_dependency_back() {
     hub.commit_both(3).works(DB).report("a", WEB, Sync::Failed, Health::Healthy);
     assert!(hub.assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
     hub.settle().shows(DB, RolloutState::RolledBack, "failing in main/web, which the same commit changed");
+    let db = rollout_summaries(&hub.fleet, &hub.replica).into_iter().find(|one| one.bundle == DB).unwrap();
+    assert_eq!([db.message.cause(), db.message.place()], ["bad image", "a"]);
     assert!(
         hub.commit(4, "three").shows(WEB, RolloutState::Running, "`drover rollout retry main/db`").assigns(["one"; 3])
     );
