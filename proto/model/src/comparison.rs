@@ -10,10 +10,6 @@ use crate::old_tools::Unit;
 pub const OBSERVING: &str =
     "the spoke runs with --observe and applies nothing; `drover compare` shows what it would change";
 
-/// The same while a bundle or its cluster is being removed.
-pub const OBSERVING_REMOVAL: &str = "the spoke runs with --observe, so it cannot release or delete the objects that it has \
-    applied; end that with `drover cluster join CLUSTER --observe=false`";
-
 /// A cursor must fit in one message of the sync stream.
 pub const CURSOR_BYTES_MAX: usize = 3 * 1024;
 /// Objects and gaps together.

@@ -9,50 +9,54 @@ use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Effect, Finding, Fleet, is_same_source};
 
 use super::hold_kind::{Hold, HoldKind, hold};
+use super::message::{Message, advice};
 use super::words::with_more;
+
+const EXCUSED: &str = "errors do not count against this release";
 
 /// The hold of an updated cluster whose deadline has stopped for another bundle.
 pub(super) fn finding_hold(name: &str, bundle: &Bundle, cluster: &str, number: u32) -> Option<Hold> {
     let Finding { effect, bundle: other, .. } = bundle.finding(number).filter(|_| bundle.has_goal(number))?;
-    let see = |bundle: &str| format!("see `drover explain {cluster} {bundle}`");
+    let see = |bundle: &str| advice("see ", format!("drover explain {cluster} {bundle}"), "");
     let (kind, message) = match effect {
         // The failure has its own line, with the cause.
         Effect::Breaks => return None,
         Effect::Disturbs => {
             bundle.harmed_dependent(number)?;
-            (HoldKind::Neighbour, format!("bundle {other} depends on this one and is not ready; {}", see(other)))
+            (
+                HoldKind::Neighbour,
+                Message::new(format!("bundle {other} depends on this one and is not ready")).advise(see(other)),
+            )
         }
         Effect::DependencyDown => (
             HoldKind::Dependency,
-            format!("dependency {other} is not ready, so errors do not count against this release; {}", see(other)),
+            Message::new(format!("dependency {other} is not ready, so {EXCUSED}")).advise(see(other)),
         ),
         Effect::BrokenBy(cause) => (
             HoldKind::Neighbour,
-            format!(
-                "a recent change of bundle {cause} may be the cause, so errors do not count against this release; {}",
-                see(cause)
-            ),
+            Message::new(format!("a recent change of bundle {cause} may be the cause, so {EXCUSED}"))
+                .advise(see(cause)),
         ),
         Effect::TwoCommits { bundle: rival, commit } => (
             HoldKind::Neighbour,
-            format!(
-                "bundle {other} is failing after two commits, {:.8} in {name} and {commit:.8} in {rival}, so neither is rolled \
-                 back; {}, then push a fix or run `drover rollback` for the bundle at fault",
+            Message::new(format!(
+                "bundle {other} is failing after two commits, {:.8} in {name} and {commit:.8} in {rival}, so \
+                 neither is rolled back",
                 bundle.assignments.commits().get(number).map_or("", String::as_str),
-                see(other)
-            ),
+            ))
+            .advise(see(other))
+            .continued(", then push a fix or run `drover rollback` for the bundle at fault"),
         ),
         Effect::NeighbourBroken => (
             HoldKind::Neighbour,
-            format!(
-                "bundle {other} worked before this release and is failing; {}. If this release is the cause, push a fix or run \
-                 `drover rollback {name}`",
-                see(other)
-            ),
+            Message::new(format!("bundle {other} worked before this release and is failing"))
+                .advise(see(other))
+                .continued(&format!(". If this release is the cause, push a fix or run `drover rollback {name}`")),
         ),
-        Effect::NeighbourUnready => {
-            (HoldKind::Neighbour, format!("the soak pauses until bundle {other} is ready; {}", see(other)))
-        }
+        Effect::NeighbourUnready => (
+            HoldKind::Neighbour,
+            Message::new(format!("the soak pauses until bundle {other} is ready")).advise(see(other)),
+        ),
     };
     Some(Hold { bundle: Some(other.clone()), ..hold(kind, None, message) })
 }
@@ -63,19 +67,18 @@ pub(super) fn describe_wait(
     name: &str,
     bundle: &Bundle,
     is_selected: fn(&Effect) -> bool,
-) -> Option<String> {
+) -> Option<Message> {
     let rollout =
         bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
     bundle.findings().iter().filter(|finding| is_selected(&finding.effect)).find_map(|finding| {
         let clusters = (&finding.clusters.0 & &rollout.moved.0) - &rollout.skipped.0 - &rollout.failed.0;
         let (cluster, known) = fleet.by_number(clusters.min()?)?;
         let subject = with_more(format!("is waiting for {cluster}"), clusters.len() - 1);
-        let cause = finding_hold(name, bundle, cluster, known.number)?.message;
+        let cause = finding_hold(name, bundle, cluster, known.number)?.message.after(&format!("{subject}: "));
         Some(match finding.effect.is_unresolved() {
-            true => {
-                format!("{subject}: {cause}; to go on without it, run `drover rollout skip {name} --cluster {cluster}`")
-            }
-            false => format!("{subject}: {cause}"),
+            true => cause
+                .advise_command("to go on without it, run ", format!("drover rollout skip {name} --cluster {cluster}")),
+            false => cause,
         })
     })
 }
@@ -89,7 +92,7 @@ pub(crate) fn is_suspected(fleet: &Fleet, bundle: &Bundle) -> bool {
 }
 
 /// Continues "wave NAME" with the first such cluster.
-pub(crate) fn describe_suspicion(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+pub(crate) fn describe_suspicion(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     describe_wait(fleet, name, bundle, Effect::is_unresolved)
 }
 

@@ -53,8 +53,10 @@ impl BundleView {
         let (first, others) = self.kept_objects.split_first()?;
         let cause = format!("no longer declared: {}", problem::place(first, others.len() as u64));
         Some(
-            Message::new(cause)
-                .advise(&format!("review and delete with `drover rollout approve {} --deletions`", self.bundle)),
+            Message::new(cause).advise_command(
+                "review and delete with ",
+                format!("drover rollout approve {} --deletions", self.bundle),
+            ),
         )
     }
 

@@ -120,7 +120,9 @@ pub(super) fn commit_status_of_parts(
             |bundle: &str| if named.is_empty() { bundle.starts_with(&prefix) } else { named.contains(bundle) };
         match source.head.as_ref().and_then(|head| read_defects(&head.defects)) {
             Some(defects) => findings.add_head(fleet, (name, &position), &defects, &is_selected),
-            None => findings.waits.push(format!("this replica has not received the commit of source {name} yet")),
+            None => findings
+                .waits
+                .push(Message::new(format!("this replica has not received the commit of source {name} yet"))),
         }
         for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| is_selected(name)) {
             findings.names.insert(name.clone());
@@ -195,12 +197,13 @@ fn describe_unknown(fleet: &Fleet, replica: &dyn StatusSource) -> String {
     format!("the hub has not seen this commit as the head of a source{error}")
 }
 
-fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> String {
+fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> Message {
     match &source.rewind {
         Some(rewind) if rewind.commit == commit && !rewind.approved => {
-            format!("the commit rewrites the history of source {name} and needs approval; see `drover source approve`")
+            Message::new(format!("the commit rewrites the history of source {name} and needs approval"))
+                .advise_command("see ", "drover source approve")
         }
-        _ => format!("source {name} has not accepted the commit yet"),
+        _ => Message::new(format!("source {name} has not accepted the commit yet")),
     }
 }
 
@@ -223,7 +226,7 @@ struct Findings<'a> {
     /// Defects that fail the commit.
     failures: Vec<Message>,
     /// Reasons why the commit's goals are not all known yet.
-    waits: Vec<String>,
+    waits: Vec<Message>,
     bundles: Vec<BundleOutcome<'a>>,
     /// The selected bundles that exist, including new ones that have only a defect.
     names: BTreeSet<String>,
@@ -240,7 +243,10 @@ impl<'a> Findings<'a> {
     ) {
         let Some(head) = &position.source.head else { return };
         if fleet.recovery().is_some() || !fleet.is_published(position.source) {
-            self.waits.push("the hub was recovered and does not deploy yet; see `drover hub status`".into());
+            self.waits.push(
+                Message::new("the hub was recovered and does not deploy yet")
+                    .advise_command("see ", "drover hub status"),
+            );
         }
         let accepted_by = position.accepted_by(fleet, name);
         let is_later = |bundle: &String| since.get(bundle).zip(accepted_by).is_some_and(|(since, by)| *since > by);
@@ -252,7 +258,7 @@ impl<'a> Findings<'a> {
             }
             match &defect.bundle {
                 Some(bundle) if defect.reason == Some(DefectReason::Rendering) => {
-                    self.waits.push(format!("{bundle} {STILL_RENDERING}"));
+                    self.waits.push(Message::new(format!("{bundle} {STILL_RENDERING}")));
                 }
                 _ => self.failures.push(describe_defect(defect, &head.commit, position.commit).into()),
             }
@@ -264,7 +270,7 @@ impl<'a> Findings<'a> {
             None => held.len() < 2,
         });
         if is_incomplete {
-            self.waits.push(format!("some bundles of source {name} are not rendered yet"));
+            self.waits.push(Message::new(format!("some bundles of source {name} are not rendered yet")));
         }
     }
 
@@ -293,9 +299,7 @@ impl<'a> Findings<'a> {
         let failure = self.failures.first().or_else(|| self.bundles.iter().find_map(|bundle| bundle.failure.as_ref()));
         let (state, message) = if let Some(failure) = failure {
             (CommitState::Failed, failure.clone())
-        } else if let Some(wait) =
-            self.waits.first().map(Message::advising).or_else(|| scope.describe_wait(&self.bundles))
-        {
+        } else if let Some(wait) = self.waits.first().cloned().or_else(|| scope.describe_wait(&self.bundles)) {
             (CommitState::InProgress, wait)
         } else if deployments == 0 {
             let message = "no deployment matches: the selected bundles target none of the selected clusters";

@@ -113,7 +113,7 @@ pub(super) struct BundleOutcome<'a> {
     /// Set until the selected clusters have soaked, because the rollout can still fail them.
     soak: Option<String>,
     /// Set while the commit awaits promotion to this bundle.
-    promotion: Option<String>,
+    promotion: Option<Message>,
     pub(super) failure: Option<Message>,
     /// Whether the commit is too old to rule out a failure.
     pub(super) is_forgotten: bool,
@@ -162,7 +162,7 @@ impl<'a> Scope<'a> {
             ready: (progress.ready - &pending).intersection_len(&self.selected),
             pending,
             soak: None,
-            failure: waiting.has_failed.then(|| Message::advising(&waiting.message).labelled(name)),
+            failure: waiting.has_failed.then(|| waiting.message.clone().labelled(name)),
             promotion: Some(waiting.message),
             ..outcome
         }
@@ -360,9 +360,9 @@ impl<'a> Scope<'a> {
             Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?.into()))
         });
         let is_frozen = frozen.is_some();
-        let (name, reason) = operator.or(frozen).unwrap_or_else(|| {
-            (first.name, first.promotion.as_ref().map(Message::new).unwrap_or_else(|| self.describe_pending(first)))
-        });
+        let (name, reason) = operator
+            .or(frozen)
+            .unwrap_or_else(|| (first.name, first.promotion.clone().unwrap_or_else(|| self.describe_pending(first))));
         let is_partial = !is_frozen && waiting.iter().any(|one| one.name == name && one.is_partial);
         let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
         let others = match waiting.len() - 1 {

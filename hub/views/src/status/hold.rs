@@ -13,7 +13,6 @@ use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Goal, UnrenderedGap, withheld};
-use proto_model::comparison::{OBSERVING, OBSERVING_REMOVAL};
 use proto_model::plural::counted;
 use proto_model::report::{ObjectProblem, ProblemReason};
 use proto_model::{Health, Sync, time};
@@ -21,7 +20,7 @@ use proto_model::{Health, Sync, time};
 use super::bundle_view::BundleView;
 use super::hold_kind::{Hold, HoldKind, OBJECTS_SHOWN, hold, hold_with};
 use super::host_holds;
-use super::message::Message;
+use super::message::{Message, advice};
 use super::replica::{Connection, ConnectionState, Defect, Nack, StatusSource};
 use super::rollout_holds::{RolloutHolds, pinned_hold};
 use super::target::ClusterBundle;
@@ -73,21 +72,22 @@ fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: Connect
         return Some(hold(
             HoldKind::Revoked,
             None,
-            "the cluster's certificates were revoked; join it again with a new token",
+            Message::new("the cluster's certificates were revoked").detail("join it again with a new token"),
         ));
     }
     if let Some(reason) = cluster.quarantine {
         let message = match reason {
-            Quarantine::DuplicateIdentity => {
-                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
-            }
+            Quarantine::DuplicateIdentity => Message::new(
+                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a \
+                 backup",
+            )
+            .advise_command("run ", "drover cluster replace"),
             Quarantine::OtherCluster => {
-                "reinstalled or cloned: a different Kubernetes cluster connected under this name; run \
-                     `drover cluster replace`"
+                Message::new("reinstalled or cloned: a different Kubernetes cluster connected under this name")
+                    .advise_command("run ", "drover cluster replace")
             }
-            Quarantine::ForeignFence => {
-                "the spoke presented assignments that this hub never issued; run `drover cluster replace`"
-            }
+            Quarantine::ForeignFence => Message::new("the spoke presented assignments that this hub never issued")
+                .advise_command("run ", "drover cluster replace"),
         };
         return Some(hold(HoldKind::DuplicateIdentity, None, message));
     }
@@ -98,31 +98,34 @@ fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: Connect
         return Some(hold(
             HoldKind::DeclarationRemoved,
             None,
-            "the cluster is no longer declared in Git; it keeps its labels and bundles until you run `drover \
-                 cluster remove`",
+            Message::new("the cluster is no longer declared in Git")
+                .advise_command("it keeps its labels and bundles until you run ", "drover cluster remove"),
         ));
     }
     if cluster.key.is_none() {
         return Some(hold(
             HoldKind::Offline,
             Some(cluster.since_unix_millis),
-            "the cluster has not joined yet; create a token with `drover cluster join-token`",
+            Message::new("the cluster has not joined yet")
+                .advise_command("create a token with ", "drover cluster join-token"),
         ));
     }
     if state == ConnectionState::Offline {
         let since = connection.map(|one| one.seen_unix_millis).filter(|at| *at > 0);
         if let Some(expired) = cluster.expired_unix_millis {
-            let message = format!(
-                "the spoke is not connected: its certificate expired at {}, too long ago for the hub to renew it; restart the spoke with a new token from `drover cluster join-token`",
+            let message = Message::new(format!(
+                "the spoke is not connected: its certificate expired at {}, too long ago for the hub to \
+                 renew it",
                 time::utc(expired)
-            );
+            ))
+            .advise_command("restart the spoke with a new token from ", "drover cluster join-token");
             return Some(hold(HoldKind::Offline, since, message));
         }
         if let Some(error) = connection.map(|one| &one.cluster_error).filter(|error| !error.is_empty()) {
             return Some(hold(
                 HoldKind::Offline,
                 since,
-                format!("the spoke is not connected; it last reported: {error}"),
+                Message::new("the spoke is not connected").detail(&format!("it last reported: {error}")),
             ));
         }
         return Some(hold(HoldKind::Offline, since, "the spoke is not connected"));
@@ -131,6 +134,7 @@ fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: Connect
 }
 
 fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
+    const REMOVE_NOW: &str = "drover cluster remove --now";
     let progress = if leaving.deletes_objects {
         "the cluster is being removed: its bundles and their objects are deleted first, subject to the \
              deletion guard"
@@ -138,12 +142,12 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
         "the cluster is being removed: its objects stay, and Drover's owner labels are removed from them first"
     };
     let next_step = if connection.is_some_and(|one| one.connected) {
-        "; `drover cluster remove --now` skips this and leaves the labels in place"
+        advice("", REMOVE_NOW, " skips this and leaves the labels in place")
     } else {
-        "; the spoke is not connected, so this waits until it reconnects. `drover cluster remove --now` \
-             skips it and leaves the labels in place"
+        let before = "the spoke is not connected, so this waits until it reconnects. ";
+        advice(before, REMOVE_NOW, " skips it and leaves the labels in place")
     };
-    hold(HoldKind::Leaving, Some(leaving.since_unix_millis), format!("{progress}{next_step}"))
+    hold(HoldKind::Leaving, Some(leaving.since_unix_millis), Message::new(progress).advise(next_step))
 }
 
 fn of_bundle(
@@ -173,8 +177,10 @@ pub(super) fn is_ahead(bundle: &Bundle, cluster: u32) -> bool {
 const UNPROVEN: &str =
     "the spoke runs with --observe, so it gets this release only after the release has passed all waves";
 
-pub(super) const FORBIDDEN_POLICY: &str = "this release began under a rollout policy that may.rollouts of its Source \
-    does not offer; it starts again once the Bundle names a permitted one in `rollout`";
+pub(super) fn forbidden_policy() -> Message {
+    Message::new("this release began under a rollout policy that may.rollouts of its Source does not offer")
+        .detail("it starts again once the Bundle names a permitted one in `rollout`")
+}
 
 /// `None` if a later reason says more.
 fn describe(
@@ -209,7 +215,7 @@ fn describe(
         Reason::Ahead => at_goal(fleet, replica, holds, target, view),
         Reason::FailedHere => Some(hold(HoldKind::Failed, None, failed_here_message(target))),
         Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
-        Reason::ForbiddenPolicy => Some(hold(HoldKind::ForbiddenPolicy, None, FORBIDDEN_POLICY)),
+        Reason::ForbiddenPolicy => Some(hold(HoldKind::ForbiddenPolicy, None, forbidden_policy())),
         Reason::Frozen => of_freeze(fleet, target, view),
         Reason::Offline if may_be_connected(holds, view, number) => None,
         // The hold of a later wave names the approval that the current one waits for.
@@ -287,17 +293,24 @@ fn of_unproven(decision: &Decision, cluster: u32) -> Option<Hold> {
     (!has_stopped).then(|| hold(HoldKind::Observing, None, UNPROVEN))
 }
 
-fn failed_here_message(target: &ClusterBundle<'_>) -> String {
+fn failed_here_message(target: &ClusterBundle<'_>) -> Message {
     let ClusterBundle { name, cluster, .. } = target;
     if !target.bundle.is_rolling_back() {
-        return format!(
-            "this release cut the cluster off before it was replaced, so it gets an earlier one; push a fix, or try it again with `drover rollout retry {name} --cluster {cluster}`"
-        );
+        return Message::new("this release cut the cluster off before it was replaced, so it gets an earlier one")
+            .advise_command(
+                "push a fix, or try it again with ",
+                format!("drover rollout retry {name} --cluster {cluster}"),
+            );
     }
-    format!(
-        "the release that the rollback restores has failed in this cluster or cut it off, so the cluster keeps what it \
-         runs; `drover rollout retry {name} --cluster {cluster}` gives it that release anyway"
+    Message::new(
+        "the release that the rollback restores has failed in this cluster or cut it off, so the \
+                 cluster keeps what it runs",
     )
+    .advise(advice(
+        "",
+        format!("drover rollout retry {name} --cluster {cluster}"),
+        " gives it that release anyway",
+    ))
 }
 
 /// A cluster that its own bundle admits can still wait for a free slot, or for the other side of a transfer.
@@ -352,7 +365,7 @@ fn left_out_of_pin(target: &ClusterBundle<'_>) -> Option<Hold> {
         .as_ref()
         .filter(|_| target.bundle.assignments.awaits_restore(target.record.number))?;
     let message = Message::new("not rolled back, because the pinned release has nothing for this cluster")
-        .advise(&format!("push a fix, and run `drover rollback {} --unpin`", target.name));
+        .advise_command("push a fix, and run ", format!("drover rollback {} --unpin", target.name));
     Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
 }
 
@@ -370,29 +383,26 @@ fn of_dependency(holds: &RolloutHolds<'_>, decision: &Decision, target: &Cluster
     let message = match &wait.site_label {
         Some(label) => {
             let site = format!("{label}={}", target.record.label(label)?);
-            format!(
-                "waiting for bundle {bundle} to be current and healthy on the spokes with {site}; see `drover status -l {site}`"
-            )
+            Message::new(format!("waiting for bundle {bundle} to be current and healthy on the spokes with {site}"))
+                .advise_command("see ", format!("drover status -l {site}"))
         }
-        None if let Some(commit) = &wait.shared_commit => format!(
-            "waiting for bundle {bundle}, which commit {commit:.8} also changed (dependsOn); {}",
-            holds.shared_commit_step(target, bundle)
-        ),
-        None => format!(
-            "waiting for bundle {bundle} to be updated first (dependsOn); {}",
-            holds.dependency_step(target, bundle)
-        ),
+        None if let Some(commit) = &wait.shared_commit => {
+            Message::new(format!("waiting for bundle {bundle}, which commit {commit:.8} also changed (dependsOn)"))
+                .advise(holds.shared_commit_step(target, bundle))
+        }
+        None => Message::new(format!("waiting for bundle {bundle} to be updated first (dependsOn)"))
+            .advise(holds.dependency_step(target, bundle)),
     };
     Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
 }
 
 fn of_dependent(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
     let (bundle, _) = decision.dependents.iter().find(|(_, clusters)| clusters.contains(target.record.number))?;
-    let message = format!(
-        "waiting for bundle {bundle}, which depends on this one, to be removed first or to drop its dependsOn; see `drover \
-         explain {} {bundle}`",
-        target.cluster
-    );
+    let message = Message::new(format!(
+        "waiting for bundle {bundle}, which depends on this one, to be removed first or to drop \
+                 its dependsOn"
+    ))
+    .advise_command("see ", format!("drover explain {} {bundle}", target.cluster));
     Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
 }
 
@@ -402,26 +412,34 @@ fn of_claim(fleet: &Fleet, decision: &Decision, target: &ClusterBundle<'_>) -> O
     let leader = target.bundle.followed_rollback().unwrap_or(target.name);
     let other = fleet.bundles().get(owner);
     let next_step = if !target.bundle.is_rolling_back() {
-        "the cluster waits for the newer commit, which leaves it there".to_owned()
+        Message::new("the cluster waits for the newer commit, which leaves it there")
     } else if other.is_some_and(|other| other.followed_rollback() == Some(leader)) {
-        format!("that bundle goes back too; run `drover explain {} {owner}` to see how far it is", target.cluster)
+        advice(
+            "that bundle goes back too; run ",
+            format!("drover explain {} {owner}", target.cluster),
+            " to see how far it is",
+        )
     } else if other.is_some_and(|other| other.is_held_back()) {
-        format!(
-            "that bundle's own rollback keeps it; go further back with `drover rollback {owner} --to`, or push a fix"
+        advice(
+            "that bundle's own rollback keeps it; go further back with ",
+            format!("drover rollback {owner} --to"),
+            ", or push a fix",
         )
     } else {
         // A transfer from before level 11 has no record, so nothing follows by itself.
-        "roll that bundle back too, or push a fix".to_owned()
+        Message::new("roll that bundle back too, or push a fix")
     };
-    let message = format!("this older release has {object}, which now belongs to bundle {owner}; {next_step}");
+    let message =
+        Message::new(format!("this older release has {object}, which now belongs to bundle {owner}")).advise(next_step);
     Some(Hold { bundle: Some(owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
-pub(super) fn gone_back_message(bundle: &str) -> String {
-    format!(
-        "the hub was recovered and may have lost a rollback of the release in Git, so it does not deploy that \
-         release by itself; push a fix, or run `drover rollout retry {bundle}`"
+pub(super) fn gone_back_message(bundle: &str) -> Message {
+    Message::new(
+        "the hub was recovered and may have lost a rollback of the release in Git, so it does not \
+                 deploy that release by itself",
     )
+    .advise_command("push a fix, or run ", format!("drover rollout retry {bundle}"))
 }
 
 fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
@@ -459,7 +477,7 @@ fn of_withheld(
             hold(
                 HoldKind::ClusterValue,
                 None,
-                format!("{cause}; {}. The cluster keeps what it runs", queued_update_step(target)),
+                Message::new(cause).advise(queued_update_step(target)).continued(". The cluster keeps what it runs"),
             )
         }
         Goal::Run(_) | Goal::Remove => return None,
@@ -468,29 +486,28 @@ fn of_withheld(
 }
 
 /// How to start an update that is queued or not promoted.
-fn queued_update_step(target: &ClusterBundle<'_>) -> String {
+fn queued_update_step(target: &ClusterBundle<'_>) -> Message {
     let ClusterBundle { name, bundle, .. } = *target;
     if bundle.goals.pinned().is_some() {
-        format!("run `drover rollback {name} --unpin` to follow Git again")
+        advice("run ", format!("drover rollback {name} --unpin"), " to follow Git again")
     } else if bundle.is_held_back() || bundle.followed_rollback().is_some() {
-        "it starts after the rollback".into()
+        Message::new("it starts after the rollback")
     } else if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.queued().is_none()) {
-        format!("it needs a promotion from {from} (see `drover get stages {name}`), or {}", hotfix_command(name))
+        let after = format!("), or `{}`", hotfix_command(name));
+        advice(format!("it needs a promotion from {from} (see "), format!("drover get stages {name}"), after)
     } else {
-        format!("run `drover rollout supersede {name}` to start it now")
+        advice("run ", format!("drover rollout supersede {name}"), " to start it now")
     }
 }
 
 fn hotfix_command(name: &str) -> String {
-    format!("`drover rollout hotfix {name} --commit COMMIT --reason REASON`")
+    format!("drover rollout hotfix {name} --commit COMMIT --reason REASON")
 }
 
 /// For a stage whose goal predates a hub recovery. An approval does not move it.
-pub(super) fn unpromoted_since_recovery(name: &str, from: &str) -> String {
-    format!(
-        "the hub was recovered and has promoted nothing from {from} since; a hotfix from before must be repeated with {}",
-        hotfix_command(name)
-    )
+pub(super) fn unpromoted_since_recovery(name: &str, from: &str) -> Message {
+    Message::new(format!("the hub was recovered and has promoted nothing from {from} since"))
+        .advise_command("a hotfix from before must be repeated with ", hotfix_command(name))
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
@@ -501,33 +518,37 @@ fn of_old_spoke(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundl
     let for_policy = Some(target.bundle.required_rules()).filter(|rules| *rules > target.record.supported_rules());
     let required = guard::unsupported_rules(fleet, replica, number, &goal.variant).max(for_policy)?;
     let next_step = if !fleet.supports(Feature::SpokeRules) {
-        "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
+        Message::new("finish upgrading the hub replicas, then upgrade drover-spoke in this cluster")
     } else {
-        format!("the spoke supports version {}; upgrade drover-spoke in this cluster", target.record.supported_rules())
+        Message::new(format!("the spoke supports version {}", target.record.supported_rules()))
+            .detail("upgrade drover-spoke in this cluster")
     };
-    let message =
-        format!("the new release needs apply rules version {required}: {next_step}. Other bundles are not held");
+    let message = next_step
+        .after(&format!("the new release needs apply rules version {required}: "))
+        .continued(". Other bundles are not held");
     Some(hold(HoldKind::SpokeTooOld, None, message))
 }
 
 fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
     if let Some(recovery) = fleet.recovery() {
         let state = time::utc(recovery.state_unix_millis);
-        let message = format!(
-            "the hub was recovered from its state of {state} and changes no assignments until you run \
-                 `drover hub resume`; the cluster keeps its current release"
-        );
+        let message = advice(
+            format!("the hub was recovered from its state of {state} and changes no assignments until you run "),
+            "drover hub resume",
+            "",
+        )
+        .detail("the cluster keeps its current release");
         return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
     }
     let message = if let Some(from) = target.bundle.goals.promoted_from().filter(|_| target.bundle.goals.stale()) {
-        format!("{}; the cluster keeps its current release", unpromoted_since_recovery(target.name, from))
+        unpromoted_since_recovery(target.name, from).detail("the cluster keeps its current release")
     } else if target.bundle.goals.stale() {
         let source = target.name.split('/').next().unwrap_or_default();
-        format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
+        Message::new(format!("the hub was recovered and has not read source {source} since"))
+            .detail("the cluster keeps its current release")
     } else if target.record.key.is_some() && !fleet.is_resynced(target.record) {
-        "the hub was recovered and the spoke has not reported its assignments since; the cluster keeps its \
-             current release"
-            .into()
+        Message::new("the hub was recovered and the spoke has not reported its assignments since")
+            .detail("the cluster keeps its current release")
     } else {
         return None;
     };
@@ -557,7 +578,18 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
     if target.record.observing {
         // Off the goal, the rollout has the cause.
         let is_current = view.is_up_to_date || view.sync == Sync::Removing;
-        let message = if view.sync == Sync::Removing { OBSERVING_REMOVAL } else { OBSERVING };
+        let message = if view.sync == Sync::Removing {
+            Message::new(
+                "the spoke runs with --observe, so it cannot release or delete the objects that it has applied",
+            )
+            .advise_command("end that with ", "drover cluster join CLUSTER --observe=false")
+        } else {
+            Message::new("the spoke runs with --observe and applies nothing").advise(advice(
+                "",
+                "drover compare",
+                " shows what it would change",
+            ))
+        };
         return is_current.then(|| hold(HoldKind::Observing, None, message));
     }
     let number = target.record.number;
@@ -630,11 +662,11 @@ fn of_outgoing_transfer(
     };
     let (objects, them) =
         if objects == 1 { ("1 object moves".to_owned(), "it") } else { (format!("{objects} objects move"), "them") };
-    let message = format!(
-        "{objects} to bundle {new_owner}{more}, which must be updated first to avoid deleting and recreating \
-             {them}; {}",
-        holds.next_step(replica, target, new_owner)
-    );
+    let message = Message::new(format!(
+        "{objects} to bundle {new_owner}{more}, which must be updated first to avoid deleting and \
+                 recreating {them}"
+    ))
+    .advise(holds.next_step(replica, target, new_owner));
     Some(Hold { bundle: Some(new_owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
@@ -651,10 +683,11 @@ fn of_incoming_transfer(
             return holds.queued_goal_hold(target).or_else(|| super::rollout_holds::awaited_promotion(target));
         }
     };
-    let message = format!(
-        "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
-        holds.next_step(replica, target, old_owner)
-    );
+    let message = Message::new(format!(
+        "this bundle takes objects over from bundle {old_owner}, which has not been updated in \
+                 this cluster yet"
+    ))
+    .advise(holds.next_step(replica, target, old_owner));
     Some(Hold { bundle: Some(old_owner.to_owned()), ..hold(HoldKind::Owner, None, message) })
 }
 
@@ -690,10 +723,11 @@ fn of_guard(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_
     let cause = format!(
         "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}"
     );
-    let review = format!("review {them}, then run `drover rollout approve {} --deletions`", target.name);
+    let review =
+        advice(format!("review {them}, then run "), format!("drover rollout approve {} --deletions", target.name), "");
     // Objects that may still be wanted get no suggestion to delete them.
     let message = if transfer.is_empty() {
-        Message::new(cause).advise(&review)
+        Message::new(cause).advise(review)
     } else {
         Message::new(cause).detail(&(transfer + &review))
     };

@@ -137,9 +137,8 @@ impl HoldKind {
     }
 }
 
-/// For the hub's own words; see [`Message::advising`].
-pub(super) fn hold(kind: HoldKind, since: Option<u64>, text: impl Into<String>) -> Hold {
-    hold_with(kind, since, Message::advising(text))
+pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<Message>) -> Hold {
+    hold_with(kind, since, message.into())
 }
 
 pub(super) fn hold_with(kind: HoldKind, since: Option<u64>, message: Message) -> Hold {

@@ -6,6 +6,7 @@ use hub_desired::source::backend_label::BACKEND_LABEL;
 use proto_model::ansible::Backend;
 
 use super::hold_kind::{Hold, HoldKind, hold};
+use super::message::Message;
 use super::replica::StatusSource;
 use super::target::ClusterBundle;
 
@@ -14,16 +15,19 @@ pub(super) fn of_backend(fleet: &Fleet, replica: &dyn StatusSource, target: &Clu
     target.record.reported_backend()?;
     let number = target.record.number;
     let message = match guard::missing_backend(fleet, replica, number, &fleet.goal(target.bundle, number)?.variant)? {
-        Backend::Kubernetes => format!(
-            "this is a Kubernetes bundle, but the spoke runs Ansible; label host spokes `{BACKEND_LABEL}: ansible` and \
-             add `{{key: {BACKEND_LABEL}, operator: NotIn, values: [ansible]}}` to the matchExpressions of the bundle's \
-             targets. Rollouts leave this spoke out"
-        ),
-        Backend::Ansible => format!(
-            "this is an Ansible bundle, but the spoke manages Kubernetes; label host spokes `{BACKEND_LABEL}: ansible` \
-             and select that label in the bundle's targets, or start this spoke with --ansible. Rollouts leave this \
-             spoke out"
-        ),
+        Backend::Kubernetes => {
+            Message::new("this is a Kubernetes bundle, but the spoke runs Ansible").detail(&format!(
+                "label host spokes `{BACKEND_LABEL}: ansible` and add `{{key: {BACKEND_LABEL}, operator: \
+                 NotIn, values: [ansible]}}` to the matchExpressions of the bundle's targets. Rollouts \
+                 leave this spoke out"
+            ))
+        }
+        Backend::Ansible => {
+            Message::new("this is an Ansible bundle, but the spoke manages Kubernetes").detail(&format!(
+                "label host spokes `{BACKEND_LABEL}: ansible` and select that label in the bundle's \
+                 targets, or start this spoke with --ansible. Rollouts leave this spoke out"
+            ))
+        }
     };
     Some(hold(HoldKind::WrongBackend, None, message))
 }

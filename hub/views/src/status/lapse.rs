@@ -5,7 +5,7 @@ use hub_core::state::{Bundle, Fleet, LapsedProof};
 use hub_desired::waves::wave_label;
 use proto_model::{Digest, Health};
 
-use super::message::Message;
+use super::message::{Message, advice};
 
 /// Set while a rollout waits for that.
 pub(crate) fn awaited(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
@@ -46,20 +46,28 @@ pub(super) fn describe(name: &str, bundle: &Bundle, proof: Option<LapsedProof<'_
     let Some(LapsedProof { stage, can_recover }) = proof else {
         let (group, breach) = rollout.lapsed_gate()?;
         let cause = format!("{} has passed, but since then its {}", wave_label(&rollout.policy, group), breach.reason);
-        return Some(Message::new(cause).advise(&format!(
-            "the rollout waits for a recovery, a rollback or a fix; `drover rollout expedite {name}` goes on anyway"
+        return Some(Message::new(cause).advise(advice(
+            "the rollout waits for a recovery, a rollback or a fix; ",
+            format!("drover rollout expedite {name}"),
+            " goes on anyway",
         )));
     };
     let commit = bundle.current_candidate()?.commit();
     let message = if can_recover {
-        Message::new(format!("commit {commit:.8} has begun to fail in {stage} since it passed there"))
-            .advise(&format!("the rollout waits for a recovery, a rollback or a fix; see `drover status {stage}`"))
+        Message::new(format!("commit {commit:.8} has begun to fail in {stage} since it passed there")).advise_command(
+            "the rollout waits for a recovery, a rollback or a fix; see ",
+            format!("drover status {stage}"),
+        )
     } else {
         Message::new(format!("commit {commit:.8} was failing in {stage} when another replaced it there"))
-            .advise(&format!("the rollout waits until {stage} has proven a fix"))
+            .detail(&format!("the rollout waits until {stage} has proven a fix"))
     };
     Some(if bundle.can_approve_by_commit(commit) {
-        message.advise(&format!("`drover rollout hotfix {name} --commit {commit:.10} --reason TEXT` goes on anyway"))
+        message.advise(advice(
+            "",
+            format!("drover rollout hotfix {name} --commit {commit:.10} --reason TEXT"),
+            " goes on anyway",
+        ))
     } else {
         message
     })

@@ -4,7 +4,8 @@
 //! |---|---|---|---|
 //! | `main/web: ` | `cannot pull image web:typo` | ` (berlin)` | `; rolled back; push a fix or run …` |
 //!
-//! **Invariant:** the suggested command comes from the hub's own advice, never from the text of a user or a cluster.
+//! **Invariant:** a message is built from its parts, and no text is searched for them. So the suggested command comes from
+//! [`advice`], never from the text of a user or a cluster.
 
 use std::fmt;
 use std::ops::Deref;
@@ -32,13 +33,6 @@ impl Message {
         Self { cause_end: cause.len(), ..Self::new(format!("{cause} ({place})")) }
     }
 
-    /// Takes the hub's own words: a cause, and then advice after a semicolon.
-    pub(crate) fn advising(text: impl Into<String>) -> Self {
-        let text = text.into();
-        let end = text.find(';').unwrap_or(text.len());
-        Self { label_end: 0, cause_end: end, place_end: end, command: first_command(&text), text }
-    }
-
     /// Appends any text.
     pub(crate) fn detail(mut self, text: &str) -> Self {
         if !text.is_empty() {
@@ -47,9 +41,14 @@ impl Message {
         self
     }
 
-    /// Appends the hub's own words, and suggests their first command unless there is one already.
-    pub(crate) fn advise(self, advice: &str) -> Self {
-        self.and(&Self::advising(advice))
+    /// Appends advice, and suggests its command unless there is one already.
+    pub(crate) fn advise(self, advice: impl Into<Self>) -> Self {
+        self.and(&advice.into())
+    }
+
+    /// Like [`Self::advise`], for words that end with the command.
+    pub(crate) fn advise_command(self, words: impl fmt::Display, command: impl Into<String>) -> Self {
+        self.advise(advice(words, command, ""))
     }
 
     /// Appends another message as a detail.
@@ -69,6 +68,12 @@ impl Message {
     /// Replaces the suggested command.
     pub(crate) fn suggesting(self, command: impl Into<String>) -> Self {
         Self { command: command.into(), ..self }
+    }
+
+    /// Continues the last part.
+    pub(crate) fn continued(mut self, words: &str) -> Self {
+        self.text.push_str(words);
+        self
     }
 
     /// Inserts the result of the cause as the first detail.
@@ -134,9 +139,10 @@ impl Message {
     }
 }
 
-fn first_command(advice: &str) -> String {
-    let mut quoted = advice.split('`').skip(1).step_by(2);
-    quoted.find(|code| code.starts_with("drover ") || code.starts_with("drover-spoke ")).unwrap_or_default().to_owned()
+/// Words around a command, which the message suggests.
+pub(crate) fn advice(before: impl fmt::Display, command: impl Into<String>, after: impl fmt::Display) -> Message {
+    let command = command.into();
+    Message::new(format!("{before}`{command}`{after}")).suggesting(command)
 }
 
 impl Deref for Message {
@@ -150,6 +156,16 @@ impl Deref for Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+/// Words, and the command that ends them.
+impl From<(String, Option<String>)> for Message {
+    fn from((words, command): (String, Option<String>)) -> Self {
+        match command {
+            Some(command) => advice(words, command, ""),
+            None => Self::new(words),
+        }
     }
 }
 
@@ -186,8 +202,16 @@ mod tests {
     }
 
     #[test]
+    fn punctuation_decides_no_part() {
+        let message =
+            Message::new("a; run `drover x`").advise("then `drover y`").advise(advice("or ", "drover z", "; soon"));
+        assert_eq!(parts(&message), ["a; run `drover x`", "", "then `drover y`; or `drover z`; soon", "drover z"]);
+    }
+
+    #[test]
     fn parts_survive_labels_masks_and_cuts() {
-        let message = Message::at("x/db is down", "a").advise("run `drover explain a x/db`").labelled("web");
+        let message =
+            Message::at("x/db is down", "a").advise(advice("run ", "drover explain a x/db", "")).labelled("web");
         assert_eq!(message, "web: x/db is down (a); run `drover explain a x/db`");
         assert_eq!(parts(&message), ["x/db is down", "a", "run `drover explain a x/db`", "drover explain a x/db"]);
         let masked = message.masked(|text| text.replace("x/db", "<hidden>"));

@@ -4,6 +4,7 @@ use hub_core::state::rollout::Rollout;
 use proto_model::prepull::{Cause, Problem, Progress};
 
 use super::hold_kind::{Hold, HoldKind};
+use super::message::{Message, advice};
 use super::words::count_clusters;
 
 /// The name of a cause, and the next step.
@@ -48,10 +49,14 @@ pub(super) fn add_to_hold(rollout: &Rollout, cluster: u32, hold: &mut Hold) {
 }
 
 /// It names no cluster or image, because a caller's scope may not cover them.
-pub(super) fn describe_failures(name: &str, rollout: &Rollout) -> Option<String> {
+pub(super) fn describe_failures(name: &str, rollout: &Rollout) -> Option<Message> {
     let available = rollout.prepulls.progress.iter().filter(|(cluster, _)| !rollout.deferred.contains(**cluster));
     let mut problems = available.filter_map(|(_, progress)| progress.problem.as_ref());
     let (cause, _) = wording(problems.next()?.cause);
     let clusters = count_clusters(1 + problems.count() as u64);
-    Some(format!("{clusters} cannot pull images ({cause}); `drover explain CLUSTER {name}` names them"))
+    Some(Message::new(format!("{clusters} cannot pull images ({cause})")).advise(advice(
+        "",
+        format!("drover explain CLUSTER {name}"),
+        " names them",
+    )))
 }

@@ -6,6 +6,7 @@ use hub_core::state::{Bundle, Candidate, Fleet, RollbackTarget};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::message::{Message, advice};
 use super::rollout_stop::active_rollout;
 use super::words::with_more;
 
@@ -14,7 +15,7 @@ const NAMED_MAX: usize = 10;
 
 /// Set if a newer commit takes back the change that a bundle is about to make.
 #[must_use]
-pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)?;
     let Some(revert) = fleet.delivery().reverting_candidate(bundle) else {
         // The stored set no longer changes once the rollout has been approved despite the revert.
@@ -26,22 +27,30 @@ pub fn approval_warning(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<St
             let way_out = match fleet.delivery().next_candidate(bundle).filter(is_head) {
                 Some(next) => deploy_instead(name, next),
                 None if bundle.goals.queued().is_some() => {
-                    format!("`drover rollout supersede {name}` starts the newer commit instead")
+                    advice("", format!("drover rollout supersede {name}"), " starts the newer commit instead")
                 }
-                None => format!("`drover rollout abort {name}` stops it"),
+                None => advice("", format!("drover rollout abort {name}"), " stops it"),
             };
-            format!("warning: the head has reverted a change of commit {:.8}; {way_out}", rollout.commit)
+            Message::new(format!("warning: the head has reverted a change of commit {:.8}", rollout.commit))
+                .advise(way_out)
         });
     };
     let way_out = match fleet.delivery().next_candidate(bundle).filter(|next| next.number >= revert.number) {
         Some(next) => deploy_instead(name, next),
-        None => format!("`drover rollout abort {name}` stops it"),
+        None => advice("", format!("drover rollout abort {name}"), " stops it"),
     };
-    Some(format!("warning: commit {:.8} was reverted by commit {:.8}; {way_out}", rollout.commit, revert.commit()))
+    Some(
+        Message::new(format!("warning: commit {:.8} was reverted by commit {:.8}", rollout.commit, revert.commit()))
+            .advise(way_out),
+    )
 }
 
-fn deploy_instead(name: &str, next: &Candidate) -> String {
-    format!("`drover rollout approve {name} --commit {:.10}` deploys the newer commit instead", next.commit())
+fn deploy_instead(name: &str, next: &Candidate) -> Message {
+    advice(
+        "",
+        format!("drover rollout approve {name} --commit {:.10}", next.commit()),
+        " deploys the newer commit instead",
+    )
 }
 
 /// Whether some clusters are held because the head has taken their change back.
@@ -63,6 +72,7 @@ pub fn action_warning(fleet: &Fleet, name: &str, action: &RolloutAction) -> Opti
     let bundle = after.bundles().get(name)?;
     let ends_hold = fleet.bundles().get(name)?.may_be_rolled_back() && !bundle.may_be_rolled_back();
     approval_warning(&after, name, bundle)
+        .map(String::from)
         .or_else(|| {
             ends_hold.then(|| "warning: this release may have been rolled back before the hub was restored".into())
         })
@@ -212,7 +222,7 @@ pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Stri
     else {
         return Vec::new();
     };
-    let mut notes = Vec::from_iter(approval_warning(fleet, name, bundle));
+    let mut notes = Vec::from_iter(approval_warning(fleet, name, bundle).map(String::from));
     if let Some(ahead) = bundle.turns().and_then(|turns| list_clusters(fleet, &turns.ahead.0)) {
         notes.push(format!("a commit newer than {:.8} has a head start in {ahead}", rollout.commit));
     }
@@ -233,9 +243,13 @@ pub(super) fn head_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Stri
 
 /// The notes on a bundle's current rollout.
 #[must_use]
-pub fn review_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<String> {
-    let untested = untested_note(fleet, name, bundle).map(str::to_owned);
-    approval_warning(fleet, name, bundle).into_iter().chain(relapse_note(fleet, bundle)).chain(untested).collect()
+pub fn review_notes(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Message> {
+    let untested = untested_note(fleet, name, bundle).map(Message::new);
+    approval_warning(fleet, name, bundle)
+        .into_iter()
+        .chain(relapse_note(fleet, bundle).map(Message::new))
+        .chain(untested)
+        .collect()
 }
 
 /// Names a newer commit that an approver could release instead. The warning about a revert names it already.

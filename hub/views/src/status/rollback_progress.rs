@@ -12,6 +12,7 @@ use hub_desired::goal::Goal;
 use roaring::RoaringBitmap;
 
 use super::changes::Transition;
+use super::message::advice;
 use super::replica::StatusSource;
 use super::review::{deploy_uncleared, failed_here};
 use super::rollout_progress::recovered;
@@ -327,8 +328,11 @@ pub(super) fn stop_with_clusters(
         stop.message = stop.message.detail(&remaining);
     }
     if active_rollout(bundle).is_some_and(|rollout| has_recovered(bundle, rollout)) {
-        stop =
-            stop.advise(&format!("the failed clusters are healthy again, so `drover rollout retry {name}` can go on"));
+        stop = stop.advise(advice(
+            "the failed clusters are healthy again, so ",
+            format!("drover rollout retry {name}"),
+            " can go on",
+        ));
     }
     Some(stop)
 }

@@ -19,7 +19,7 @@ use proto_model::time;
 use roaring::RoaringBitmap;
 
 use super::hold_kind::{Hold, HoldKind, hold, hold_with};
-use super::message::Message;
+use super::message::{Message, advice};
 use super::replica::StatusSource;
 use super::rollout_progress::{OwnHold, describe_awaited};
 use super::rollout_stop::{active_rollout, end_of_rollback, failure_advice, pinned_name, waits_for_fix};
@@ -167,9 +167,11 @@ impl<'a> RolloutHolds<'a> {
             Reason::Skipped => hold(
                 HoldKind::Skipped,
                 None,
-                format!(
-                    "an operator skipped this cluster in the current rollout; `drover rollout retry {name} --cluster {cluster}` includes it again"
-                ),
+                Message::new("an operator skipped this cluster in the current rollout").advise(advice(
+                    "",
+                    format!("drover rollout retry {name} --cluster {cluster}"),
+                    " includes it again",
+                )),
             ),
             Reason::Reverted => {
                 // A force-push may have dropped the commit from a stage's candidates.
@@ -197,12 +199,17 @@ impl<'a> RolloutHolds<'a> {
                 hold(
                     HoldKind::Impaired,
                     None,
-                    format!("{cause}; if that lasts and the hub is healthy, run `drover rollout resume {name}`"),
+                    Message::new(cause).advise_command(
+                        "if that lasts and the hub is healthy, run ",
+                        format!("drover rollout resume {name}"),
+                    ),
                 )
             }
-            Reason::Offline => {
-                hold(HoldKind::Offline, None, "the spoke is not connected; the cluster is updated when it reconnects")
-            }
+            Reason::Offline => hold(
+                HoldKind::Offline,
+                None,
+                Message::new("the spoke is not connected").detail("the cluster is updated when it reconnects"),
+            ),
             Reason::Wave => self.wave_hold(replica, target, rollout, own?, own_hold),
             Reason::Window => {
                 let gate = self.inputs.gate_of(policy.waves.get(own?.wave as usize), number);
@@ -255,14 +262,22 @@ impl<'a> RolloutHolds<'a> {
     /// It depends on other clusters' reports, so the index has none.
     pub(super) fn relapse_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let note = super::review::relapse_note(self.fleet, target.bundle).filter(|_| !self.is_steady)?;
-        Some(hold(HoldKind::Wave, None, format!("{note}; the rollout waits for a recovery, or fails at its deadline")))
+        Some(hold(
+            HoldKind::Wave,
+            None,
+            Message::new(note).detail("the rollout waits for a recovery, or fails at its deadline"),
+        ))
     }
 
     pub(super) fn catch_up_hold(target: &ClusterBundle<'_>) -> Hold {
         let name = target.name;
-        let message = format!(
-            "the release that this cluster has missed fails in others of its wave that caught up before it; push a fix, or go \
-             on without those with `drover rollout skip {name} --cluster NAME`"
+        let message = Message::new(
+            "the release that this cluster has missed fails in others of its wave that caught up \
+                 before it",
+        )
+        .advise_command(
+            "push a fix, or go on without those with ",
+            format!("drover rollout skip {name} --cluster NAME"),
         );
         hold(HoldKind::Failed, None, message)
     }
@@ -270,7 +285,7 @@ impl<'a> RolloutHolds<'a> {
     /// Like [`Self::relapse_hold`], for a release that may have broken another bundle.
     pub(super) fn suspicion_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
         let cause = super::application::describe_suspicion(self.fleet, target.name, target.bundle);
-        cause.filter(|_| !self.is_steady).map(|cause| hold(HoldKind::Wave, None, format!("the rollout {cause}")))
+        cause.filter(|_| !self.is_steady).map(|cause| hold(HoldKind::Wave, None, cause.after("the rollout ")))
     }
 
     /// Set while all slots of the cluster's wave are in use.
@@ -315,26 +330,26 @@ impl<'a> RolloutHolds<'a> {
         match waits::in_queue(target.bundle)? {
             QueueWait::Pin => pinned_hold(target),
             QueueWait::FollowedRollback(leader) => {
-                let message = format!(
-                    "this bundle follows the rollback of {leader}, because {}; {}",
-                    super::application::link_cause(target.bundle),
-                    end_of_rollback(self.fleet, leader)
-                );
+                let message = Message::new(format!(
+                    "this bundle follows the rollback of {leader}, because {}",
+                    super::application::link_cause(target.bundle)
+                ))
+                .advise(end_of_rollback(self.fleet, leader));
                 let is_dependent = target.bundle.turns().is_some_and(|turns| turns.shared_commit.is_some());
                 let kind = if is_dependent { HoldKind::Dependency } else { HoldKind::Owner };
                 Some(Hold { bundle: Some(leader.to_owned()), ..hold(kind, None, message) })
             }
             QueueWait::Rollback => {
-                let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback \
-                           has finished or is stuck";
+                let message = Message::new("the release in Git failed and is being rolled back")
+                    .detail("a fix can roll out once the rollback has finished or is stuck");
                 Some(self.with_stop_cause(target, hold(HoldKind::Failed, None, message)))
             }
             QueueWait::Rollout => {
-                let next_step = format!("run `drover rollout supersede {name}` to start it now");
+                let next_step = advice("run ", format!("drover rollout supersede {name}"), " to start it now");
                 Some(hold(
                     HoldKind::Wave,
                     None,
-                    format!("a newer release is queued behind the current rollout; {next_step}"),
+                    Message::new("a newer release is queued behind the current rollout").advise(next_step),
                 ))
             }
         }
@@ -380,24 +395,31 @@ impl<'a> RolloutHolds<'a> {
         let (other, _) = decision.queued_transfers.iter().find(|(_, clusters)| clusters.contains(cluster))?;
         let bundle = self.fleet.bundles().get(other)?;
         let until = match (bundle.goals.pinned(), bundle.goals.queued()) {
-            (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            (Some(_), _) => Message::new("is pinned to an older release")
+                .advise_command("run ", format!("drover rollback {other} --unpin")),
             (None, _) if bundle.followed_rollback().is_some() => {
                 let leader = bundle.followed_rollback()?;
-                format!("follows the rollback of {leader}; {}", end_of_rollback(self.fleet, leader))
+                Message::new(format!("follows the rollback of {leader}")).advise(end_of_rollback(self.fleet, leader))
             }
             (None, Some(_)) if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Done) => {
-                format!("is being rolled back; push a fix or run `drover rollout retry {other}`")
+                Message::new("is being rolled back")
+                    .advise_command("push a fix or run ", format!("drover rollout retry {other}"))
             }
-            (None, Some(_)) => {
-                format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
-            }
+            (None, Some(_)) => Message::new("is still in an older rollout").advise(advice(
+                "run ",
+                format!("drover rollout supersede {other}"),
+                " to end it",
+            )),
             (None, None) if bundle.goal().get(&cluster) == bundle.goals.latest_goal().get(&cluster) => {
-                format!("is not rendered at this commit yet; see `drover status {other}`")
+                Message::new("is not rendered at this commit yet")
+                    .advise_command("see ", format!("drover status {other}"))
             }
-            (None, None) => format!("is waiting for the commit's promotion; see `drover get stages {other}`"),
+            (None, None) => Message::new("is waiting for the commit's promotion")
+                .advise_command("see ", format!("drover get stages {other}")),
         };
-        let message =
-            format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
+        let message = until.after(&format!(
+            "objects move between this bundle and {other}, so both must update together, but {other} "
+        ));
         Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
     }
 
@@ -423,44 +445,50 @@ impl<'a> RolloutHolds<'a> {
                         && links().contains(&(target.name, name))
             })?;
         let next_step = self.next_step(replica, target, other);
-        let message = format!(
-            "objects move between this bundle and {other}, which has not been updated in this cluster yet; {next_step}"
-        );
+        let message = Message::new(format!(
+            "objects move between this bundle and {other}, which has not been updated in this cluster \
+                 yet"
+        ))
+        .advise(next_step);
         Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
     }
 
     /// The next step for an operator when this bundle waits for `other`.
-    pub(super) fn next_step(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>, other: &str) -> String {
+    pub(super) fn next_step(&self, replica: &dyn StatusSource, target: &ClusterBundle<'_>, other: &str) -> Message {
         let mut missing = self.missing_approvals(replica, target.name, target.record.number).into_iter();
         match missing.find(|(unapproved, _)| self.is_deadlocked(replica, target.name, unapproved)) {
-            Some((unapproved, wave)) => {
-                format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
-            }
-            None => format!("run `drover explain {} {other}` to see why", target.cluster),
+            Some((unapproved, wave)) => advice(
+                "this needs an approval: ",
+                format!("drover rollout approve {unapproved} --wave {}", wave + 1),
+                "",
+            ),
+            None => advice("run ", format!("drover explain {} {other}", target.cluster), " to see why"),
         }
     }
 
     /// The next step for an operator when this bundle waits for the update of its dependency `other`. The dependency's own
     /// hold would suggest an unpin that changes nothing, or a retry that ships a withdrawn release.
-    pub(super) fn dependency_step(&self, target: &ClusterBundle<'_>, other: &str) -> String {
-        let explain = || format!("run `drover explain {} {other}` to see why it is not", target.cluster);
+    pub(super) fn dependency_step(&self, target: &ClusterBundle<'_>, other: &str) -> Message {
+        let explain = || advice("run ", format!("drover explain {} {other}", target.cluster), " to see why it is not");
         let Some(bundle) = self.fleet.bundles().get(other) else { return explain() };
         let is_withdrawn =
             *self.waits_for_fix.borrow_mut().entry(other.to_owned()).or_insert_with(|| waits_for_fix(bundle));
-        let unpin = format!("run `drover rollback {other} --unpin`");
+        let unpin = advice("run ", format!("drover rollback {other} --unpin"), "");
         match (is_withdrawn, bundle.goals.pinned().is_some()) {
-            (true, true) => format!("its release in Git is withdrawn: revert that in Git, or push a fix and {unpin}"),
+            (true, true) => unpin.after("its release in Git is withdrawn: revert that in Git, or push a fix and "),
             (true, false) => "its release in Git is withdrawn: revert that in Git, or push a fix".into(),
-            (false, true) => format!("it is pinned: {unpin}"),
-            (false, false) if bundle.awaits_thaw(target.record.number) => format!(
-                "a freeze holds it: wait for the end, or have an admin run `drover rollout expedite {other} --through-freeze`"
+            (false, true) => unpin.after("it is pinned: "),
+            (false, false) if bundle.awaits_thaw(target.record.number) => advice(
+                "a freeze holds it: wait for the end, or have an admin run ",
+                format!("drover rollout expedite {other} --through-freeze"),
+                "",
             ),
             (false, false) => explain(),
         }
     }
 
     /// The dependency's part may have gone back only because this bundle's part had failed.
-    pub(super) fn shared_commit_step(&self, target: &ClusterBundle<'_>, other: &str) -> String {
+    pub(super) fn shared_commit_step(&self, target: &ClusterBundle<'_>, other: &str) -> Message {
         let step = self.dependency_step(target, other);
         let can_retry = |bundle: &Arc<Bundle>| {
             bundle
@@ -469,7 +497,7 @@ impl<'a> RolloutHolds<'a> {
                 .is_some_and(|rollout| rollout.state.is_refused() || matches!(rollout.state, State::Failed(_)))
         };
         match self.fleet.bundles().get(other).is_some_and(can_retry) {
-            true => format!("{step}; if that part has no fault, run `drover rollout retry {other}`"),
+            true => step.advise_command("if that part has no fault, run ", format!("drover rollout retry {other}")),
             false => step,
         }
     }
@@ -538,23 +566,24 @@ impl<'a> RolloutHolds<'a> {
         missing
     }
 
-    fn window_message(&self, gate: Gate) -> String {
+    fn window_message(&self, gate: Gate) -> Message {
         match (gate, self.inputs.minute()) {
-            (_, None) => "the clocks of the hub replicas disagree, so all maintenance windows count as closed; \
-                     synchronize the clocks"
-                .into(),
+            (_, None) => {
+                Message::new("the clocks of the hub replicas disagree, so all maintenance windows count as closed")
+                    .detail("synchronize the clocks")
+            }
             (Gate::Closed(Some(opens)), _) if self.is_steady => {
-                format!("waiting for the maintenance window, which opens at {}", time::utc(opens))
+                Message::new(format!("waiting for the maintenance window, which opens at {}", time::utc(opens)))
             }
             (Gate::Closed(Some(opens)), Some(minute)) => {
                 let left = (opens / 1_000).saturating_sub(minute * 60);
-                format!(
+                Message::new(format!(
                     "waiting for the maintenance window, which opens at {} (in {})",
                     time::utc(opens),
                     time::format_duration(left)
-                )
+                ))
             }
-            _ => "the maintenance window never opens; check its schedule".into(),
+            _ => Message::new("the maintenance window never opens").detail("check its schedule"),
         }
     }
 }
@@ -583,8 +612,11 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
 pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
     let (release, attribution) = target.bundle.goals.pinned().as_ref()?;
     let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
-    let message = Message::new(format!("pinned to {release} {by}"))
-        .advise(&format!("run `drover rollback {bundle} --unpin` to follow Git again"));
+    let message = Message::new(format!("pinned to {release} {by}")).advise(advice(
+        "run ",
+        format!("drover rollback {bundle} --unpin"),
+        " to follow Git again",
+    ));
     Some(Hold { by: Some(attribution.actor.clone()), ..hold_with(HoldKind::Pinned, None, message) })
 }
 
@@ -606,8 +638,10 @@ fn approval_hint_for(target: &ClusterBundle<'_>, rollout: &Rollout, wave: Option
     let bundle = target.name;
     let waiting = Message::new(awaited_approval(rollout, wave));
     if super::review::is_held_by_revert(rollout) {
-        return waiting
-            .advise(&format!("warning: the head has reverted this change; see `drover rollout describe {bundle}`"));
+        return waiting.advise_command(
+            "warning: the head has reverted this change; see ",
+            format!("drover rollout describe {bundle}"),
+        );
     }
     waiting.ended_by(approval_command(bundle, target.bundle, rollout))
 }
@@ -631,9 +665,9 @@ pub(super) fn stopped_hold(
     rollout: &Rollout,
     withdrawn_by: Option<&str>,
 ) -> Option<Hold> {
-    let by_operator = |kind: HoldKind, by: &Attribution, next_step: String| {
+    let by_operator = |kind: HoldKind, by: &Attribution, next_step: Message| {
         let message =
-            Message::new(format!("the rollout was {} {}", kind.as_str(), attributed_to(by))).advise(&next_step);
+            Message::new(format!("the rollout was {} {}", kind.as_str(), attributed_to(by))).advise(next_step);
         Hold { by: Some(by.actor.clone()), ..hold_with(kind, None, message) }
     };
     Some(match &rollout.state {
@@ -643,19 +677,25 @@ pub(super) fn stopped_hold(
                 .and(&failure_advice(bundle, state));
             Hold { blocking_wave: Some(title(&rollout.policy, group)), ..hold_with(HoldKind::Failed, None, message) }
         }
-        State::Paused(by) => {
-            by_operator(HoldKind::Paused, by, format!("continue it with `drover rollout resume {bundle}`"))
-        }
+        State::Paused(by) => by_operator(
+            HoldKind::Paused,
+            by,
+            advice("continue it with ", format!("drover rollout resume {bundle}"), ""),
+        ),
         // A retry of a withdrawn commit is refused.
-        State::Aborted(by) if by.actor == stored_text::PROMOTION => {
-            by_operator(HoldKind::Aborted, by, "the next eligible commit replaces it; see `drover get stages`".into())
-        }
+        State::Aborted(by) if by.actor == stored_text::PROMOTION => by_operator(
+            HoldKind::Aborted,
+            by,
+            advice("the next eligible commit replaces it; see ", "drover get stages", ""),
+        ),
         State::Aborted(by) if let Some(earlier) = withdrawn_by => {
-            by_operator(HoldKind::Aborted, by, format!("push a fix or retry it in {earlier} first"))
+            by_operator(HoldKind::Aborted, by, Message::new(format!("push a fix or retry it in {earlier} first")))
         }
-        State::Aborted(by) => {
-            by_operator(HoldKind::Aborted, by, format!("push a fix or run `drover rollout retry {bundle}`"))
-        }
+        State::Aborted(by) => by_operator(
+            HoldKind::Aborted,
+            by,
+            advice("push a fix or run ", format!("drover rollout retry {bundle}"), ""),
+        ),
         State::Running | State::Done => return None,
     })
 }
@@ -674,13 +714,15 @@ pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
             Some(approval_hint(target, rollout).after("an earlier commit "))
         }
         State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, None)?.message),
-        State::Failed(_) | State::Aborted(_) => Some(Message::advising(format!(
-            "the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"
-        ))),
+        State::Failed(_) | State::Aborted(_) => Some(
+            Message::new("the rollout of an earlier commit has stopped")
+                .advise_command("see ", format!("drover rollout describe {name}")),
+        ),
         State::Running | State::Done => None,
     });
     // That commit may have failed there, which only the earlier stage knows.
-    let cause = format!("the newest commit has not been promoted from {from} (`drover get stages` says why)");
-    let message = Message::advising(cause).and(&own.unwrap_or_default());
+    let cause =
+        advice(format!("the newest commit has not been promoted from {from} ("), "drover get stages", " says why)");
+    let message = cause.and(&own.unwrap_or_default());
     Some(Hold { bundle: Some(from.to_owned()), ..hold_with(HoldKind::Promotion, None, message) })
 }

@@ -10,7 +10,7 @@ use proto_model::{Health, Sync, time, verdict};
 use roaring::RoaringBitmap;
 
 use super::hold_kind::{Hold, HoldKind};
-use super::message::Message;
+use super::message::{Message, advice};
 use super::problem;
 use super::replica::{ConnectionState, StatusSource};
 use super::rollout_stop::active_rollout;
@@ -244,20 +244,17 @@ pub(super) fn describe_awaited(
     own_hold: OwnHold,
 ) -> Option<Message> {
     let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
-    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true).map(Message::advising);
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle)
-        .map(Message::advising)
-        .or_else(undecided)
-        .or_else(other_bundle)
+    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true);
+    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided).or_else(other_bundle)
     {
         return Some(cause);
     }
     let awaited = awaited_clusters(bundle, offline);
     let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
-    let skip = format!("run `drover rollout skip {name} --cluster {cluster}`");
+    let skip = |before: &str| advice(before, format!("drover rollout skip {name} --cluster {cluster}"), "");
     let absent = |state: &str, remedy: &str| {
         let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
-        Message::new(cause).advise(&format!("{remedy} it, or {skip}"))
+        Message::new(cause).advise(skip(&format!("{remedy} it, or run ")))
     };
     let hold = || own_hold(fleet, replica, name, bundle, record.number);
     Some(match record.key {
@@ -270,7 +267,7 @@ pub(super) fn describe_awaited(
         Some(_) if offline.contains(record.number) => absent("is offline", "reconnect"),
         Some(_) => {
             let subject = with_more(format!("is waiting for {cluster}"), awaited.len() - 1);
-            hold()?.message.after(&(subject + ": ")).advise(&format!("to go on without it, {skip}"))
+            hold()?.message.after(&(subject + ": ")).advise(skip("to go on without it, run "))
         }
     })
 }

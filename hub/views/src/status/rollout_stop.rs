@@ -6,7 +6,7 @@ use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::wave_label;
 use proto_model::Digest;
 
-use super::message::Message;
+use super::message::{Message, advice};
 use super::problem;
 use super::rollback_extent::Extent;
 use super::rollout_state::{RolloutState, state_name};
@@ -46,7 +46,7 @@ impl Stop {
         Self { message: failure.leading_to(extent.verb()), is_failure: true, ..stop }
     }
 
-    pub(super) fn advise(self, advice: &str) -> Self {
+    pub(super) fn advise(self, advice: Message) -> Self {
         Self { message: self.message.advise(advice), ..self }
     }
 }
@@ -86,10 +86,10 @@ pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
 }
 
 /// The action that releases the bundles that follow the rollback of `leader`.
-pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> String {
+pub(super) fn end_of_rollback(fleet: &Fleet, leader: &str) -> Message {
     match fleet.bundles().get(leader).is_some_and(|bundle| bundle.goals.pinned().is_some()) {
-        true => format!("that ends with `drover rollback {leader} --unpin`"),
-        false => format!("that ends with the rollback of {leader}, whose release needs a fix"),
+        true => advice("that ends with ", format!("drover rollback {leader} --unpin"), ""),
+        false => Message::new(format!("that ends with the rollback of {leader}, whose release needs a fix")),
     }
 }
 
@@ -97,12 +97,16 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     if let Some((release, by)) = bundle.goals.pinned() {
         let (by, target) = (attributed_to(by), pinned_name(bundle, release));
         let stop = Stop::rollback(Extent::of(bundle), format!(" {by}"));
-        return Some(stop.advise(&format!("pinned to {target} until `drover rollback {name} --unpin`")));
+        return Some(stop.advise(advice(
+            format!("pinned to {target} until "),
+            format!("drover rollback {name} --unpin"),
+            "",
+        )));
     }
     let rollout = active_rollout(bundle)?;
     if let Some(leader) = bundle.followed_rollback() {
         let cause = format!(" together with {leader}, because {}", super::application::link_cause(bundle));
-        return Some(Stop::rollback(Extent::of(bundle), cause).advise(&end_of_rollback(fleet, leader)));
+        return Some(Stop::rollback(Extent::of(bundle), cause).advise(end_of_rollback(fleet, leader)));
     }
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
         return None;
@@ -125,11 +129,10 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
             };
             let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, &cause));
             let retry = match fleet.delivery().withdrawn_by(bundle) {
-                Some(earlier) => format!("retry it in {earlier} first"),
-                None => format!("run `drover rollout retry {name}`"),
+                Some(earlier) => Message::new(format!("retry it in {earlier} first")),
+                None => advice("run ", format!("drover rollout retry {name}"), ""),
             };
-            let next = format!("Git still asks for that release; push a fix or {retry}");
-            stop.advise(&next)
+            stop.advise(retry.after("Git still asks for that release; push a fix or "))
         }
         State::Failed(group) => {
             let result = format!("{} failed", wave_label(&rollout.policy, group));
@@ -142,7 +145,10 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
                     .detail(
                         "not rolled back: a hook of this release ran, and nothing would revert it (pauseAfterHooks)",
                     )
-                    .advise(&format!("push a fix, or undo the hook's change and run `drover rollback {name}`"));
+                    .advise_command(
+                        "push a fix, or undo the hook's change and run ",
+                        format!("drover rollback {name}"),
+                    );
             } else if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
                 message = message.detail("not rolled back: no cluster has an earlier release to return to");
             } else {
@@ -259,7 +265,7 @@ pub fn metric_state(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'stat
 pub(super) fn failure_advice(name: &str, bundle: &Bundle) -> Message {
     let resume = format!("(`drover rollout resume {name}` would deploy the failing release to more clusters)");
     match has_earlier_release(bundle) {
-        true => Message::advising(format!("push a fix or run `drover rollback {name}` {resume}")),
+        true => advice("push a fix or run ", format!("drover rollback {name}"), format!(" {resume}")),
         false => Message::new(format!("push a fix {resume}")),
     }
 }

@@ -13,7 +13,7 @@ use super::cluster_view::describe_hold;
 use super::deployment::Severity;
 use super::failing::{Failing, FailingClusters};
 use super::hold::own_hold;
-use super::message::Message;
+use super::message::{Message, advice};
 use super::replica::{Defect, StatusSource, defects};
 use super::rollback_progress::{has_recovered, stop_with_clusters};
 use super::rollout_progress::{
@@ -196,11 +196,12 @@ impl Summarizer<'_> {
             let next = fleet.delivery().next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
             let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != *bundle.goal()));
             let next = next.map(|next| {
-                format!("commit {:.8} is {}", next.commit(), fleet.delivery().describe_eligibility(name, bundle, next))
+                Message::from(fleet.delivery().eligibility_parts(name, bundle, next))
+                    .after(&format!("commit {:.8} is ", next.commit()))
             });
             let next = next.or_else(|| missing_advice(fleet, name, bundle));
             let next = next.filter(|_| !rollout.is_some_and(|rollout| has_recovered(bundle, rollout)));
-            return Some((stop.state, stop.message.advise(&next.unwrap_or_default())));
+            return Some((stop.state, stop.message.advise(next.unwrap_or_default())));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
             && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)
@@ -228,13 +229,13 @@ impl Summarizer<'_> {
         let waves = || {
             Some(
                 wave_activity(fleet, replica, self.inputs, name, bundle)?
-                    .advise(&supersede_advice(fleet, name, bundle).unwrap_or_default()),
+                    .advise(supersede_advice(fleet, name, bundle).unwrap_or_default()),
             )
         };
         let frozen =
             super::freeze::freeze_wait(fleet, name, bundle).map(|message| {
                 match super::review::approval_warning(fleet, name, bundle) {
-                    Some(warning) => Message::new(message).advise(&warning),
+                    Some(warning) => Message::new(message).advise(warning),
                     None => message.into(),
                 }
             });
@@ -285,19 +286,24 @@ impl Summarizer<'_> {
 }
 
 /// A stage that cannot start its wave may be waiting for a bundle that needs the stage's next commit.
-fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     let next = fleet.delivery().next_candidate(bundle)?;
     let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
     let is_waiting = rollout.in_flight() == 0 && !WaveProgress::of(bundle, rollout).is_assigned();
-    is_waiting
-        .then(|| format!("`drover rollout supersede {name}` starts the newer commit {:.8} instead", next.commit()))
+    is_waiting.then(|| {
+        advice(
+            "",
+            format!("drover rollout supersede {name}"),
+            format!(" starts the newer commit {:.8} instead", next.commit()),
+        )
+    })
 }
 
 /// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
 /// has taken its rollback back.
-fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
-    let retry = || format!("push a fix or run `drover rollout retry {name}`");
+    let retry = || advice("push a fix or run ", format!("drover rollout retry {name}"), "");
     match rollout.state {
         _ if bundle.is_withdrawn() && fleet.delivery().withdrawal(bundle).is_none() => Some(retry()),
         _ if bundle.is_withdrawn() => {
@@ -305,7 +311,7 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> 
             active_rollout(earlier).is_none().then(|| "push a fix".into())
         }
         _ if !bundle.is_at_goal() => None,
-        State::Paused(_) => Some(format!("continue it with `drover rollout resume {name}`")),
+        State::Paused(_) => Some(advice("continue it with ", format!("drover rollout resume {name}"), "")),
         State::Aborted(_) | State::Failed(_) if bundle.goals.stage().is_some() && !rollout.is_rollback => Some(retry()),
         _ => None,
     }
@@ -315,22 +321,22 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> 
 pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, Message)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
-        let advice = missing_advice(fleet, name, bundle).unwrap_or_default();
-        return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(&advice)));
+        let next = missing_advice(fleet, name, bundle).unwrap_or_default();
+        return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(next)));
     }
     if !bundle.deletions.held().is_empty() {
         let clusters = count_clusters(bundle.deletions.held().len() as u64);
-        let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
+        let next = advice("review the deletions, then run ", format!("drover rollout approve {name} --deletions"), "");
         return Some((
             RolloutState::Blocked,
-            Message::advising(format!("the deletion guard holds {clusters}; {next}")),
+            Message::new(format!("the deletion guard holds {clusters}")).advise(next),
         ));
     }
     if bundle.may_be_rolled_back() && fleet.recovery().is_none() {
-        return Some((RolloutState::Blocked, Message::advising(super::hold::gone_back_message(name))));
+        return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
     }
     if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
-        return Some((RolloutState::Blocked, super::hold::FORBIDDEN_POLICY.into()));
+        return Some((RolloutState::Blocked, super::hold::forbidden_policy()));
     }
     if let Some(message) = super::lapse::awaited(fleet, name, bundle) {
         return Some((RolloutState::Blocked, message));
@@ -338,22 +344,20 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
     if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
-        return Some((
-            RolloutState::Blocked,
-            with_review_notes(fleet, name, bundle, Message::advising(format!("{wave} {cause}"))),
-        ));
+        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, cause.after(&format!("{wave} ")))));
     }
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
-        let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
-        return Some((RolloutState::Blocked, Message::new(hold).advise(&format!("if that lasts, {next}"))));
+        let next =
+            advice("fix the query in Git, or skip the gates with ", format!("drover rollout expedite {name}"), "");
+        return Some((RolloutState::Blocked, Message::new(hold).advise(next.after("if that lasts, "))));
     }
     let unattended = rollout.filter(|rollout| !rollout.is_awaiting_approval());
     if let Some(failures) = unattended.and_then(|rollout| super::prepull::describe_failures(name, rollout)) {
-        return Some((RolloutState::Blocked, Message::advising(failures)));
+        return Some((RolloutState::Blocked, failures));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.stale() && fleet.recovery().is_none()) {
-        return Some((RolloutState::Blocked, Message::advising(super::hold::unpromoted_since_recovery(name, from))));
+        return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
     }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));
@@ -366,7 +370,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
 }
 
 fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: Message) -> Message {
-    super::review::review_notes(fleet, name, bundle).iter().fold(message, |message, note| message.advise(note))
+    super::review::review_notes(fleet, name, bundle).iter().fold(message, Message::and)
 }
 
 /// What a running rollout is doing; `None` if the bundle has none.

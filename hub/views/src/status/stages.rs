@@ -4,6 +4,7 @@ use hub_core::state::rollout::Attribution;
 use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
 use roaring::RoaringBitmap;
 
+use super::message::{Message, advice};
 use super::review::is_tested_upstream;
 use super::rollout_summary::operator_wait;
 
@@ -92,7 +93,7 @@ fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBit
 pub(super) struct Unpromoted {
     /// The clusters that it changes, or may change.
     pub(super) clusters: RoaringBitmap,
-    pub(super) message: String,
+    pub(super) message: Message,
     /// Whether it will not be promoted without a fix or an operator.
     pub(super) has_failed: bool,
 }
@@ -122,22 +123,25 @@ pub(super) fn unpromoted(
     }
     let clusters = own.and_then(|own| changed_clusters(bundle, own));
     let clusters = clusters.unwrap_or_else(|| bundle.goals.latest_goal().keys().copied().collect());
+    let eligibility = |own| Message::from(fleet.delivery().eligibility_parts(name, bundle, own));
     let (cause, has_failed) = match own.map(|own| (own, fleet.delivery().eligibility(bundle, own).0)) {
-        _ if bundle.goals.pinned().is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
-        Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
-            (fleet.delivery().describe_eligibility(name, bundle, own), true)
+        _ if bundle.goals.pinned().is_some() => {
+            (advice("pinned until ", format!("drover rollback {name} --unpin"), ""), true)
         }
+        Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => (eligibility(own), true),
         Some((_, Eligibility::Eligible)) => {
             let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
-            (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)
+            (Message::new(format!("eligible, and waiting for the rollout of an earlier commit{detail}")), false)
         }
         Some((own, Eligibility::Failed | Eligibility::RolledBack)) => {
-            let (cause, stopped_in) =
-                (fleet.delivery().describe_eligibility(name, bundle, own), fleet.delivery().eligibility(bundle, own).1);
-            (format!("{cause}; `drover history {stopped_in} -o wide` has the cause"), true)
+            let (_, stopped_in) = fleet.delivery().eligibility(bundle, own);
+            (
+                eligibility(own).advise(advice("", format!("drover history {stopped_in} -o wide"), " has the cause")),
+                true,
+            )
         }
-        Some((own, _)) => (fleet.delivery().describe_eligibility(name, bundle, own), false),
-        None => (format!("waiting for a newer commit from {from}"), false),
+        Some((own, _)) => (eligibility(own), false),
+        None => (Message::new(format!("waiting for a newer commit from {from}")), false),
     };
-    Some(Unpromoted { clusters, message: format!("not promoted: {cause}"), has_failed })
+    Some(Unpromoted { clusters, message: cause.after("not promoted: "), has_failed })
 }

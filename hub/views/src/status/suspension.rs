@@ -6,7 +6,7 @@ use proto_model::suspend::CLUSTER;
 use proto_model::{ProblemReason, Report, time};
 
 use super::hold_kind::{Hold, HoldKind, hold_with};
-use super::message::Message;
+use super::message::{Message, advice};
 use super::replica::Connection;
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
@@ -40,11 +40,16 @@ pub(super) fn of_bundle(
     let local = problems.find(|problem| problem.reason == Some(ProblemReason::SuspendedLocally));
     // An older spoke reports only the flag, without details.
     let message = match local.and_then(|problem| Some(&problem.parts.as_ref()?.detail)) {
-        Some(rest) => Message::new(format!("suspended in the cluster until {rest}"))
-            .advise("run `drover-spoke resume` there to end it"),
-        None if reported_suspended && all.is_empty() => {
-            Message::advising("suspended in the cluster; run `drover-spoke status` there to see until when")
-        }
+        Some(rest) => Message::new(format!("suspended in the cluster until {rest}")).advise(advice(
+            "run ",
+            "drover-spoke resume",
+            " there to end it",
+        )),
+        None if reported_suspended && all.is_empty() => Message::new("suspended in the cluster").advise(advice(
+            "run ",
+            "drover-spoke status",
+            " there to see until when",
+        )),
         None => return all,
     };
     all.push(SuspensionView { message, ..SuspensionView::default() });
@@ -91,8 +96,11 @@ fn at_hub(
         until_unix_millis: Some(one.until_unix_millis),
         by: one.actor.clone(),
         reason: one.reason.clone(),
-        message: Message::new(format!("suspended until {until} by {}{scope_note}{reason}", one.actor))
-            .advise(&format!("run `drover resume {cluster}{bundle}` to end it{ignored}")),
+        message: Message::new(format!("suspended until {until} by {}{scope_note}{reason}", one.actor)).advise(advice(
+            "run ",
+            format!("drover resume {cluster}{bundle}"),
+            format!(" to end it{ignored}"),
+        )),
         is_ignored,
     }
 }

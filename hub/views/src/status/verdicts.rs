@@ -5,7 +5,7 @@ use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Fleet, Turns};
 use roaring::RoaringBitmap;
 
-use super::message::Message;
+use super::message::{Message, advice};
 use super::replica::StatusSource;
 use super::words::with_more;
 
@@ -64,8 +64,8 @@ pub(super) fn describe_undecided(
             with_more(format!("{cluster}, which went offline during {phase}"), awaited.len() - 1)
         }
     };
-    let skip = format!("to go on without it, run `drover rollout skip {name} --cluster {cluster}`");
-    Some(Message::new(format!("is waiting for {cause}")).advise(&skip))
+    let skip = advice("to go on without it, run ", format!("drover rollout skip {name} --cluster {cluster}"), "");
+    Some(Message::new(format!("is waiting for {cause}")).advise(skip))
 }
 
 /// The clusters that have left, are offline or are suspended, and without which the current wave has no evidence.
@@ -92,12 +92,13 @@ pub(super) fn absent_names(fleet: &Fleet, bundle: &Bundle, max: usize) -> Vec<St
 }
 
 /// Continues "wave NAME" with one of those clusters.
-pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
     let others = absent(bundle)?.awaited.0.len() - 1;
     let Some(cluster) = absent_names(fleet, bundle, 1).pop() else {
-        return Some(format!(
-            "has no cluster left to test the release; to skip all soaks and gates, run `drover rollout expedite {name}`"
-        ));
+        return Some(
+            Message::new("has no cluster left to test the release")
+                .advise_command("to skip all soaks and gates, run ", format!("drover rollout expedite {name}")),
+        );
     };
     let untested = "no cluster is left to test the release; to go on without that evidence,";
     let (state, remedy) = match fleet.clusters().get(&cluster) {
@@ -111,7 +112,10 @@ pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Opt
         Some(_) => ("is offline", "reconnect it, or"),
     };
     let cause = with_more(format!("is waiting for {cluster}, which {state}"), others);
-    Some(format!("{cause}; {remedy} run `drover rollout skip {name} --cluster {cluster}`"))
+    Some(
+        Message::new(cause)
+            .advise_command(format!("{remedy} run "), format!("drover rollout skip {name} --cluster {cluster}")),
+    )
 }
 
 /// Clusters whose reports are read for a rollout's notes. Most have the same ones.

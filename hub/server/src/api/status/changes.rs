@@ -256,6 +256,7 @@ fn notes(
     match subject {
         Subject::CurrentRollout => review_notes(fleet, name, bundle)
             .into_iter()
+            .map(String::from)
             .chain(hub_views::status::lapse_warning(fleet, name, bundle).filter(|_| is_whole).map(mask))
             .chain(coverage_notes(caller, status, name))
             .chain(newer_commit_note(fleet, name, bundle))

@@ -108,7 +108,7 @@ fn a_rollout_that_awaits_approval_continues_when_a_canary_leaves_the_bundle() {
     let fleet = &hub.publish(3).settle().fleet;
     let bundle = &fleet.bundles()[WEB];
     assert_eq!(bundle.rollout.as_ref().unwrap().number, number);
-    assert_eq!(review_notes(fleet, WEB, bundle), Vec::<String>::new());
+    assert_eq!(review_notes(fleet, WEB, bundle), Vec::<Message>::new());
     assert!(hub.act(RolloutAction::Approve { wave: 1 }).settle().assigns(["two"; 3]), "the guard holds the removal");
 }
 

@@ -103,11 +103,25 @@ impl Delivery {
     /// The reason for a candidate's eligibility. It names no cluster.
     #[must_use]
     pub fn describe_eligibility(&self, stage_name: &str, bundle: &Bundle, candidate: &Candidate) -> String {
+        match self.eligibility_parts(stage_name, bundle, candidate) {
+            (words, Some(command)) => format!("{words}`{command}`"),
+            (words, None) => words,
+        }
+    }
+
+    /// The same as words and the command that follows them.
+    #[must_use]
+    pub fn eligibility_parts(
+        &self,
+        stage_name: &str,
+        bundle: &Bundle,
+        candidate: &Candidate,
+    ) -> (String, Option<String>) {
         let (eligibility, name) = self.eligibility(bundle, candidate);
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.goals.latest_goal().is_empty());
         let is_untried = self.bundles.get(name).is_some_and(|earlier| !untried_clusters(earlier).is_empty());
-        match eligibility {
+        let words = match eligibility {
             Eligibility::Eligible if lapse_of(self, bundle, candidate).is_some() => {
                 format!("proven by {name}, but has failed there since, so it reaches no cluster")
             }
@@ -115,25 +129,27 @@ impl Delivery {
                 if !bundle.is_held_back()
                     && bundle.goals.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) =>
             {
-                format!(
-                    "proven by {name}, but made before this stage stopped; start it with `drover rollout approve \
-                     {stage_name} --commit {:.10}`",
-                    candidate.commit()
-                )
+                let approve = format!("drover rollout approve {stage_name} --commit {:.10}", candidate.commit());
+                return (
+                    format!("proven by {name}, but made before this stage stopped; start it with "),
+                    Some(approve),
+                );
             }
             Eligibility::Eligible => format!("proven by {name}"),
             Eligibility::Waiting if !is_known => {
                 format!("waiting for {name}, which has a defect or is still rendering")
             }
             Eligibility::Waiting if !has_clusters => format!("waiting for {name}, which targets no cluster"),
-            Eligibility::Waiting if is_untried => format!(
-                "waiting for {name}, whose clusters were skipped or failed; try them again with `drover rollout retry {name}`"
-            ),
+            Eligibility::Waiting if is_untried => {
+                let words = format!("waiting for {name}, whose clusters were skipped or failed; try them again with ");
+                return (words, Some(format!("drover rollout retry {name}")));
+            }
             Eligibility::Waiting => format!("waiting for {name} to prove it"),
             Eligibility::Failed => format!("failed or was aborted in {name}"),
             Eligibility::RolledBack => format!("rolled back in {name}"),
             Eligibility::Skipped => format!("replaced by a newer commit before {name} proved it"),
-        }
+        };
+        (words, None)
     }
 
     /// The newest eligible candidate after the promoted one.
