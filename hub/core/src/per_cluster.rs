@@ -167,12 +167,14 @@ impl<'a> PerClusterPlan<'a> {
         let has_cached = self.request(desired, &per_cluster.unrendered);
         let goal = self.fleet.bundles().get(name).map(|bundle| bundle.goals.latest_goal());
         let (mut total, mut pending, mut is_changed, mut displaces_content) = (0, 0, false, false);
+        let mut is_under_way = false;
         // A withheld cluster shows neither that the chart renders nor that it has changed.
         for (pair, clusters) in desired.goal.iter().filter(|(pair, _)| pair.is_pending() || !pair.is_withheld()) {
             let mut old = clusters.iter().filter_map(|cluster| self.fleet.pair_of(goal?.get(&cluster).copied()));
             total += clusters.len();
             if pair.is_pending() {
                 pending += clusters.len();
+                is_under_way |= old.clone().any(|old| old.is_pending());
                 // A new leader repeats the failed checks, which is no change either.
                 displaces_content |=
                     old.any(|old| !old.is_withheld() || per_cluster.has_late_checks && is_refusal(&old));
@@ -182,7 +184,11 @@ impl<'a> PerClusterPlan<'a> {
         }
         // A new comment or Helm version renders every cluster again, and must not start a rollout.
         let may_be_unchanged = displaces_content && !is_changed;
-        if has_cached || pending == total || may_be_unchanged || !self.allows_pending(name, desired, per_cluster) {
+        if has_cached
+            || pending == total
+            || may_be_unchanged
+            || !self.allows_pending(name, desired, per_cluster, is_changed || is_under_way)
+        {
             let is_join = goal.is_some() && !displaces_content && !is_changed && pending <= JOINING_MAX;
             let describe = if are_checks(&per_cluster.unrendered) { describe_late_checks } else { describe_rendering };
             self.held.push((name.to_owned(), (!is_join).then(|| describe(pending, total))));
@@ -207,7 +213,7 @@ impl<'a> PerClusterPlan<'a> {
     fn fill(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
         let promises = &per_cluster.promises;
         let Some(bundle) = self.fleet.bundles().get(name).filter(|_| !promises.is_empty()) else { return };
-        let (goal, mut promised) = (bundle.goals.wanted().0, RoaringBitmap::new());
+        let (goal, mut promised) = (bundle.goals.latest_goal(), RoaringBitmap::new());
         for (promise, clusters) in promises {
             promised.extend(
                 clusters.iter().filter(|cluster| self.fleet.pair_of(goal.get(cluster).copied()) == Some(*promise)),
@@ -244,10 +250,11 @@ impl<'a> PerClusterPlan<'a> {
         !cached.is_empty()
     }
 
-    fn allows_pending(&self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) -> bool {
+    fn allows_pending(&self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster, is_release: bool) -> bool {
         let fleet = &self.fleet;
-        // An older commit can be promoted, and its pending goals would never be filled.
+        // A cluster that only joins a later stage has no candidate to hold up. Below level 12, no candidate is filled.
         let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
+        let awaits_all = is_promoted && !(is_release && fleet.supports(Feature::Decisions));
         // In both cases, a goal that the publish would drop may be the only copy of a password.
         let is_recovering = fleet.bundles().get(name).is_some_and(|bundle| bundle.goals.stale());
         let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
@@ -257,6 +264,6 @@ impl<'a> PerClusterPlan<'a> {
         // Only the content for the clusters of a withdrawn release shows whether a new bundle repeats it.
         let may_be_withdrawn = !fleet.bundles().contains_key(name)
             && fleet.bundles().values().any(|other| other.proofs.withdrawal().is_some());
-        fleet.supports(feature) && !is_promoted && !is_recovering && !takes_over && !may_be_withdrawn
+        fleet.supports(feature) && !awaits_all && !is_recovering && !takes_over && !may_be_withdrawn
     }
 }

@@ -195,6 +195,15 @@ fn without_way_back(delivery: &Delivery, bundle: &Bundle) -> RoaringBitmap {
         .collect()
 }
 
+/// The pending clusters of a later stage's promoted commit, whose promise the head no longer has.
+fn promised_by_older_commit(delivery: &Delivery, bundle: &Bundle) -> RoaringBitmap {
+    if bundle.goals.promoted_from().is_none() {
+        return RoaringBitmap::new();
+    }
+    let pending = delivery.pending_clusters(bundle) | delivery.unchecked_clusters(bundle);
+    pending.into_iter().filter(|cluster| !delivery.is_pending(bundle.goals.latest_goal().get(cluster))).collect()
+}
+
 /// `own` has the cluster's interned pairs.
 fn fill_goals(
     delivery: &Delivery,
@@ -301,8 +310,8 @@ impl DeliveryView<'_> {
         let passed = Vec::from_iter(passed.iter().take(PARTLY_PASSED_MAX).map(|one| one.revision));
         let needs_earlier = needs_proven || !passed.is_empty() || bundle.goals.queued.is_some();
         let is_at_head = !has_rollout || !needs_earlier && bundle.goals.promoted_from().is_none();
-        let without_way_back = without_way_back(self.delivery, bundle);
-        if is_at_head && without_way_back.is_empty() {
+        let installed = without_way_back(self.delivery, bundle) | promised_by_older_commit(self.delivery, bundle);
+        if is_at_head && installed.is_empty() {
             return None;
         }
         // A cluster that runs the bundle under a former name has a past of its own, with the values of that time.
@@ -323,7 +332,7 @@ impl DeliveryView<'_> {
             .goals
             .latest_goal()
             .iter()
-            .filter(|(cluster, _)| is_waiting(cluster) || without_way_back.contains(**cluster));
+            .filter(|(cluster, _)| is_waiting(cluster) || installed.contains(**cluster));
         let pairs = waiting.filter_map(|(cluster, pair)| Some((*cluster, self.delivery.pairs.pair(*pair)?)));
         let clusters: BTreeMap<u32, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
         if clusters.is_empty() {

@@ -3,8 +3,9 @@
 //! A `Fill` command replaces a pending goal in place, so the rollout, its approvals and its revision stay the same.
 //!
 //! **Invariant:** a wave waits for its pending clusters. Only the head commit is rendered, so no goal queues behind one
-//! that has any.
+//! that has any. A later stage can promote an older commit, and `backfill` then fills that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
@@ -64,9 +65,55 @@ fn fill_rollout(delivery: &Delivery, bundle: &mut Bundle) {
     bundle.rollout = Some(Arc::new(rollout));
 }
 
+/// Fills a later stage's candidates that have the promise of the head. Returns the pairs that its promoted goal awaits too.
+fn fill_candidates(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    pairs: &[(ClusterId, Pair)],
+) -> Vec<(ClusterId, Pair)> {
+    let before = bundle.goals.latest_goal().clone();
+    let mut promoted = Vec::new();
+    for &(cluster, pair) in pairs {
+        let Some(promise) = before.get(&cluster).filter(|promise| handler.delivery.is_pending(Some(promise))) else {
+            continue;
+        };
+        let filled = handler.delivery.pairs.intern(pair);
+        handler.delivery.lost.remove(&pair);
+        let chart = handler.delivery.pairs.pair(*promise).and_then(|promise| bundle.past.charts.get(&promise.variant));
+        bundle.past.charts.extend(chart.cloned().map(|chart| (pair.variant, chart)));
+        let candidates = bundle.goals.stage.iter_mut().flat_map(|stage| &mut Arc::make_mut(stage).candidates);
+        for content in candidates.flat_map(|candidate| &mut candidate.content) {
+            if content.goal.get(&cluster) == Some(promise) {
+                Arc::make_mut(content).goal.insert(cluster, filled);
+            }
+        }
+        if bundle.goals.wanted().0.get(&cluster) == Some(promise) {
+            promoted.push((cluster, pair));
+        }
+    }
+    let now = bundle.goals.latest_goal().clone();
+    let commit = bundle.past.changes.last_commit().unwrap_or_default().to_owned();
+    record_change(handler, name, bundle, [&before, &now], &commit, &BTreeSet::new());
+    promoted
+}
+
 /// Leaves out clusters that are no longer pending, such as those that have left the fleet.
 pub(in crate::state::delivery) fn fill(handler: &mut DeliveryHandler<'_>, name: &str, pairs: &[(ClusterId, Pair)]) {
     let Some(mut bundle) = handler.delivery.bundles.get(name).map(|bundle| Bundle::clone(bundle)) else { return };
+    if bundle.goals.promoted_from().is_none() {
+        fill_wanted_goal(handler, name, &mut bundle, pairs);
+    } else {
+        let promoted = fill_candidates(handler, name, &mut bundle, pairs);
+        if !promoted.is_empty() {
+            fill_wanted_goal(handler, name, &mut bundle, &promoted);
+        }
+    }
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+    tidy_bundle(handler, name);
+}
+
+fn fill_wanted_goal(handler: &mut DeliveryHandler<'_>, name: &str, bundle: &mut Bundle, pairs: &[(ClusterId, Pair)]) {
     let mut goal = bundle.goals.wanted().0.clone();
     for (cluster, pair) in pairs {
         let Some(promise) = handler.delivery.pair_of(goal.get(cluster).copied()).filter(Pair::is_pending) else {
@@ -84,7 +131,9 @@ pub(in crate::state::delivery) fn fill(handler: &mut DeliveryHandler<'_>, name: 
     }
     let before = bundle.goals.wanted().0.clone();
     let commit = bundle.past.last_commit().unwrap_or_default().to_owned();
-    record_change(handler, name, &mut bundle, [&before, &goal], &commit, &std::collections::BTreeSet::new());
+    if bundle.goals.promoted_from().is_none() {
+        record_change(handler, name, bundle, [&before, &goal], &commit, &BTreeSet::new());
+    }
     let release = handler.delivery.release_of(&Bundle::new().with_goal(goal.clone()));
     bundle.past.release = release;
     Arc::make_mut(&mut bundle.past.revisions).set_newest_release(release);
@@ -97,16 +146,14 @@ pub(in crate::state::delivery) fn fill(handler: &mut DeliveryHandler<'_>, name: 
             }
         }
     }
-    if will_be_rejected(handler.delivery, &bundle, &before) {
-        extend_withdrawal(handler, &mut bundle, &goal, &commit);
+    if will_be_rejected(handler.delivery, bundle, &before) {
+        extend_withdrawal(handler, bundle, &goal, &commit);
     }
     match &mut bundle.goals.queued {
         Some(queued) => Arc::make_mut(queued).goal = goal,
         None => {
             bundle.goals.in_force = goal;
-            fill_rollout(handler.delivery, &mut bundle);
+            fill_rollout(handler.delivery, bundle);
         }
     }
-    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
-    tidy_bundle(handler, name);
 }
