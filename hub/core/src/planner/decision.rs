@@ -91,6 +91,8 @@ enum WaveEffect {
     Waits,
     /// A rollback goes on without it.
     WaitsUnlessRollback,
+    /// It goes on without it if a later wave or stage would be held too, and so does a rollback.
+    WaitsUnlessOthersDo,
     /// It goes on without as many such clusters as it could lose to failures.
     WaitsBeyondBudget,
     /// It goes on once another cluster has tried the goal, and the held one catches up.
@@ -205,7 +207,7 @@ decision_table! {
     /// The head has taken the change back, and nobody has approved it since
     Reverted: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
     /// A freeze covers the cluster, and the change is no step back
-    Frozen: WaitsUnlessRollback, Stops, [Recall];
+    Frozen: WaitsUnlessOthersDo, Stops, [Recall];
     /// The hub itself may be the cause of disconnections
     Impaired: Waits, Runs, [Rollback, FirstInstall, CatchUp, ClusterRemoval, Observe, Prepull];
     /// The spoke is not connected
@@ -316,7 +318,9 @@ impl Holds {
 
     fn wave_effect(&self, reason: Reason) -> WaveEffect {
         match reason.rule().wave {
-            WaveEffect::WaitsUnlessRollback if self.goal_route == Route::Rollback => WaveEffect::Defers,
+            WaveEffect::WaitsUnlessRollback | WaveEffect::WaitsUnlessOthersDo if self.goal_route == Route::Rollback => {
+                WaveEffect::Defers
+            }
             effect => effect,
         }
     }
@@ -328,6 +332,11 @@ impl Holds {
 
     pub fn deferred(&self) -> RoaringBitmap {
         self.deferred_on(self.goal_route)
+    }
+
+    /// The clusters that a wave defers only for the sake of those after it.
+    pub(super) fn deferred_for_others(&self) -> RoaringBitmap {
+        self.union(|reason| self.wave_effect(reason) == WaveEffect::WaitsUnlessOthersDo)
     }
 
     /// Whether a wave goes on without a cluster that has this reason.

@@ -101,7 +101,7 @@ impl PlannerIndex {
         let members = Arc::make_mut(known);
         members.update(bundle, cache);
         if let Some(rollout) = &bundle.rollout {
-            members.regroup(&self.clusters, rollout);
+            members.regroup(&self.clusters, bundle, rollout);
         }
         Arc::clone(known)
     }
@@ -239,9 +239,9 @@ impl BundleIndex {
         current.map(|(dependency, clusters)| (dependency.bundle.as_str(), clusters))
     }
 
-    fn regroup(&mut self, index: &ClusterIndex, rollout: &Rollout) {
+    fn regroup(&mut self, index: &ClusterIndex, bundle: &Bundle, rollout: &Rollout) {
         let (clusters, labels_version) = (&self.targeted | &self.deployed, index.labels_version);
-        let choice = TakeChoice::new(rollout, &self.off_goal, &self.targeted);
+        let choice = TakeChoice::new(bundle, &self.off_goal, &self.targeted);
         let cached = &self.grouping;
         let is_same = cached.labels_version == labels_version && cached.clusters == clusters && cached.choice == choice;
         if is_same && cached.policy.as_ref() == Some(&rollout.policy) {
@@ -265,6 +265,10 @@ impl BundleIndex {
 
     pub(super) fn groups(&self) -> &GroupMembers {
         &self.grouping.groups
+    }
+
+    pub(super) fn take_choice(&self) -> &TakeChoice {
+        &self.grouping.choice
     }
 
     pub(super) fn waves(&self) -> &WaveMembers {

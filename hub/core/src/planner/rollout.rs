@@ -4,6 +4,7 @@ mod evidence;
 mod gates;
 #[cfg(test)]
 mod tests;
+mod witnesses;
 
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -12,7 +13,7 @@ pub use gates::{GateInputs, add_gates, is_suspected};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
 use hub_desired::source::catalog::{Amount, DurationSpec};
-use hub_desired::waves::{GroupMembers, WaveGroup, at_least_one};
+use hub_desired::waves::{GroupMembers, WaveGroup, WaveMembers, at_least_one};
 use roaring::RoaringBitmap;
 
 use super::Connectivity;
@@ -44,6 +45,10 @@ pub struct RolloutInputs<'a> {
     pub failing: &'a RoaringBitmap,
     /// Offline or suspended clusters with a new value that no updated cluster has, and that a later group gets too.
     pub with_untried_values: &'a RoaringBitmap,
+    /// By wave, one cluster of each covered kind that has neither a canary nor a stand-in.
+    pub absent_canaries: &'a WaveMembers,
+    /// Whether another bundle is promoted from this one.
+    pub has_later_stage: bool,
     /// Whether a fix waits for this rollback.
     pub has_waiting_fix: bool,
     pub window_closed: &'a RoaringBitmap,
@@ -55,6 +60,12 @@ impl RolloutInputs<'_> {
     /// Clusters that get the goal when a hold of their own ends. Until then they are treated as offline.
     fn unavailable(&self) -> RoaringBitmap {
         self.holds.deferred() & self.targeted
+    }
+
+    /// A cluster stays deferred for as long as it is one of these.
+    fn deferrable(&self) -> RoaringBitmap {
+        let held = self.holds.deferred_for_others() | self.holds.of(Reason::FailedHere);
+        &self.connectivity.offline | self.unavailable() | (held & self.off_goal)
     }
 
     /// Clusters that have not joined or only observe. They cannot fail.
@@ -165,12 +176,7 @@ impl<'a> Evaluator<'a> {
                 )
             })
             .or_else(|| step_if_any(&rollout.blocked.0 - blocked, Step::Unblocked))
-            .or_else(|| {
-                step_if_any(
-                    &rollout.deferred.0 - (&inputs.connectivity.offline | inputs.unavailable()),
-                    Step::Available,
-                )
-            })
+            .or_else(|| step_if_any(&rollout.deferred.0 - inputs.deferrable(), Step::Available))
     }
 
     /// Whether a cluster was healthy for its wave's whole soak before it disconnected. Edge sites do go offline, and
@@ -275,19 +281,7 @@ impl<'a> Evaluator<'a> {
         if let Some(step) = self.waiver_step(at) {
             return Some(step);
         }
-        // With `take`, other clusters replace deferred ones, so defer all unavailable clusters in one step.
-        let has_take = self.wave(at).take.is_some();
-        let mut deferred = inputs.off_goal & (&inputs.connectivity.offline | inputs.unavailable());
-        if has_take && !rollout.is_rollback {
-            deferred |= members & inputs.holds.of(Reason::NoEvidence);
-        } else if !has_take {
-            deferred &= members;
-        }
-        deferred -= &rollout.deferred.0;
-        if self.offline_policy() != Offline::Skip {
-            deferred &= inputs.unenrolled() | inputs.unavailable();
-        }
-        if let Some(step) = step_if_any(deferred, Step::Defer) {
+        if let Some(step) = step_if_any(self.to_defer(at, members) - &rollout.deferred.0, Step::Defer) {
             return Some(step);
         }
         let is_busy =
@@ -319,6 +313,44 @@ impl<'a> Evaluator<'a> {
             false => inputs.groups.range::<WaveGroup, _>(after).next(),
         };
         next.map(enter).or_else(|| self.may_end().then_some(Step::End))
+    }
+
+    /// The clusters that the current group goes on without, and that catch up later.
+    fn to_defer(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        // With `take`, other clusters replace deferred ones, so defer all unavailable clusters in one step.
+        let has_take = self.wave(group).take.is_some();
+        let mut deferred = inputs.off_goal & (&inputs.connectivity.offline | inputs.unavailable());
+        if has_take && !rollout.is_rollback {
+            deferred |= members & inputs.holds.of(Reason::NoEvidence);
+        } else if !has_take {
+            deferred &= members;
+        }
+        if self.offline_policy() != Offline::Skip {
+            deferred &= inputs.unenrolled() | inputs.unavailable();
+        }
+        if has_take && !rollout.is_rollback {
+            deferred |= members & inputs.off_goal & inputs.holds.of(Reason::FailedHere);
+        }
+        // A wave paces its clusters better than a catch-up does, so it keeps the frozen ones unless that would hold others.
+        let frozen = inputs.holds.deferred_for_others();
+        if !frozen.is_disjoint(members) && self.would_hold_others(group, &frozen) {
+            deferred |= frozen & members & inputs.off_goal;
+        }
+        deferred
+    }
+
+    /// Whether a later stage, or a cluster outside `held` in a later group, waits for this group.
+    fn would_hold_others(&self, group: &WaveGroup, held: &RoaringBitmap) -> bool {
+        let waiting = self.changing_after(group) - held - self.inputs.unenrolled() - &self.rollout.skipped.0;
+        !waiting.is_empty() || self.inputs.has_later_stage && !self.proof().is_empty()
+    }
+
+    /// The clusters of later groups that still have to get new content.
+    fn changing_after(&self, group: &WaveGroup) -> RoaringBitmap {
+        let later = self.inputs.groups.range::<WaveGroup, _>((Bound::Excluded(group), Bound::Unbounded));
+        let later = later.fold(RoaringBitmap::new(), |all, (_, members)| all | members);
+        self.rollout.without_exempt(&(later & self.inputs.off_goal & self.inputs.targeted))
     }
 
     /// Whether a group waits for approval. Offline and unenrolled members count too, because they catch up later.

@@ -52,6 +52,7 @@ pub(super) fn evaluate_plan(
     }
     let suspended = plan.holds.of(Reason::Suspended) | plan.holds.of(Reason::SuspendedOnSite);
     let absent = suspended | plan.holds.of(Reason::Recovery) | &inputs.connectivity.offline;
+    let unenrolled = &observing | &inputs.connectivity.unenrolled;
     let rollout_inputs = RolloutInputs {
         groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
@@ -64,6 +65,8 @@ pub(super) fn evaluate_plan(
         apply_failed: &(bundle.reports.apply_failed() | failed_hooks),
         failing: &bundle.failing(),
         with_untried_values: &with_untried_values(fleet, facts, plan, rollout, &absent),
+        absent_canaries: &clusters.waves.absent_canaries(rollout, members.waves(), members.take_choice(), &unenrolled),
+        has_later_stage: fleet.delivery().has_later_stage(plan.name, bundle),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
         window_closed: &closed,
         now_millis: inputs.now_millis,

@@ -118,8 +118,12 @@ pub(super) fn make_way(
 ) {
     let bundle = plan.bundle;
     plan.head_start = HeadStart::default();
-    let is_running = |rollout: &&Rollout| rollout.state == State::Running && plan.withdrawn_in.is_none();
-    let Some(rollout) = replaceable_rollout(bundle).filter(is_running) else { return };
+    let Some(rollout) = replaceable_rollout(bundle).filter(|_| plan.withdrawn_in.is_none()) else { return };
+    let is_paused = matches!(rollout.state, State::Paused(_));
+    let reverted = plan.holds.of(Reason::Reverted).min();
+    if rollout.state != State::Running && !(is_paused && reverted.is_some()) {
+        return;
+    }
     let turns = &rollout.turns;
     let waiting = &plan.members.off_goal & &plan.members.deployed;
     if turns.is_postponed && !turns.has_used_window && !plan.in_window.is_disjoint(&waiting) {
@@ -131,8 +135,7 @@ pub(super) fn make_way(
     else {
         return;
     };
-    // The commit that awaits approval in a stage stays, with a warning, so that nobody approves another by mistake.
-    if let Some(cluster) = plan.holds.of(Reason::Reverted).min().filter(|_| !rollout.is_awaiting_approval()) {
+    if let Some(cluster) = reverted {
         // A commit between the change and its revert has the change too.
         let has_change = bundle.goals.queued().is_none()
             && RevertFinder::default().is_taken_back(fleet, guard_context.0, bundle, next, cluster);

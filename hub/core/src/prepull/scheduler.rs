@@ -235,6 +235,10 @@ fn pulling_clusters(
             due |= members;
         }
     }
+    // A late canary may have made way for a stand-in. Without its record, it would be chosen again.
+    if rollout.state != State::Done && !rollout.skips_gates() {
+        wanted |= &rollout.prepulls.late.0;
+    }
     (wanted, due - inputs.window_closed(&rollout.policy, groups) - &inputs.connectivity.offline)
 }
 

@@ -19,7 +19,7 @@ use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::{Candidate, GroupMembers, WaveGroup, WaveIndex, by_wave, wave_label};
 use crate::limits::COVER_CLUSTERS_MAX;
-use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::catalog::spec::{RolloutPolicySpec, Wave};
 use crate::source::selector::Selector;
 
 type Labels = BTreeMap<String, String>;
@@ -33,13 +33,7 @@ impl WaveIndex {
         available: &RoaringBitmap,
         taken: &RoaringBitmap,
     ) -> RoaringBitmap {
-        let mut kinds: Vec<RoaringBitmap> =
-            overrides.iter().map(|selector| self.labels.select(selector) & available).collect();
-        for key in keys {
-            let values = || self.labels.values_of(key).map(|(_, members)| members);
-            kinds.extend(values().map(|members| members & available));
-            kinds.push(available - values().union());
-        }
+        let mut kinds = self.kinds(keys, overrides, available);
         kinds.retain(|members| !members.is_empty() && members.is_disjoint(taken));
 
         let mut added = RoaringBitmap::new();
@@ -51,6 +45,33 @@ impl WaveIndex {
             added.insert(next);
         }
         added
+    }
+
+    /// The would-be canary of each kind whose `clusters` are all `absent`. A kind of one cluster has no other to protect.
+    #[must_use]
+    pub fn absent_canaries(
+        &self,
+        wave: &Wave,
+        overrides: &[Selector],
+        clusters: &RoaringBitmap,
+        absent: &RoaringBitmap,
+    ) -> RoaringBitmap {
+        let Some(keys) = &wave.cover else { return RoaringBitmap::new() };
+        let kinds = self.kinds(keys, overrides, &(self.labels.select(&wave.selector) & clusters));
+        let lacking = kinds.iter().filter(|members| members.len() > 1 && members.is_subset(absent));
+        lacking.take(COVER_CLUSTERS_MAX).map(|members| self.first(members, 1)).union()
+    }
+
+    /// Those of `clusters` that are of each kind.
+    fn kinds(&self, keys: &[String], overrides: &[Selector], clusters: &RoaringBitmap) -> Vec<RoaringBitmap> {
+        let mut kinds: Vec<RoaringBitmap> =
+            overrides.iter().map(|selector| self.labels.select(selector) & clusters).collect();
+        for key in keys {
+            let values = || self.labels.values_of(key).map(|(_, members)| members);
+            kinds.extend(values().map(|members| members & clusters));
+            kinds.push(clusters - values().union());
+        }
+        kinds
     }
 }
 

@@ -188,7 +188,7 @@ impl BundleEvents<'_> {
         }
         next.is_open &= !is_rollback && phase != Phase::Aborted;
         let was_stopped = last.is_rollback || matches!(last.phase, Phase::Failed | Phase::Aborted);
-        let wait = || bundle.and_then(|bundle| wait_cause(self.scan.fleet, self.name, bundle));
+        let wait = || bundle.and_then(|bundle| wait_cause(self.scan.fleet, self.scan.replica, self.name, bundle));
         let event = match phase {
             Phase::Done if next.is_open || is_new || last.phase != Phase::Done => {
                 self.finish(record, bundle, &mut next);

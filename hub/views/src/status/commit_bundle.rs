@@ -152,7 +152,9 @@ impl<'a> Scope<'a> {
 
     pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
         let outcome = self.outcome_of_goal(position, name, bundle);
-        let waiting = unpromoted(self.fleet, (name, bundle), position.head(), |other| position.is_included_in(other));
+        let waiting = unpromoted(self.fleet, self.replica, (name, bundle), position.head(), |other| {
+            position.is_included_in(other)
+        });
         let Some(waiting) = waiting.filter(|waiting| !waiting.clusters.is_disjoint(&self.selected)) else {
             return outcome;
         };
@@ -352,7 +354,8 @@ impl<'a> Scope<'a> {
         let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
         let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
         let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
-        let operator = pending.find_map(|one| Some((one.name, operator_wait(self.fleet, one.name, one.bundle)?.1)));
+        let operator =
+            pending.find_map(|one| Some((one.name, operator_wait(self.fleet, self.replica, one.name, one.bundle)?.1)));
         let frozen = waiting.iter().filter(|_| operator.is_none()).find_map(|one| {
             let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
             let earlier_wave = || super::freeze::freeze_wait(self.fleet, one.name, one.bundle);

@@ -21,6 +21,7 @@ mod rollback_tests;
 mod target_tests;
 mod verdict_tests;
 mod withheld_tests;
+mod witness_tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

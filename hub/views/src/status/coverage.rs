@@ -90,11 +90,14 @@ impl<'a> Review<'a> {
         kinds.retain(|kind| !kind.clusters.is_empty());
         kinds.sort_by_key(|kind| (kind.origin, Reverse(kind.clusters.len())));
 
+        let troubled = (bundle.failing() | bundle.without_evidence() | &rollout.failed.0) & &rollout.moved.0;
         let describe = |Kind { name, clusters, .. }: &Kind| {
             let state = if clusters.is_subset(offline) {
                 " (offline)"
-            } else if !clusters.is_disjoint(&rollout.moved.0) {
+            } else if !clusters.is_disjoint(&troubled) {
                 " (tried, but not passed)"
+            } else if !clusters.is_disjoint(&rollout.moved.0) {
+                " (updating)"
             } else {
                 ""
             };

@@ -63,8 +63,8 @@ pub(crate) fn with_rollback_notes(fleet: &Fleet, replica: &dyn StatusSource, nam
 }
 
 /// The operator action that a bundle waits for, if any.
-pub(crate) fn wait_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    operator_wait(fleet, name, bundle).map(|(_, message)| message.into())
+pub(crate) fn wait_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle) -> Option<String> {
+    operator_wait(fleet, replica, name, bundle).map(|(_, message)| message.into())
 }
 
 /// How a rollout ended after its last wave.

@@ -245,7 +245,8 @@ pub(super) fn describe_awaited(
 ) -> Option<Message> {
     let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
     let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true);
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(undecided).or_else(other_bundle)
+    if let Some(cause) =
+        super::verdicts::describe_absent(fleet, replica, name, bundle).or_else(undecided).or_else(other_bundle)
     {
         return Some(cause);
     }

@@ -217,7 +217,7 @@ impl Summarizer<'_> {
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
             });
         }
-        operator_wait(fleet, name, bundle).or_else(|| {
+        operator_wait(fleet, replica, name, bundle).or_else(|| {
             let broken = broken_earlier(bundle, self.availability);
             Some((RolloutState::Failed, describe_clusters(fleet, replica, (name, bundle), &broken)?))
         })
@@ -318,7 +318,12 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message>
 }
 
 /// The operator action that a bundle waits for, if any.
-pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, Message)> {
+pub(super) fn operator_wait(
+    fleet: &Fleet,
+    replica: &dyn StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<(RolloutState, Message)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
         let next = missing_advice(fleet, name, bundle).unwrap_or_default();
@@ -342,7 +347,7 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
         return Some((RolloutState::Blocked, message));
     }
     let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
-    if let Some(cause) = super::verdicts::describe_absent(fleet, name, bundle).or_else(suspicion) {
+    if let Some(cause) = super::verdicts::describe_absent(fleet, replica, name, bundle).or_else(suspicion) {
         let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
         return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, cause.after(&format!("{wave} ")))));
     }
@@ -358,6 +363,10 @@ pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.stale() && fleet.recovery().is_none()) {
         return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
+    }
+    if !rollout.turns.reverted.is_empty() && !rollout.ignores_revert() {
+        let message = Message::new("waiting for the revert of its change to pass the earlier stages");
+        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, message)));
     }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));

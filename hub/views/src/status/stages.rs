@@ -5,6 +5,7 @@ use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
 use roaring::RoaringBitmap;
 
 use super::message::{Message, advice};
+use super::replica::StatusSource;
 use super::review::is_tested_upstream;
 use super::rollout_summary::operator_wait;
 
@@ -101,6 +102,7 @@ pub(super) struct Unpromoted {
 /// `includes` tells whether another commit is this one or a later one.
 pub(super) fn unpromoted(
     fleet: &Fleet,
+    replica: &dyn StatusSource,
     (name, bundle): (&str, &Bundle),
     commit: &str,
     includes: impl Fn(&str) -> bool,
@@ -130,7 +132,8 @@ pub(super) fn unpromoted(
         }
         Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => (eligibility(own), true),
         Some((_, Eligibility::Eligible)) => {
-            let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
+            let detail =
+                operator_wait(fleet, replica, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
             (Message::new(format!("eligible, and waiting for the rollout of an earlier commit{detail}")), false)
         }
         Some((own, Eligibility::Failed | Eligibility::RolledBack)) => {

@@ -68,7 +68,7 @@ pub(super) fn describe_undecided(
     Some(Message::new(format!("is waiting for {cause}")).advise(skip))
 }
 
-/// The clusters that have left, are offline or are suspended, and without which the current wave has no evidence.
+/// The clusters that have left or cannot get the release, and without which the current wave has no evidence.
 fn absent(bundle: &Bundle) -> Option<&Turns> {
     let rollout =
         bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())?;
@@ -92,7 +92,12 @@ pub(super) fn absent_names(fleet: &Fleet, bundle: &Bundle, max: usize) -> Vec<St
 }
 
 /// Continues "wave NAME" with one of those clusters.
-pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
+pub(super) fn describe_absent(
+    fleet: &Fleet,
+    replica: &dyn StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Message> {
     let others = absent(bundle)?.awaited.0.len() - 1;
     let Some(cluster) = absent_names(fleet, bundle, 1).pop() else {
         return Some(
@@ -101,6 +106,8 @@ pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Opt
         );
     };
     let untested = "no cluster is left to test the release; to go on without that evidence,";
+    let explain = format!("`drover explain {cluster} {name}` says why; to go on without it,");
+    let is_late = |number: u32| bundle.rollout.as_ref().is_some_and(|rollout| rollout.prepulls.late.contains(number));
     let (state, remedy) = match fleet.clusters().get(&cluster) {
         None => ("has left the fleet", untested),
         Some(known) if has_left_wave(bundle, known.number) => ("has left the wave", untested),
@@ -109,7 +116,14 @@ pub(super) fn describe_absent(fleet: &Fleet, name: &str, bundle: &Bundle) -> Opt
         {
             ("is suspended", "resume it, or")
         }
-        Some(_) => ("is offline", "reconnect it, or"),
+        Some(known) if known.key.is_none() => ("has not joined", "join it, or"),
+        Some(known) if known.observing => ("only observes", "remove --observe from it, or"),
+        Some(known) if bundle.is_frozen(known.number) => ("is frozen", "wait for the end of the freeze, or"),
+        Some(known) if replica.planner_inputs().connectivity.disconnected.contains(known.number) => {
+            ("is offline", "reconnect it, or")
+        }
+        Some(known) if is_late(known.number) => ("has not pulled its images", &*explain),
+        Some(_) => ("is held", &*explain),
     };
     let cause = with_more(format!("is waiting for {cluster}, which {state}"), others);
     Some(

@@ -109,9 +109,11 @@ impl<'a> Suspects<'a> {
             return Blame::Unexplained;
         };
         let is_other_change = |other: &&Candidate<'a>| {
-            other.name != release
-                && !(is_same_source(other.name, release)
-                    && self.fleet.is_one_change([own.bundle, other.bundle], cluster))
+            let is_shared = || match other.name == self.name {
+                true => self.fleet.answers_for([own.bundle, other.bundle], cluster),
+                false => self.fleet.is_one_change([own.bundle, other.bundle], cluster),
+            };
+            other.name != release && !(is_same_source(other.name, release) && is_shared())
         };
         if let Some(cause) = self.known_cause(own, cluster).filter(is_other_change) {
             return Blame::Other(cause.name);

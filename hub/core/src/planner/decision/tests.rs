@@ -28,6 +28,7 @@ fn row(reason: Reason, text: &str) -> String {
     let wave = match wave {
         WaveEffect::Waits => "waits",
         WaveEffect::WaitsUnlessRollback => "waits, unless it is a rollback",
+        WaveEffect::WaitsUnlessOthersDo => "waits, unless it is a rollback or would hold other clusters",
         WaveEffect::WaitsBeyondBudget => "waits, beyond its failure budget",
         WaveEffect::Defers => "defers it",
         WaveEffect::LeavesOut => "leaves it out",

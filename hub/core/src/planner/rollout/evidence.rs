@@ -56,44 +56,6 @@ impl Evaluator<'_> {
         if is_last { self.proof().is_empty() } else { self.proof().is_disjoint(members) }
     }
 
-    /// The clusters that a group waits for because all that could try the release, or be measured, have left or are unavailable.
-    pub(super) fn absent_witnesses(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
-        let (rollout, inputs) = (self.rollout, self.inputs);
-        let Some(turns) = rollout.turns.stored().filter(|_| !rollout.skips_gates()) else {
-            return RoaringBitmap::new();
-        };
-        let mut updated =
-            rollout.without_exempt(&(&rollout.moved.0 & inputs.targeted)) - self.deferred_after_assignment();
-        // The budget may tolerate a failure, but that is no evidence for the release.
-        if rollout.policy.on_failure != OnFailure::Continue {
-            updated -= &rollout.failed.0 - &rollout.accepted_failures.0;
-        }
-        // A cluster loses its declaration before the goals of that commit are published.
-        let remaining = (members & inputs.targeted) - inputs.holds.of(Reason::Undeclared);
-        let with_new_value = (members & inputs.with_untried_values) - &rollout.failed.0;
-        if !updated.is_disjoint(&remaining) {
-            return with_new_value;
-        }
-        // A restored hub defers a cluster that has not reported, before that counts as offline.
-        let silent = inputs.holds.of(Reason::Recovery);
-        let offline = (&remaining & inputs.off_goal & (silent | &inputs.connectivity.offline)) - inputs.unenrolled();
-        let left = if remaining.is_empty() { members | &turns.departed.0 } else { RoaringBitmap::new() };
-        let offline = rollout.without_exempt(&offline) - &rollout.failed.0;
-        let absent = (offline | (left - inputs.handed_over - &turns.dropped.0)) - &rollout.skipped.0;
-        // A cluster that has left goes on soaking, but only counts while the release works there.
-        let witnesses = &rollout.passed.0 | (&turns.departed.0 & inputs.healthy);
-        let is_tried = !updated.is_disjoint(&witnesses) || rollout.has_clusters_ahead();
-        if absent.is_empty()
-            || is_tried && rollout.active_gates().is_empty() && absent.is_disjoint(inputs.with_untried_values)
-        {
-            // If nothing has been tried, `untried` holds the group.
-            return if is_tried { with_new_value } else { RoaringBitmap::new() };
-        }
-        let changing = rollout.without_exempt(&(inputs.off_goal & inputs.targeted));
-        let mut later = inputs.groups.range::<WaveGroup, _>((Bound::Excluded(group), Bound::Unbounded));
-        if later.any(|(_, members)| !members.is_disjoint(&changing)) { absent } else { RoaringBitmap::new() }
-    }
-
     /// The clusters that neither occupy a slot of a rollback nor hold its next wave.
     pub(super) fn broken_in_rollback(&self) -> RoaringBitmap {
         let (rollout, inputs) = (self.rollout, self.inputs);

@@ -77,6 +77,8 @@ impl Fixture {
         holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
             has_waiting_fix: false,
+            has_later_stage: false,
+            absent_canaries: &WaveMembers::new(),
             missed: &RoaringBitmap::new(),
             with_untried_values: &RoaringBitmap::new(),
             failing: &RoaringBitmap::new(),

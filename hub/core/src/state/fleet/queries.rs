@@ -117,6 +117,11 @@ impl Fleet {
         self.delivery_view().is_one_change(bundles, cluster)
     }
 
+    /// Whether that commit is also the last that changed the first bundle.
+    pub(crate) fn answers_for(&self, bundles: [&Bundle; 2], cluster: u32) -> bool {
+        self.delivery_view().answers_for(bundles, cluster)
+    }
+
     /// A commit, and a cluster that keeps it in `bundle`, although its part in `stopped` is rolled back.
     #[must_use]
     pub fn split_commit(&self, bundle: &Bundle, stopped: &Bundle) -> Option<(String, u32)> {

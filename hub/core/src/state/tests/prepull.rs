@@ -135,3 +135,21 @@ fn older_spoke_is_updated_without_a_pull() {
     assert_eq!(pulling.poll(2), (2, 0));
     assert!(pulling.updated().contains(&pulling.sites[1].0));
 }
+
+#[test]
+fn canary_that_cannot_pull_gets_a_stand_in_and_stays_replaced() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1, "prepull": true, "soak": "1h"}, {}]}"#);
+    for name in ["a", "b", "c"] {
+        fixture.hub.fleet.edit_for_test().clusters.get_mut(name).unwrap().apply_rules = Some(APPLY_RULES);
+    }
+    let new = fixture.publish("c2", 3);
+    let canary = fixture.hub.fleet.names()[&fixture.rollout().members.0.min().unwrap()].clone();
+    let sites = vec![(canary.clone(), progress(0, None))];
+    let mut pulling = Pulling { fixture, scheduler: PrepullScheduler::default(), now_millis: 0, new, sites };
+    pulling.poll(20);
+    pulling.report_healthy();
+    pulling.poll(40);
+    assert!(pulling.updated().len() == 1 && pulling.updated() != [canary], "{:?}", pulling.updated());
+    pulling.poll(25);
+    assert!(pulling.updated().len() > 1);
+}

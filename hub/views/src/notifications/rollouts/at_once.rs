@@ -60,7 +60,8 @@ impl BundleEvents<'_> {
             self.push(EventType::Started, 0, &next.commit, "");
         }
         let outcome = || next.is_open.then(|| current_outcome(fleet, self.scan.replica, self.name, bundle)).flatten();
-        let (phase, event) = match wait_cause(self.scan.fleet, self.name, bundle).ok_or_else(outcome) {
+        let (phase, event) = match wait_cause(self.scan.fleet, self.scan.replica, self.name, bundle).ok_or_else(outcome)
+        {
             Ok(cause) => (Phase::DeletionsBlocked, Some((EventType::DeletionsBlocked, cause))),
             Err(Some(Outcome::Succeeded(text))) => (Phase::Done, Some((EventType::Succeeded, text))),
             // It stays open, because the clusters can still recover.

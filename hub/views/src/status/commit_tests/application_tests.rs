@@ -366,6 +366,35 @@ fn fix_for_the_dependency_restarts_the_part_that_failed_with_it() {
     assert!(hub.commit_db(4, "db3").assigns(AT_CANARY));
 }
 
+#[test]
+fn fix_for_either_part_restarts_both_under_any_policy() {
+    let fixes: [Scenario; 3] =
+        [|hub| hub.commit(4, "three"), |hub| hub.commit(4, "one"), |hub| hub.commit_db(4, "db3")];
+    for (fix, policy) in fixes.into_iter().flat_map(|fix| [(fix, ROLLBACK), (fix, "")]) {
+        let mut hub = linked();
+        hub.waves(TEN_MINUTES, "", policy).commit_both(3).works(DB).fails(WEB).advance(15);
+        if !policy.is_empty() {
+            assert!(hub.settle().assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
+        }
+        fix(&mut hub).settle().advance(10).settle().advance(10).settle();
+        let (web, db) = (hub.bundles[WEB], hub.bundles[DB]);
+        assert!(hub.assigns([web; 3]) && hub.assigns_db([db; 3]), "{web} and {db} with {policy:?}");
+    }
+}
+
+#[test]
+fn fix_for_the_dependent_restarts_no_dependency_that_failed_itself_or_was_aborted() {
+    let mut hub = linked();
+    hub.commit_both(3).fails(DB).fails(WEB).advance(16).settle();
+    assert!(hub.commit(4, "three").settle().advance(10).assigns_db(["db1"; 3]));
+
+    let mut hub = linked();
+    hub.waves(TEN_MINUTES, "", "").commit_both(3).works(DB).fails(WEB).advance(15);
+    let goal = hub.fleet.action_digest(&hub.fleet.bundles()[DB], &RolloutAction::Abort);
+    hub.operate(OperatorAction::Rollout { bundle: DB.into(), goal, action: RolloutAction::Abort });
+    assert!(hub.commit(4, "three").settle().advance(10).settle().assigns_db(["db2", "db1", "db1"]));
+}
+
 /// Both parts have passed the canary, and only `web` is approved.
 fn approve_the_dependent(hub: &mut Hub) -> &mut Hub {
     hub.waves(TEN_MINUTES, APPROVAL, ROLLBACK).commit_both(3).works(DB).works(WEB).advance(10);

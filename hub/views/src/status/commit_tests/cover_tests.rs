@@ -1,5 +1,7 @@
 //! The canaries of `cover` while clusters leave and return. `take` prefers `c`, and then `b`, whose hardware `a` shares.
 
+use hub_core::state::rollout::State;
+
 use super::*;
 
 fn covered_fleet() -> Hub {
@@ -25,4 +27,30 @@ fn wave_waits_for_a_stand_in_and_keeps_it_when_the_canary_returns() {
     assert_eq!(canaries(hub.offline(&["b"])), [0, 2]);
     hub.report("a", WEB, Sync::Applied, Health::Degraded);
     assert_eq!(canaries(hub.offline(&[]).healthy("b").advance(2)), [0, 1, 2]);
+}
+
+#[test]
+fn kind_without_a_stand_in_waits_for_a_return_or_a_skip() {
+    let endings: [Scenario; 2] =
+        [|hub| hub.offline(&["b"]).settle().advance(2), |hub| hub.act(RolloutAction::Skip { cluster: "b".into() })];
+    for end in endings {
+        let mut hub = covered_fleet();
+        hub.offline(&["a", "b"]).commit(2, "two").settle().advance(60);
+        assert_eq!(canaries(&hub), [2]);
+        assert!(hub.status(2).message.contains("`drover rollout skip main/web --cluster b`"), "{:?}", hub.status(2));
+        assert_eq!(end(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap().state, State::Done);
+    }
+}
+
+#[test]
+fn kind_of_one_offline_cluster_holds_nobody() {
+    let mut hub = covered_fleet();
+    assert!(hub.offline(&["c"]).commit(2, "two").settle().advance(2).assigns(["two", "two", "one"]));
+}
+
+#[test]
+fn frozen_canary_gets_a_stand_in() {
+    let mut hub = covered_fleet();
+    hub.label("b", "sale", "yes");
+    assert_eq!(canaries(freeze_tests::freeze(&mut hub, "sale=yes").commit(2, "two")), [0, 2]);
 }

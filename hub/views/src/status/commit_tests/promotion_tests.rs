@@ -399,8 +399,75 @@ fn revert_replaces_an_approved_rollout_that_a_freeze_holds() {
 
 #[test]
 fn commit_that_is_approved_after_its_revert_is_deployed() {
-    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
-    pipeline.release(2).revert(3, 1).act(PROD, approve(2)).runs([1, 1, 2]).answers(2, Succeeded, "");
+    let mut pipeline = Pipeline::new([SOAKED, PLAIN, GATED]);
+    pipeline.release(2).pass(60).revert(3, 1).act(PROD, approve(2)).runs([1, 2, 2]).answers(2, Succeeded, "");
+}
+
+#[test]
+fn revert_ends_a_rollout_that_awaits_approval_or_is_paused() {
+    for is_paused in [false, true] {
+        let mut pipeline = Pipeline::new([SOAKED, PLAIN, GATED]);
+        pipeline.release(2).pass(60);
+        if is_paused {
+            pipeline.act(PROD, RolloutAction::Pause);
+        }
+        for minutes in [0, 60] {
+            let hub = &if minutes == 0 { pipeline.revert(3, 1) } else { pipeline.pass(minutes) }.hub;
+            let summaries = rollout_summaries(&hub.fleet, &hub.replica);
+            assert!(summaries.iter().all(|row| row.state != RolloutState::AwaitingApproval), "{summaries:#?}");
+        }
+        pipeline.runs([1; 3]).answers(2, Failed, "reverted").answers(3, Succeeded, "");
+    }
+}
+
+/// Staging has the clusters `b`, which goes first, and `c`. Production has none.
+fn with_two_clusters_in_staging() -> Pipeline {
+    let policy = r#"{"waves": [{"selector": {"matchLabels": {"name": "b"}}}, {"name": "stores"}]}"#;
+    let mut pipeline = Pipeline::new([PLAIN, policy, PLAIN]);
+    pipeline.git(STAGING).goal[0].1.insert(2);
+    pipeline.release(2);
+    pipeline
+}
+
+fn in_staging(pipeline: &Pipeline) -> [Option<Pair>; 2] {
+    let fleet = &pipeline.hub.fleet;
+    [1, 2].map(|cluster| fleet.assigned(&fleet.bundles()[STAGING], cluster))
+}
+
+#[test]
+fn freeze_of_the_last_wave_spares_the_earlier_waves_of_a_stage() {
+    let mut pipeline = with_two_clusters_in_staging();
+    pipeline.head.bundles.remove(PROD);
+    freeze_tests::freeze(&mut pipeline.hub, "name=c");
+    for version in [3, 4] {
+        pipeline.change(version, &[DEV, STAGING]).pass(0);
+        assert_eq!(in_staging(&pipeline), [version, 2].map(|version| Some(content(STAGING, version))));
+    }
+    assert_eq!(in_staging(pipeline.pass(120)), [Some(content(STAGING, 4)); 2]);
+}
+
+#[test]
+fn frozen_cluster_does_not_keep_its_stage_from_proving_a_commit() {
+    let mut pipeline = with_two_clusters_in_staging();
+    pipeline.git(PROD).goal[0].1 = [0].into();
+    freeze_tests::freeze(&mut pipeline.release(3).hub, "name=c");
+    let fleet = &pipeline.release(4).hub.fleet;
+    assert_eq!(fleet.assigned(&fleet.bundles()[PROD], 0), Some(content(PROD, 4)));
+    assert_eq!(in_staging(&pipeline)[1], Some(content(STAGING, 3)));
+}
+
+#[test]
+fn stage_starts_while_one_of_its_clusters_is_not_rendered() {
+    let mut pipeline = with_two_clusters_in_staging();
+    pipeline.git(STAGING).goal = vec![(content(STAGING, 3), [1].into()), (pair("pending/3"), [2].into())];
+    pipeline.change(3, &[DEV]).pass(0);
+    assert_eq!(in_staging(&pipeline), [3, 2].map(|version| Some(content(STAGING, version))));
+    let number = |hub: &Hub| hub.fleet.bundles()[STAGING].rollout.as_ref().unwrap().number;
+    let before = number(&pipeline.hub);
+    pipeline.hub.apply(Command::Fill { bundle: STAGING.into(), pairs: vec![(2, content(STAGING, 3))] });
+    pipeline.git(STAGING).goal = vec![(content(STAGING, 3), [1, 2].into())];
+    assert_eq!(in_staging(pipeline.publish(3).pass(0)), [Some(content(STAGING, 3)); 2]);
+    assert_eq!(number(&pipeline.hub), before);
 }
 
 #[test]
@@ -408,7 +475,7 @@ fn reverted_commit_never_counts_as_deployed() {
     let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
     pipeline.release(2).release(3).revert(4, 2).act(PROD, approve(2)).runs([2; 3]);
     pipeline.answers(2, Succeeded, "").answers(3, Failed, "reverted").answers(4, Succeeded, "");
-    pipeline.release(5).revert(6, 2).act(PROD, approve(6)).release(7).act(PROD, approve(7)).runs([7; 3]);
+    pipeline.release(5).revert(6, 2).release(7).act(PROD, approve(7)).runs([7; 3]);
     pipeline.answers(3, Failed, "reverted").answers(5, Failed, "reverted").answers(7, Succeeded, "");
 }
 

@@ -242,7 +242,7 @@ impl BundleTracker {
             return RoaringBitmap::new();
         };
         let (mut changed, previous) = (RoaringBitmap::new(), old.rollout.as_deref());
-        let choice = mem::replace(&mut self.take_choice, TakeChoice::new(rollout, &self.off_goal, &self.targeted));
+        let choice = mem::replace(&mut self.take_choice, TakeChoice::new(new, &self.off_goal, &self.targeted));
         let is_regrouped =
             must_regroup || choice != self.take_choice || previous.is_none_or(|old| old.policy != rollout.policy);
         if is_regrouped {

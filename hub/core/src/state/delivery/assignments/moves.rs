@@ -25,7 +25,7 @@ use crate::state::delivery::rollouts::catch_ups::record_catch_ups;
 use crate::state::delivery::rollouts::linked_rollback::{keep_proofs_of_previous_owners, record_past_transfers};
 use crate::state::delivery::rollouts::observers::recall_from_observers;
 use crate::state::delivery::rollouts::proven::update_proven;
-use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
+use crate::state::delivery::rollouts::shared_commits::share_failure;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::rollouts::turns::record_head_start;
 use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
@@ -111,7 +111,7 @@ pub(in crate::state::delivery) fn apply_moves(
     park_taken_back(&mut bundle, &moves.parks.0, moved);
     for step in &moves.steps {
         if let Step::Fail(failed) = step {
-            fail_other_parts(handler, &moves.bundle, &bundle, &failed.0, StoredFailure::in_same_commit);
+            share_failure(handler, &moves.bundle, &mut bundle, &failed.0);
         }
         if let Step::Overdue(overdue) = step {
             record_failed_catch_ups(&mut bundle, &overdue.0);

@@ -8,6 +8,7 @@ use imbl::OrdSet;
 use proto_model::Digest;
 
 use crate::limits;
+use crate::state::delivery::rollouts::joint_failures::JointFailure;
 use crate::state::{ClusterId, Column, PairId, TrackRecord, Withdrawal};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,6 +28,8 @@ pub struct Proofs {
     pub(in crate::state::delivery) track_record: TrackRecord,
     /// The last release that was withdrawn, until it is retried or another one completes.
     pub(in crate::state::delivery) withdrawal: Option<Arc<Withdrawal>>,
+    /// The other bundles' parts of the commit that failed last.
+    pub(in crate::state::delivery) joint_failure: Option<Arc<JointFailure>>,
 }
 
 impl Proofs {

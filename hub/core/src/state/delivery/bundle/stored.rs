@@ -116,6 +116,8 @@ pub struct StoredBundle {
     pub track_record: TrackRecord,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawal: Option<Arc<Withdrawal>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joint_failure: Option<Arc<crate::state::delivery::rollouts::joint_failures::JointFailure>>,
     #[serde(default, skip_serializing_if = "GoalChanges::is_empty")]
     pub changes: Arc<GoalChanges>,
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
@@ -187,6 +189,7 @@ impl From<Bundle> for StoredBundle {
             verdicts: reports.verdicts,
             track_record: proofs.track_record,
             withdrawal: proofs.withdrawal,
+            joint_failure: proofs.joint_failure,
             changes: past.changes,
             past_transfers: past.transfers,
             depends_on: declaration.depends_on,
@@ -254,6 +257,7 @@ impl From<StoredBundle> for Bundle {
                 gone_back: stored.gone_back,
                 track_record: stored.track_record,
                 withdrawal: stored.withdrawal,
+                joint_failure: stored.joint_failure,
             },
             deletions: Deletions {
                 guard: stored.guard,

@@ -23,6 +23,7 @@ pub enum Answer {
     Replace,
     Promote { candidate: u64 },
     RollBack(Rollback),
+    Restart,
 }
 
 /// The default is for a copy of the state, on which the rules answer.

@@ -5,6 +5,7 @@
 //! | What does a new goal do to the running rollout? | continue it, queue behind it, or replace it |
 //! | Does the queued goal start now? | replace the rollout |
 //! | Does a stage take a candidate? | promote it |
+//! | Does a release start again, because a bundle that it failed with has a fix? | restart it |
 //! | Does a rollback start, and to what? | each cluster's target |
 //!
 //! The leader applies an entry to a copy of its state, answers each question by [`CurrentRules`], and appends the answers.
@@ -17,6 +18,7 @@
 mod answers;
 pub(super) mod outside_wave;
 mod promotion;
+mod restart;
 mod rollback_plan;
 mod rollbacks;
 mod standing;
@@ -35,10 +37,11 @@ pub(super) use rollback_plan::{RollbackPlan, changes_to};
 
 use super::legacy::OldRules;
 use super::{DeliveryHandler, DeliveryView};
+use crate::state::delivery::rollouts::joint_failures;
 use crate::state::delivery::rollouts::rollback::may_roll_back;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::tidy_bundle;
-use crate::state::{Bundle, Candidate, Revision, RollbackTarget};
+use crate::state::{Bundle, Candidate, ClusterId, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +75,12 @@ pub(super) trait Rules {
     /// How a dependent gives up its part of the commits that its dependency is rolling back.
     fn dependent_rollback(&self, view: &DeliveryView<'_>, bundle: &Bundle, dependency: &Bundle)
     -> Option<RollbackPlan>;
+
+    /// Whether a dependency fails in a cluster with its dependent, which comes second. It decides what is stored.
+    fn fails_with(&self, view: &DeliveryView<'_>, bundles: [&Bundle; 2], cluster: ClusterId) -> bool;
+
+    /// Whether a withdrawal names the dependency that it failed with, in place of a `JointFailure`.
+    fn links_withdrawals(&self) -> bool;
 }
 
 struct CurrentRules;
@@ -109,6 +118,14 @@ impl Rules for CurrentRules {
     ) -> Option<RollbackPlan> {
         rollbacks::dependent(view, bundle, dependency)
     }
+
+    fn fails_with(&self, view: &DeliveryView<'_>, bundles: [&Bundle; 2], cluster: ClusterId) -> bool {
+        view.answers_for(bundles, cluster)
+    }
+
+    fn links_withdrawals(&self) -> bool {
+        false
+    }
 }
 
 impl DeliveryView<'_> {
@@ -132,6 +149,7 @@ impl DeliveryView<'_> {
                 may_roll_back(bundle) || bundle.goals.queued.is_some() && self.rules().starts_queued_goal(self, bundle);
             // A stage's turn comes with a change to an earlier one.
             if is_changed && may_start_rollout
+                || restart::is_due(self, bundle)
                 || self.recovery.pending().is_none() && self.rules().promotion(self, bundle).is_some()
             {
                 due.push(name.clone());
@@ -202,6 +220,11 @@ impl DeliveryHandler<'_> {
     pub(in crate::state) fn review(&mut self, names: &[String]) {
         for name in names {
             let Some(mut bundle) = self.delivery.bundles.get(name).map(|known| Bundle::clone(known)) else { continue };
+            match self.ask(|_, view| restart::is_due(view, &bundle).then_some(Answer::Restart)) {
+                None => {}
+                Some(Answer::Restart) => joint_failures::restart(&mut bundle, self.header.clock_millis()),
+                Some(_) => self.answers.refuse().unwrap_or(()),
+            }
             start_next_rollout(self, &mut bundle);
             self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
             tidy_bundle(self, name);

@@ -14,7 +14,11 @@ pub(super) fn next(delivery: &Delivery, bundle: &Bundle) -> Option<u64> {
     if bundle.goals.stale {
         return Some(candidate.number);
     }
-    let is_paused = bundle.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
+    // A revert ends a paused rollout too.
+    let is_paused = bundle
+        .rollout
+        .as_ref()
+        .is_some_and(|rollout| matches!(rollout.state, State::Paused(_)) && !rollout.turns.makes_way);
     let is_suspect = bundle.goals.stage.as_ref()?.precedes_stop(candidate);
     let is_held = is_paused || is_suspect || bundle.is_held_back() || is_busy(delivery, bundle, candidate);
     (!is_held).then_some(candidate.number)
@@ -27,8 +31,9 @@ fn is_busy(delivery: &Delivery, bundle: &Bundle, candidate: &Candidate) -> bool 
     }
     let awaits_lapsed_proof =
         lapse_of(delivery, bundle, candidate).is_none() && delivery.awaited_proof(bundle).is_some();
-    // `is_held_up` visits every cluster, and adds only these two causes.
+    // `is_held_up` visits every cluster, and adds only these causes.
     let has_holds = !bundle.deletions.held.is_empty()
+        || !bundle.assignments.frozen.clusters.is_empty()
         || bundle.rollout.as_ref().is_some_and(|rollout| !rollout.prepulls.is_empty());
     let is_stalled = supersede::is_stalled(bundle) || awaits_lapsed_proof || has_holds && is_held_up(bundle);
     !is_stalled

@@ -29,7 +29,7 @@ use proto_model::Digest;
 
 use super::DeliveryView;
 use super::decisions::{RollbackPlan, Rules, Succession};
-use crate::state::{Bundle, Revision, RollbackTarget};
+use crate::state::{Bundle, ClusterId, Revision, RollbackTarget};
 
 /// The rules by which every replica decides for itself, below level 12.
 pub(super) struct OldRules;
@@ -67,5 +67,14 @@ impl Rules for OldRules {
         dependency: &Bundle,
     ) -> Option<RollbackPlan> {
         rollback_targets::dependent(view, bundle, dependency)
+    }
+
+    fn fails_with(&self, view: &DeliveryView<'_>, bundles: [&Bundle; 2], cluster: ClusterId) -> bool {
+        let [one, other] = bundles.map(|bundle| view.delivery.assigned_commit(bundle, cluster));
+        one.is_some() && one == other || view.tried_together([bundles[1], bundles[0]], cluster).is_some()
+    }
+
+    fn links_withdrawals(&self) -> bool {
+        true
     }
 }

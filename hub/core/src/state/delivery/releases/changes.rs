@@ -157,6 +157,11 @@ impl GoalChanges {
         own.unwrap_or_else(|| self.position(sources, commit).saturating_sub(1))
     }
 
+    /// The commit of the last change that a commit includes; empty if that is the bundle's first content.
+    pub(in crate::state::delivery) fn commit_at(&self, sources: &Sources, commit: &str) -> &str {
+        self.list.get(self.index_at(sources, commit)).map_or("", |change| &change.commit)
+    }
+
     /// Whether a change that still stands affects a cluster.
     pub(in crate::state::delivery) fn reaches(&self, index: usize, cluster: ClusterId) -> bool {
         let change = self.list.get(index).filter(|change| !change.is_reverted);

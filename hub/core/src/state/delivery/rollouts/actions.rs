@@ -324,6 +324,7 @@ pub(in crate::state::delivery) fn clear_rejected(bundle: &mut Bundle) {
     bundle.assignments.unrestored.clear();
     bundle.proofs.rejected_in = OrdSet::new();
     bundle.proofs.withdrawal = None;
+    bundle.proofs.joint_failure = None;
 }
 
 impl Rollout {

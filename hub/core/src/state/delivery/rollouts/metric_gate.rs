@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::assignments::track_record::record_failures;
-use crate::state::delivery::rollouts::shared_commits::fail_other_parts;
+use crate::state::delivery::rollouts::shared_commits::share_failure;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, StoredFailure};
@@ -81,7 +81,7 @@ pub(in crate::state::delivery) fn record_gate_result(handler: &mut DeliveryHandl
     }
     let failed = known.rollout.as_ref().map(|before| &rollout.failed.0 - &before.failed.0).unwrap_or_default();
     bundle.rollout = Some(Arc::new(rollout));
-    fail_other_parts(handler, &result.bundle, &bundle, &failed, StoredFailure::in_same_commit);
+    share_failure(handler, &result.bundle, &mut bundle, &failed);
     start_next_rollout(handler, &mut bundle);
     handler.delivery.bundles.insert(result.bundle.clone(), Arc::new(bundle));
 }

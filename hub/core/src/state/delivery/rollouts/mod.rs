@@ -10,6 +10,7 @@ pub(in crate::state) mod approvals;
 pub(in crate::state) mod catch_ups;
 mod deadlines;
 pub(in crate::state) mod history;
+pub(in crate::state) mod joint_failures;
 pub(in crate::state) mod linked_rollback;
 pub(in crate::state) mod metric_gate;
 pub(in crate::state::delivery) mod observers;

@@ -6,11 +6,11 @@
 //! |---|---|
 //! | `edge` has passed its canary, and `app` has not | `edge` waits; see `planner::dependencies` |
 //! | `app` is rolled back | `edge` follows, and starts again with the fix for `app` |
-//! | `edge` fails in a cluster | `app` fails there too, because the old `edge` may not work with it |
+//! | `edge` fails in a cluster | `app` fails there too, because the old `edge` may not work with it; see `joint_failures` |
 //!
 //! **Invariant:** following undoes no finished release of the dependent alone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
@@ -18,6 +18,7 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::links::is_same_source;
 use crate::state::delivery::releases::changes::SharedChange;
+use crate::state::delivery::rollouts::joint_failures::record_joint_failures;
 use crate::state::delivery::rollouts::linked_rollback::begin_following;
 use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -112,11 +113,30 @@ impl DeliveryView<'_> {
     }
 
     /// Whether two bundles try parts of the same commit in a cluster. Either may have a fix on top.
-    pub(in crate::state) fn is_one_change(&self, [one, other]: [&Bundle; 2], cluster: ClusterId) -> bool {
-        let commit = |bundle| self.delivery.assigned_commit(bundle, cluster);
-        if commit(one).is_some() && commit(one) == commit(other) {
-            return true;
-        }
+    pub(in crate::state) fn is_one_change(&self, bundles: [&Bundle; 2], cluster: ClusterId) -> bool {
+        self.has_same_last_change(bundles, cluster) || self.tried_together(bundles, cluster).is_some()
+    }
+
+    /// Whether such a commit is the last that changed `one`. A later release of its own does not answer for `other`.
+    pub(in crate::state) fn answers_for(&self, [one, other]: [&Bundle; 2], cluster: ClusterId) -> bool {
+        self.has_same_last_change([one, other], cluster)
+            || self.tried_together([one, other], cluster).is_some_and(|changes_on_top| changes_on_top == 0)
+    }
+
+    /// An assignment can arrive with a later commit than the one that changed it, as in a stage.
+    fn has_same_last_change(&self, bundles: [&Bundle; 2], cluster: ClusterId) -> bool {
+        let [one, other] = bundles.map(|bundle| {
+            Some(bundle.past.changes.commit_at(self.sources, self.delivery.assigned_commit(bundle, cluster)?))
+        });
+        one.is_some() && one == other
+    }
+
+    /// The number of changes that `one` has on top of the newest commit that both try in a cluster; `None` without such a commit.
+    pub(in crate::state::delivery) fn tried_together(
+        &self,
+        [one, other]: [&Bundle; 2],
+        cluster: ClusterId,
+    ) -> Option<usize> {
         let tried = |bundle: &Bundle| {
             let last = self.index_of_pair(bundle, cluster, *bundle.assignments.pairs.get(&cluster)?)?;
             let earlier = bundle.way_back(cluster).filter(|_| bundle.is_soaking());
@@ -126,10 +146,11 @@ impl DeliveryView<'_> {
         let is_new = |bundle: &Bundle, (before, last): (usize, usize), index: usize| {
             bundle.past.changes.lacks(before, index) && index <= last
         };
-        tried(one).zip(tried(other)).is_some_and(|(own, others)| {
-            let mut shared = one.past.changes.shared_with(&other.past.changes).filter(|shared| shared.reaches(cluster));
-            shared.any(|shared| is_new(one, own, shared.own) && is_new(other, others, shared.other))
-        })
+        let (own, others) = tried(one).zip(tried(other))?;
+        let shared = one.past.changes.shared_with(&other.past.changes).filter(|shared| shared.reaches(cluster));
+        let newest =
+            shared.filter(|shared| is_new(one, own, shared.own) && is_new(other, others, shared.other)).last()?;
+        Some(own.1 - newest.own)
     }
 
     /// The oldest commit that a cluster keeps in `bundle`, although `stopped` has gone back to before it or never got it.
@@ -202,31 +223,46 @@ pub(super) fn take_dependents_back(handler: &mut DeliveryHandler<'_>, name: &str
             begin_following(handler, &mut bundle, goal, &plan.stranded, leader, rollback);
             bundle.edit_turns(|turns| turns.shared_commit = plan.shared_commit);
         }
-        if is_automatic {
+        if is_automatic && handler.view().rules().links_withdrawals() {
             link_withdrawal(&mut bundle, name, partner);
         }
         handler.delivery.bundles.insert(other, Arc::new(bundle));
     }
 }
 
-/// Fails the dependencies' parts of a commit where a dependent's part has just failed. `cause_of` gets the
-/// dependent's name and cause.
+/// Call it when clusters of a bundle's rollout have just failed.
+pub(in crate::state::delivery) fn share_failure(
+    handler: &mut DeliveryHandler<'_>,
+    name: &str,
+    bundle: &mut Bundle,
+    failed: &RoaringBitmap,
+) {
+    if !failed.is_empty() && !bundle.is_rolling_back() {
+        let failed_parts = fail_other_parts(handler, name, bundle, failed, StoredFailure::in_same_commit);
+        record_joint_failures(handler, (name, bundle), failed, &failed_parts);
+    }
+}
+
+/// Fails the dependencies' parts of a commit where a dependent's part has just failed, and returns their clusters.
+/// `cause_of` gets the dependent's name and cause.
 pub(in crate::state::delivery) fn fail_other_parts(
     handler: &mut DeliveryHandler<'_>,
     name: &str,
     bundle: &Bundle,
     failed: &RoaringBitmap,
     cause_of: fn(&str, Option<&StoredFailure>) -> StoredFailure,
-) {
-    let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return };
+) -> BTreeMap<String, RoaringBitmap> {
+    let mut failed_parts = BTreeMap::new();
+    let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return failed_parts };
     let failed = own.without_exempt(&(failed & &own.moved.0 & &bundle.reports.installed().0));
     let mut changed = Vec::new();
     for (other_name, other) in handler.delivery.dependencies(bundle) {
         let is_open = other.is_soaking() && is_same_source(name, other_name);
         let Some(mut rollout) = other.rollout.as_deref().filter(|_| is_open).cloned() else { continue };
         let open = rollout.without_exempt(&(&failed & &rollout.moved.0)) - &rollout.failed.0 - &rollout.skipped.0;
+        let view = handler.view();
         let clusters: RoaringBitmap =
-            open.into_iter().filter(|cluster| handler.view().is_one_change([bundle, other], *cluster)).collect();
+            open.into_iter().filter(|cluster| view.rules().fails_with(&view, [other, bundle], *cluster)).collect();
         if clusters.is_empty() {
             continue;
         }
@@ -234,8 +270,10 @@ pub(in crate::state::delivery) fn fail_other_parts(
         let cause = |cluster: ClusterId| (cluster, cause_of(name, own.failure_causes.get(&cluster)));
         rollout.failure_causes.extend(clusters.iter().take(room).map(cause));
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.reports.observed_status(cluster))));
+        failed_parts.insert(other_name.to_owned(), clusters.clone());
         rollout.apply_step(&Step::Fail(Bits(clusters)), handler.header.clock_millis());
         changed.push((other_name.to_owned(), Arc::new(Bundle { rollout: Some(Arc::new(rollout)), ..other.clone() })));
     }
     handler.delivery.bundles.extend(changed);
+    failed_parts
 }

@@ -418,8 +418,10 @@ pub(in crate::state::delivery) fn is_held_up(bundle: &Bundle) -> bool {
     let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
     let mut open = left.iter().filter(|cluster| !bundle.has_goal(*cluster)).peekable();
     let is_idle = rollout.state == State::Running && rollout.in_flight() == 0 && open.peek().is_some();
-    // A stage keeps its commit and approvals through a freeze.
-    let is_frozen = |cluster: ClusterId| bundle.goals.stage.is_none() && bundle.is_frozen(cluster);
+    // A stage keeps its commit and approvals through a freeze that would keep a newer one from all its clusters too.
+    let yields_to_freeze =
+        bundle.goals.stage.is_none() || !(&rollout.passed.0 | &rollout.members.0).is_subset(&bundle.frozen_clusters());
+    let is_frozen = |cluster: ClusterId| yields_to_freeze && bundle.is_frozen(cluster);
     let lacks_image = |cluster: ClusterId| rollout.prepulls.problem(cluster).is_some();
     is_idle
         && open

@@ -9,7 +9,7 @@
 //! | the hub updates `web` | the same | a fix |
 //! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
 //! | someone changes any object of the bundle | | a fix |
-//! | a fix for a dependency whose part of the commit failed with it | this module | a fix |
+//! | a fix for another bundle whose part of the commit failed with it | `decisions::restart` | a fix |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,6 +45,7 @@ pub struct Withdrawal {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_rendering: bool,
     /// A dependency whose part of the commit failed with it. Either part may be at fault, so its fix counts for both.
+    /// Only level 11 sets it; `joint_failures` has the later record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed_with: Option<String>,
 }
@@ -59,6 +60,10 @@ pub struct WithdrawnPair {
 }
 
 impl Withdrawal {
+    pub(super) fn commit(&self) -> &str {
+        &self.commit
+    }
+
     pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
         self.samples.iter().flat_map(|sample| sample.earlier.iter().chain([&sample.pair]))
     }
