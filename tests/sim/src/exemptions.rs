@@ -21,7 +21,7 @@ macro_rules! exemptions {
 
 exemptions! {
     "Approvals and the order of waves" {
-        /// An earlier cluster is not awaited if it was offline, suspended, new or relabelled at any time since the commit
+        /// An earlier cluster is not awaited if it was offline, suspended, frozen, new or relabelled at any time since the commit
         OrderAfterAbsence,
         /// A cluster that stops observing may apply a bundle's first release before its wave
         ObserverGetsFirstRelease,
@@ -94,14 +94,18 @@ exemptions! {
         UndeclaredDependencyDown,
     }
     "A new cluster gets what its peers run" {
-        /// During a freeze of other clusters
-        EmptyBesideFreeze,
         /// After any `rollout skip` of that cluster
         EmptyAfterSkip,
         /// The bundle may have changed between a hub's backup and its restore
         EmptyAfterRestore,
         /// Several people have to approve, and the hub has no record that they did
         EmptyWithoutApprovers,
+    }
+    "A fix or a revert in Git needs no command" {
+        /// After a hub restore
+        CommandAfterRestore,
+        /// Only the hub's next image has replaced a bad tag that a person wrote
+        RetryAfterHandEditedTag,
     }
     "`maxConcurrent`" {
         /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot

@@ -53,13 +53,15 @@ fn generated_months_keep_the_guarantees() {
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let mut any_breach: BTreeMap<&str, u64> = BTreeMap::new();
 
+    let mut extra_commands = 0;
     let lacks_row = switch_off_row();
     for seed in first..first + count {
         if lacks_row && !by_rule.is_empty() {
             break;
         }
         let month = Month::generate(seed);
-        let breaches = month.play().breaches;
+        let Played { breaches, extra_commands: needed, .. } = month.play();
+        extra_commands += needed;
         for guarantee in Guarantee::ALL {
             let is_broken = breaches.iter().any(|breach| breach.guarantee == Some(guarantee));
             *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
@@ -77,6 +79,7 @@ fn generated_months_keep_the_guarantees() {
     for (guarantee, histories) in by_guarantee {
         println!("guarantee {} ({guarantee:?}): violated in {histories} of {count} histories", guarantee as u8);
     }
+    println!("commands beyond approvals and people's own decisions: {extra_commands} in {count} histories");
     for (rule, histories) in any_breach {
         println!("rule {rule}: broken in {histories} histories, first in {}", by_rule.get(rule).map_or(0, Vec::len));
     }
@@ -108,6 +111,28 @@ fn an_unchecked_store_waits_alone_and_skips_the_release_that_was_never_checked()
         let shows =
             |event: &Event| matches!(event, Event::Viewed(views) if views.messages().any(|line| line.contains(text)));
         assert!(events().any(shows), "{text}");
+    }
+}
+
+#[test]
+fn an_unchecked_store_does_not_hold_its_stage() {
+    let release = Action::Commit(Edit::Release(App::Web, Place::Manifest, Quality::Good));
+    let setup = Setup { has_late_values: true, ..Setup::default() };
+    let actions = vec![Action::DelayLateChecks("store2"), release, Action::Ship, release, Action::Ship];
+    let played = Month { setup, actions }.play();
+    assert_eq!(played.breaches, []);
+    let commits = |store| Vec::from_iter(deployments(&played, store).into_iter().map(|(commit, _)| commit));
+    assert_eq!((commits("store3").first(), commits("store2").last()), (Some(&1), Some(&2)));
+}
+
+#[test]
+fn a_fix_of_the_dependent_alone_needs_no_command() {
+    for (layout, rolls_back) in [(Layout::Plain, true), (Layout::Plain, false), (Layout::Stages, true)] {
+        let dependency = Some(Dependency::UntilInstalled);
+        let setup = Setup { web: layout, db: Some(layout), dependency, rolls_back, ..Setup::default() };
+        let actions = vec![Action::Commit(Edit::ReleaseBoth(Quality::Bad, Quality::Good)), Action::Settle];
+        let played = Month { setup, actions }.play();
+        assert_eq!((played.breaches, played.extra_commands), (Vec::new(), 0), "{setup:?}");
     }
 }
 

@@ -45,6 +45,11 @@ impl Verb {
     pub const APPROVE: Self = Self::Approve { commit: None, wave: None };
 
     #[must_use]
+    pub fn approves(self) -> bool {
+        matches!(self, Self::Approve { .. } | Self::ApproveDeletions)
+    }
+
+    #[must_use]
     pub fn expedites(self) -> bool {
         matches!(self, Self::Expedite | Self::ExpediteThroughFreeze)
     }

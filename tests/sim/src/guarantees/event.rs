@@ -31,7 +31,9 @@ pub enum Event {
     BackedUp,
     /// The hub was lost, and restored from the last backup.
     Restored,
-    /// The team has repaired what it broke, and followed all advice.
+    /// The team has repaired what it broke, in the clusters and in Git. It now gives only the commands that it must.
+    Repaired,
+    /// The team has followed all advice.
     Ended,
 }
 

@@ -224,7 +224,10 @@ fn is_awaited(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push) -> boo
         && !is_unaffected
         && !is_arriving
         && needed.into_iter().chain([cluster]).all(|cluster| {
-            !past.was_cut_off(cluster, past.now) && !past.was_absent(Exemption::OrderAfterAbsence, cluster, since)
+            !past.was_cut_off(cluster, past.now)
+                && !past.was_absent(Exemption::OrderAfterAbsence, cluster, since)
+                && !past.was_frozen(cluster, past.now.saturating_sub(2 * LATENCY_MILLIS))
+                && !past.exempts(Exemption::OrderAfterAbsence, past.was_frozen(cluster, since))
         })
         && !past.was_skipped(bundle, cluster, push, since)
         && past.runs_in(cluster, bundle.app).all(|run| run.revision != revision)
@@ -249,7 +252,7 @@ fn wave_of(past: &Past, delivery: &Delivery, push: &Push) -> Wave {
 fn taken_canary(past: &Past, delivery: &Delivery, push: &Push) -> Option<Cluster> {
     let bundle = delivery.bundle;
     let is_undisturbed = past.setup.takes_canary
-        && past.clusters.iter().all(|cluster| past.is_steady(cluster, push.at))
+        && past.clusters.iter().all(|cluster| past.is_steady(cluster, push.at) && !past.was_frozen(cluster, push.at))
         && !past.was(Condition::HubPaused, push.at)
         && !past.was_ordered(bundle, push.at, |verb| !matches!(verb, Verb::Approve { .. }));
     // A rename changes every store, so its canary need not get another revision.

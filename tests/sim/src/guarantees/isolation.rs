@@ -4,7 +4,7 @@
 
 use super::command::Verb;
 use super::event::{DeploymentRow, Views};
-use super::git::{App, Cluster, Env, Labels, Scope};
+use super::git::{App, Cluster, Env, Labels};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
 use super::setup::{Bundle, DAY_MILLIS, Dependency, SOAK_MILLIS};
 use super::{Rule, Verdict, gates};
@@ -18,6 +18,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule::Views("false-failure", good_release_does_not_fail),
     Rule::Delivery("dependency", waits_for_dependency),
     Rule::Views("lab-waits", windows_do_not_hold_the_lab),
+    Rule::Views("held-by-freeze", freeze_holds_only_its_clusters),
 ];
 
 /// Enough for a first install, even if it takes its turn behind other new clusters.
@@ -84,9 +85,7 @@ fn new_cluster_is_installed(past: &Past, views: &Views) -> Verdict {
         return Ok(());
     }
     for cluster in past.clusters.iter().copied().filter(|cluster| past.is_steady(cluster, since)) {
-        // A cluster that loses its matching labels stays frozen.
-        let covers = |scope: Scope| past.pushes.iter().any(|push| scope.covers(cluster, push.tree.labels(cluster)));
-        if past.freezes(since).any(covers) || past.exempts(Exemption::EmptyBesideFreeze, past.had_freeze(since)) {
+        if past.was_frozen(cluster, since) {
             continue;
         }
         for app in past.setup.apps() {
@@ -157,6 +156,30 @@ fn windows_do_not_hold_the_lab(past: &Past, views: &Views) -> Verdict {
             && holds().all(|held| matches!(held.hold, None | Some("window" | "wave")));
         if let Some(lab) = past.members(bundle).find(is_left_waiting).filter(|_| is_idle && waits_for_windows) {
             return Err(format!("{lab} lacks the head of {}, whose rollout only waits for windows", row.bundle));
+        }
+    }
+    Ok(())
+}
+
+/// A wave that waits only for frozen clusters keeps no other cluster from its turn, unless it lacks a witness and says so.
+fn freeze_holds_only_its_clusters(past: &Past, views: &Views) -> Verdict {
+    let since = past.now.saturating_sub(INSTALL_MILLIS);
+    let is_calm = past.clusters.iter().all(|cluster| past.is_steady(cluster, since))
+        && past.pushes.iter().all(|push| push.at < since)
+        && past.orders.iter().all(|order| order.at < since)
+        && past.periods.iter().all(|period| period.from < since)
+        && past.runs.iter().all(|run| run.from < since && (run.is_healthy() || run.until < since));
+    for row in views.rollouts.iter().filter(|row| is_calm && row.status == "running" && !row.is_rollback) {
+        let rows = || views.deployments.iter().filter(|held| held.bundle == row.bundle);
+        let waits_for_freeze = rows().any(|held| held.hold == Some("frozen"))
+            && rows().all(|held| matches!(held.hold, None | Some("frozen" | "wave")))
+            && !row.message.contains("drover rollout skip");
+        let other = rows().find(|held| held.hold == Some("wave") && !past.was_frozen(held.cluster, since));
+        if let Some(other) = other.filter(|_| waits_for_freeze) {
+            return Err(format!(
+                "a freeze of other clusters holds {} in {}: {}",
+                row.bundle, other.cluster, row.message
+            ));
         }
     }
     Ok(())

@@ -80,16 +80,23 @@ impl Past {
         self.exempts(Exemption::BlameWithoutBaseline, bundle.app == App::Web && breaking.any(lacks_baseline))
     }
 
-    /// Whether `web` may have failed together with its dependency, which has been changed or retried since.
-    pub(super) fn has_fix_in_db(&self, bundle: Bundle, withdrawn: &Push) -> bool {
-        let db = Bundle { app: App::Db, ..bundle };
+    /// Whether a bundle's part of a commit may have failed together with the other application's, which has been changed or
+    /// retried since. A `db` that fails by itself gets nothing from a fix for `web`.
+    pub(super) fn has_fix_in_other_part(&self, bundle: Bundle, withdrawn: &Push) -> bool {
+        let other = Bundle { app: if bundle.app == App::Web { App::Db } else { App::Web }, ..bundle };
         let is_changed = self.trees_since(withdrawn).any(|tree| {
-            tree.targets(db).any(|cluster| tree.revision(App::Db, cluster) != withdrawn.tree.revision(App::Db, cluster))
+            let differs = |cluster| tree.revision(other.app, cluster) != withdrawn.tree.revision(other.app, cluster);
+            tree.targets(other).any(differs)
         });
-        bundle.app == App::Web
-            && self.setup.is_linked()
-            && self.runs_of(db).any(|run| run.undoes.is_some() && run.from > withdrawn.at)
-            && (is_changed || self.was_ordered(db, withdrawn.at, |verb| matches!(verb, Verb::Retry(_))))
+        let is_withdrawn_run = |run: &&Run| self.commits_of(run).any(|push| push.number == withdrawn.number);
+        let runs = || self.runs_of(bundle).filter(is_withdrawn_run);
+        let is_joint = runs().any(|run| self.has_shared_commit(run, 0..=withdrawn.number))
+            || bundle.app == App::Web && self.runs_of(other).any(|run| run.undoes.is_some() && run.from > withdrawn.at);
+        let is_retried = self.was_ordered(other, withdrawn.at, |verb| matches!(verb, Verb::Retry(_) | Verb::Resume));
+        self.setup.is_linked()
+            && is_joint
+            && (bundle.app == App::Web || runs().all(Run::is_healthy))
+            && (is_changed || is_retried)
     }
 
     /// Whether a run of `db` broke a `web` that had worked, where its rollout watches that.

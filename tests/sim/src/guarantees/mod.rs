@@ -6,6 +6,7 @@
 //! A workload shows its revision, but not its commit, and several commits can give a cluster the same revision. A rule
 //! therefore objects only if no such commit satisfies it.
 
+mod attention;
 pub mod command;
 pub mod event;
 mod gates;
@@ -86,6 +87,8 @@ pub struct Judgement {
     pub breaches: Vec<Breach>,
     /// Those without which there would be more.
     pub exemptions: BTreeSet<Exemption>,
+    /// The commands that the month needed in the end, beyond approvals and people's own decisions.
+    pub extra_commands: usize,
 }
 
 #[must_use]
@@ -121,5 +124,6 @@ pub fn check(setup: Setup, records: &[Record]) -> Judgement {
         }
         past.add(&record.event, delivery);
     }
-    Judgement { breaches, exemptions: past.exemptions.needed() }
+    let exemptions = past.exemptions.needed();
+    Judgement { breaches, exemptions, extra_commands: attention::extra_commands(&past).count() }
 }

@@ -32,6 +32,8 @@ pub(super) struct Past {
     pub(super) restores: Vec<Restore>,
     pub(super) pulls: Vec<(Cluster, App, Revision)>,
     pub(super) exemptions: Exemptions,
+    /// When the team had removed all obstacles, and fixed Git.
+    pub(super) repaired_at: u64,
     readings: Vec<Reading>,
     backed_up_at: u64,
 }
@@ -121,6 +123,7 @@ pub(super) struct Order {
     pub(super) bundle: Bundle,
     pub(super) verb: Verb,
     pub(super) operator: u64,
+    pub(super) is_suggested: bool,
     pub(super) answer: String,
     pub(super) rollout: RolloutRow,
 }
@@ -331,6 +334,12 @@ impl Past {
 
     pub(super) fn had_freeze(&self, from: u64) -> bool {
         self.freezes(from).next().is_some()
+    }
+
+    /// A cluster that loses its matching labels stays frozen.
+    pub(super) fn was_frozen(&self, cluster: Cluster, from: u64) -> bool {
+        let covers = |scope: Scope| self.pushes.iter().any(|push| scope.covers(cluster, push.tree.labels(cluster)));
+        self.freezes(from).any(covers)
     }
 
     /// The scopes of the freezes since `from`.

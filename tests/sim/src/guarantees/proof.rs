@@ -10,13 +10,14 @@ use super::event::Views;
 use super::gates::{earlier_clusters, for_some_commit, required_stage};
 use super::git::{App, Cluster, Env, Quality, Revision, Tag, Tree};
 use super::past::{Condition, Delivery, Past, Push, Run};
-use super::setup::Bundle;
+use super::setup::{Bundle, Wave};
 use super::{Rule, Verdict};
 use crate::exemptions::Exemption;
 
 pub(super) const RULES: &[Rule] = &[
     Rule::Delivery("stage-proof", stage_proof),
     Rule::Delivery("wave-proof", wave_proof),
+    Rule::Delivery("soak-witness", every_soak_has_a_witness),
     Rule::Delivery("emptied-wave", emptied_wave_proves_nothing),
     Rule::Delivery("lapsed-proof", super::lapse::stage_still_works),
     Rule::Delivery("lapsed-gate", super::lapse::gates_still_pass),
@@ -67,6 +68,36 @@ fn wave_proof(past: &Past, delivery: &Delivery) -> Verdict {
         })?;
     }
     Ok(())
+}
+
+/// The lab's soak does not stand in for that of the canary stores, whatever keeps those from the release.
+fn every_soak_has_a_witness(past: &Past, delivery: &Delivery) -> Verdict {
+    let (bundle, tag) = (delivery.bundle, delivery.revision.manifest);
+    let since = past.pushes[tag.commit].at;
+    let is_waived = past.was_ordered(bundle, since, |verb| verb.expedites() || verb == Verb::Resume);
+    if is_waived || delivery.previous.is_none() || !new_tags(past, delivery).contains(&tag) {
+        return Ok(());
+    }
+    let was_canary = |cluster: Cluster| {
+        let mut labels = past.trees_since(&past.pushes[tag.commit]).map(|tree| tree.labels(cluster));
+        labels.any(|labels| past.setup.first_wave(labels) == Wave::Canary)
+    };
+    // A wave that tolerates failures goes on after them, and they are tests too.
+    let is_witness = |run: &Run| proves(past, run, tag) || has_failed_within_budget(past, bundle, run.cluster, tag);
+    if past.runs_of(bundle).any(|run| was_canary(run.cluster) && is_witness(run)) {
+        return Ok(());
+    }
+    for_some_commit(past, delivery, |push| {
+        let is_awaited = |cluster: &Cluster| {
+            was_canary(cluster)
+                && is_due(past, bundle, cluster, push, tag)
+                && !past.was_skipped(bundle, cluster, push, since)
+        };
+        match earlier_clusters(past, delivery, push).into_iter().find(is_awaited) {
+            Some(cluster) => Err(format!("although {tag} has not soaked in a canary store, such as {cluster}")),
+            None => Ok(()),
+        }
+    })
 }
 
 /// Whether a cluster has tried the tag and failed, in a wave of which the policy lets half fail.

@@ -300,3 +300,24 @@ fn holds_without_a_cause_and_views_that_disagree_are_noticed() {
         .view(Views { rollouts: vec![row], notifications, ..Views::default() })
         .breaks(&["same-notification"]);
 }
+
+#[test]
+fn the_labs_soak_does_not_replace_that_of_an_offline_canary() {
+    let story = Story::with(Setup { web: Layout::Plain, ..Setup::default() });
+    let story = story.then(Event::Site("store1", SiteChange::Disconnected)).edit(Edit::ReleaseAll);
+    let story = story.deploy("dev", 1).deploy("stg", 1).soak();
+    story.clone().deploy("store2", 1).breaks(&["soak-witness"]);
+    story.run(Command::Steer { verb: Verb::Skip("store1"), bundle: "web".into() }).deploy("store2", 1).passes();
+}
+
+#[test]
+fn a_repaired_fleet_needs_no_retry_unless_a_person_has_stopped_it() {
+    let finish = |story: Story| {
+        let command = Command::Steer { verb: Verb::Retry(None), bundle: "web-prod".into() };
+        let retry = Exchange { command, operator: 0, answer: Ok(String::new()), is_suggested: true, rollout: None };
+        let story = story.then(Event::Repaired).then(Event::Answered(retry));
+        story.deploy("store2", 1).deploy("store3", 1).then(Event::Ended)
+    };
+    finish(Story::past_canary()).breaks(&["git-is-enough"]);
+    finish(Story::past_canary().steer(Verb::Abort, 1)).passes();
+}

@@ -17,6 +17,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule::Views("wait", wait_succeeds_only_when_deployed),
     Rule::Answer("advice-refused", advice_is_accepted),
     Rule::End("convergence", advice_leads_to_git),
+    Rule::End("git-is-enough", super::attention::git_is_enough),
 ];
 
 /// `None` for a cause that cannot be judged from outside.

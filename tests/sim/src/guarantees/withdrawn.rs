@@ -125,7 +125,7 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                     && (is_last || push.at < at)
                     && (is_repeated || only_updates_other_images(past, withdrawn, push, stage));
                 let is_lifted = [stage, delivery.bundle].iter().any(|bundle| is_overridden(past, *bundle, push, at));
-                let is_lifted = is_lifted || cause != "was aborted" && past.has_fix_in_db(stage, withdrawn);
+                let is_lifted = is_lifted || cause != "was aborted" && past.has_fix_in_other_part(stage, withdrawn);
                 if applies
                     && at < delivery.sent_after
                     && !is_lifted

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::guarantees::command::Verb;
-use crate::guarantees::git::{App, Cluster, Env, Freeze, Image, Labels, Quality, Scope, Tag, Tree};
+use crate::guarantees::git::{App, Cluster, Content, Env, Freeze, Image, Labels, Quality, Scope, Tag, Tree};
 use crate::guarantees::setup::{Layout, Setup};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +69,8 @@ pub enum Edit {
     Release(App, Place, Quality),
     /// Gives every application a good tag in its manifest, and replaces all bad tags.
     ReleaseAll,
+    /// Replaces the bad tags, and changes nothing else.
+    FixBadTags,
     /// One commit with new manifests for `web` and `db`, in that order.
     ReleaseBoth(Quality, Quality),
     /// Removes an application's values from VariableSets and Clusters.
@@ -117,12 +119,8 @@ impl Edit {
                     Place::Value(scope) => content.values.entry(scope).or_default(),
                 } = Tag { commit, quality };
             }
-            Self::ReleaseAll => {
-                for content in &mut tree.apps[..setup.apps().len()] {
-                    let values = content.values.values_mut().chain([&mut content.default]);
-                    let replaced = values.filter(|tag| tag.quality != Quality::Good).chain([&mut content.manifest]);
-                    replaced.for_each(|tag| *tag = Tag { commit, quality: Quality::Good });
-                }
+            Self::ReleaseAll | Self::FixBadTags => {
+                replace_tags(&mut tree.apps[..setup.apps().len()], commit, self == Self::ReleaseAll);
             }
             Self::ReleaseBoth(web, db) => {
                 tree = Self::Release(App::Web, Place::Manifest, web).apply(tree, setup, commit, now_millis)?;
@@ -165,5 +163,16 @@ impl Edit {
             Self::RemoveFreeze => tree.freeze = None,
         }
         Some(tree)
+    }
+}
+
+fn replace_tags(apps: &mut [Content], commit: usize, includes_manifests: bool) {
+    let good = Tag { commit, quality: Quality::Good };
+    for content in apps {
+        let tags = content.values.values_mut().chain([&mut content.default, &mut content.manifest]);
+        tags.filter(|tag| tag.quality != Quality::Good).for_each(|tag| *tag = good);
+        if includes_manifests {
+            content.manifest = good;
+        }
     }
 }

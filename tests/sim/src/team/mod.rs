@@ -42,6 +42,8 @@ pub struct Played {
     pub breaches: Vec<Breach>,
     /// Those without which a rule or an invariant would have been broken.
     pub exemptions: BTreeSet<Exemption>,
+    /// The commands that it needed in the end, beyond approvals and people's own decisions.
+    pub extra_commands: usize,
     /// One line for each bundle in each cluster.
     pub assignments: String,
 }
@@ -56,6 +58,7 @@ impl Month {
         player.world.check_replay();
         let records = player.world.take_records();
         let mut exemptions = player.world.exemptions.needed();
+        let mut extra_commands = 0;
         let breaches = match player.world.violation() {
             // The runtime has stopped, so the remaining records mean nothing.
             Some(violation) => {
@@ -66,9 +69,10 @@ impl Month {
             None => {
                 let judgement = guarantees::check(self.setup, &records);
                 exemptions.extend(judgement.exemptions);
+                extra_commands = judgement.extra_commands;
                 judgement.breaches
             }
         };
-        Played { records, breaches, exemptions, assignments: player.world.assignments() }
+        Played { records, breaches, exemptions, extra_commands, assignments: player.world.assignments() }
     }
 }

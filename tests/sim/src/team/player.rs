@@ -43,6 +43,11 @@ pub fn first_tree(setup: &Setup) -> Tree {
     tree
 }
 
+/// The team first approves, ends its own holds and waits, so that it gives any other command only if the fleet needs it.
+fn is_last_resort(command: &Command) -> bool {
+    matches!(command, Command::Steer { verb, .. } if !verb.approves() && *verb != Verb::Unpin)
+}
+
 impl Player {
     pub(super) fn start(setup: Setup) -> Self {
         let mut player = Self {
@@ -235,6 +240,7 @@ impl Player {
 
     pub(super) fn finish(&mut self) {
         self.repair();
+        self.world.record(Event::Repaired);
         let mut followed: Vec<Command> = Vec::new();
         let mut has_pushed_fix = false;
         let mut has_waited = false;
@@ -252,18 +258,21 @@ impl Player {
                 _ => true,
             };
             let repeats = |command: &Command| followed.iter().filter(|earlier| *earlier == command).count();
-            let next = advice::suggestions(&self.views).into_iter().filter(advances).min_by_key(repeats);
-            if let Some(command) = next.filter(|command| repeats(command) < self.repeats_max()) {
+            let mut suggestions = advice::suggestions(&self.views);
+            suggestions.retain(|command| advances(command) && repeats(command) < self.repeats_max());
+            let next = suggestions.into_iter().min_by_key(|command| (is_last_resort(command), repeats(command)));
+            if let Some(command) = next.filter(|command| has_waited || !is_last_resort(command)) {
                 followed.push(command.clone());
                 self.world.run_as_colleague(command, true);
+            } else if !std::mem::replace(&mut has_waited, true) {
+                self.world.run_for(PATIENCE_MILLIS);
             } else if self.world.visit_cut_off_site()
                 || !has_pushed_fix && self.views.messages().any(|message| message.contains(" a fix"))
             {
                 has_pushed_fix = true;
                 followed.clear();
                 self.play(Action::Commit(Edit::ReleaseAll));
-            } else if !std::mem::replace(&mut has_waited, true) {
-                self.world.run_for(PATIENCE_MILLIS);
+                has_waited = false;
             } else {
                 break;
             }
@@ -293,10 +302,6 @@ impl Player {
         if !self.world.operator_freezes().is_empty() {
             self.play(Action::Unfreeze);
         }
-        let head = Rc::clone(&self.head);
-        let mut tags = head.tree.apps.iter().flat_map(|app| app.values.values().chain([&app.manifest, &app.default]));
-        if tags.any(|tag| tag.quality != Quality::Good) {
-            self.play(Action::Commit(Edit::ReleaseAll));
-        }
+        self.play(Action::Commit(Edit::FixBadTags));
     }
 }

@@ -55,6 +55,7 @@ fn describe(event: &Event) -> Option<String> {
         Event::RenderingChanged => "the hub renders differently".into(),
         Event::BackedUp => "the hub is backed up".into(),
         Event::Restored => "the hub is lost and restored".into(),
+        Event::Repaired => "the team has repaired the clusters and Git".into(),
         Event::Viewed(_) | Event::Ended => return None,
     })
 }

@@ -83,6 +83,7 @@ impl Past {
             Event::MetricsDown(false) => self.end(Condition::MetricsDown),
             Event::RenderingChanged => self.begin(Condition::RenderingChanged, self.now),
             Event::BackedUp => self.backed_up_at = self.now,
+            Event::Repaired => self.repaired_at = self.now,
             Event::Restored => self.add_restore(),
             Event::Answered(_) | Event::Deployed(..) | Event::Ended => {}
         }
@@ -135,6 +136,7 @@ impl Past {
                     bundle,
                     verb: *verb,
                     operator: exchange.operator,
+                    is_suggested: exchange.is_suggested,
                     rollout,
                 });
             }
