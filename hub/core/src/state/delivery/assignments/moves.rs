@@ -31,7 +31,7 @@ use crate::state::delivery::rollouts::turns::record_head_start;
 use crate::state::delivery::rollouts::withdrawal::inherit_withdrawal;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Rollout, Step};
-use crate::state::{Bundle, Delivery, FAILED_NAMED_MAX, Refused, StoredFailure, results};
+use crate::state::{Bundle, Delivery, FAILED_NAMED_MAX, Refused, results};
 
 impl DeliveryHandler<'_> {
     pub(in crate::state) fn approve_deletions(
