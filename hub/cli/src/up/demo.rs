@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
-use proto_wire::status::{Filter, Health};
+use proto_wire::status::{Filter, FleetStatus, Health, Severity};
 
 use super::example::Example;
 use super::work_dir::{Outage, RunningFleet};
@@ -77,6 +77,17 @@ pub(super) fn is_example(repository: &Path) -> bool {
     [POLICY_FILE, DEPLOYMENT_FILE, CONFIG_FILE].iter().all(|file| repository.join(file).is_file())
 }
 
+/// Whether the stories work: each of the storefront's clusters is connected and has reported on a release.
+pub(super) fn is_ready(status: &FleetStatus) -> bool {
+    let bundles = [BUNDLE, STAGING].map(qualify_bundle);
+    let is_store_connected = status.clusters.iter().any(|cluster| cluster.name == OFFLINE_STORE && cluster.connected);
+    let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
+    let mut own = deployments.filter(|deployment| bundles.contains(&deployment.bundle)).peekable();
+    is_store_connected
+        && own.peek().is_some()
+        && own.all(|deployment| !matches!(deployment.severity(), Severity::Unknown | Severity::Progressing))
+}
+
 pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> {
     let context = Context::load(settings.context.as_deref())?.path;
     let fleet = RunningFleet::beside(&context).filter(|fleet| is_example(&fleet.source())).with_context(|| {
@@ -89,11 +100,7 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
     let example = Example::open(&fleet.source());
     let has_staging = fs::read_to_string(fleet.source().join(BUNDLE_FILE)).is_ok_and(|text| text.contains(STAGING));
     let mut demo = Demo { client: settings.client()?, fleet, example, has_staging };
-    ensure!(
-        demo.fleet.is_simulated(OFFLINE_STORE),
-        "{OFFLINE_STORE} is not running as a simulated cluster\nwait until it has joined, or start the fleet without \
-         --kubeconfig"
-    );
+    demo.await_start().await?;
     say("The hub, the spokes and the commits are real. The clusters and their Pods are simulated.\n")?;
     match arguments.story {
         Story::Release => demo.release().await?,
@@ -118,6 +125,27 @@ struct Demo {
 }
 
 impl Demo {
+    /// Waits for the first installation. A later story copes with clusters that an earlier one has left behind.
+    async fn await_start(&mut self) -> Result<()> {
+        let is_first = self.example.git(&["rev-list", "--count", "HEAD"])? == "1";
+        let mut poller = Poller::new(Some(STEP_TIMEOUT));
+        loop {
+            if let Some(status) = poller.ask(Box::pin(self.client.status_of(&[]))).await? {
+                let is_real = status.clusters.iter().any(|one| one.connected && !self.fleet.is_simulated(&one.name));
+                let is_simulated = self.fleet.is_simulated(OFFLINE_STORE);
+                ensure!(
+                    is_simulated || !is_real,
+                    "the demo needs simulated clusters\nstart the fleet without --kubeconfig"
+                );
+                if is_simulated && (!is_first || is_ready(&status)) {
+                    return Ok(());
+                }
+            }
+            poller.progress("Waiting for the fleet to start.");
+            ensure!(poller.pause().await, "the fleet has not started\nsee `drover status`");
+        }
+    }
+
     async fn release(&mut self) -> Result<()> {
         let commit = self.ship(Story::Release).await?;
         let rollout = self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
@@ -148,7 +176,10 @@ impl Demo {
         {
             say(&format!("What the failed stores share: {}.", hint.message))?;
         }
-        say("They stay broken, so that you can look: `drover status --summary`. `drover demo release` fixes them.")
+        say(
+            "They stay broken, so that you can look. `drover status --unhealthy` says what broke, why, and whose commit it was.",
+        )?;
+        say("`drover rollback storefront` undoes that commit, and `drover demo release` commits a fix.")
     }
 
     async fn outage(&mut self) -> Result<()> {

@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::checkout::Checkout;
 use super::child::{self, Child};
 use super::clusters::{self, SpokeSpec};
 use super::event::{self, Event, Kind};
@@ -60,6 +61,10 @@ pub struct Fleet {
     work_dir: WorkDir,
     example: Option<Example>,
     source: String,
+    /// Set if the hub follows the branch that a local source has checked out.
+    checkout: Option<Checkout>,
+    /// The lines that offer the demos, until those work.
+    demo_hint: Option<Vec<String>>,
     reporter: Reporter,
     hubs: Vec<Child>,
     spokes: Vec<Child>,
@@ -95,6 +100,8 @@ impl Fleet {
             work_dir,
             example,
             source,
+            checkout: None,
+            demo_hint: None,
             hubs: Vec::new(),
             spokes: Vec::new(),
             clusters: BTreeSet::new(),
@@ -112,6 +119,11 @@ impl Fleet {
         let deadline = self.arguments.until_settled.map(|timeout| Instant::now() + timeout);
         let started = Event::new(Kind::Started, time::now_unix_millis());
         self.reporter.event(&started.with_message(self.work_dir.path().display().to_string()))?;
+        if self.example.is_none() {
+            let is_followed =
+                |checkout: &Checkout| self.arguments.reference.as_ref().is_none_or(|named| *named == checkout.branch);
+            self.checkout = Checkout::open(&self.source).await.filter(is_followed);
+        }
         let context = self.start_hub().await?;
         let mut client = Client::new(context.clone()).with_request_timeout(self.request_timeout);
         let console = self.console_hint(&mut client).await;
@@ -145,6 +157,7 @@ impl Fleet {
             if reasons.is_empty() && deadline.is_some() {
                 reasons.extend(settled::outdated_source(client, &self.hub_state.status).await);
             }
+            self.print_hints().await?;
             self.report_settled(reasons.is_empty())?;
             self.reporter.state(&self.hub_state.status, &self.clusters)?;
             match deadline {
@@ -194,15 +207,16 @@ impl Fleet {
         Ok(context)
     }
 
+    fn reference(&self) -> &str {
+        let branch = self.checkout.as_ref().map(|checkout| checkout.branch.as_str());
+        self.arguments.reference.as_deref().or(branch).unwrap_or(example::BRANCH)
+    }
+
     fn hub_command(&self, dir: &Path) -> Result<Command> {
         let mut command = Command::new(Program::Hub.path()?);
         command.arg("run").arg("--dir").arg(dir);
         command.args(["--listen", "127.0.0.1:0", "--web", "127.0.0.1:0", "--print-ready", &die_with_parent_flag()]);
-        command.arg("--source").arg(&self.source);
-        match &self.arguments.reference {
-            Some(reference) => command.arg("--ref").arg(reference),
-            None => command.args(["--ref", example::BRANCH]),
-        };
+        command.args(["--source", &self.source, "--ref", self.reference()]);
         if let Some(path) = &self.arguments.path {
             command.arg("--path").arg(path);
         }
@@ -229,6 +243,9 @@ impl Fleet {
             if self.work_dir.is_temporary() { "deleted on exit unless you pass --dir" } else { "kept on exit" };
         let mut text =
             format!("\nWork folder  {work_dir} (contains the logs; {retention})\nSource       {}\n", self.source);
+        if self.example.is_none() {
+            text.push_str(&format!("Branch       {} (--ref names another branch or a tag)\n", self.reference()));
+        }
         if self.work_dir.is_temporary() && !self.arguments.kubeconfigs.is_empty() {
             text.push_str(
                 "A real cluster stays bound to its first hub and rejects any other. Pass --dir to reuse this hub.\n",
@@ -239,13 +256,15 @@ impl Fleet {
             text.push_str("Clusters     simulated in memory, with their Pods; the hub and the spokes are real\n");
         }
         let binary = std::env::current_exe().context("cannot determine the path of the drover binary")?;
-        if let Some(example) = &self.example {
-            let stories = demo::hint(&self.work_dir.source(), &binary, &self.work_dir.context());
-            let lines = stories.filter(|_| is_simulated).unwrap_or_else(|| {
-                let (file, commit) = example.hint();
-                let title = "Commit a change and watch it deploy:".to_owned();
-                vec![title, format!("  edit    {}", file.display()), format!("  commit  {commit}")]
-            });
+        if self.example.is_some() && is_simulated {
+            self.demo_hint = demo::hint(&self.work_dir.source(), &binary, &self.work_dir.context());
+        }
+        if self.demo_hint.is_some() {
+            text.push_str("\nThe demo commands appear here once the stores run their first release.\n");
+        } else if let Some(example) = &self.example {
+            let (file, commit) = example.hint();
+            let title = "Commit a change and watch it deploy:".to_owned();
+            let lines = vec![title, format!("  edit    {}", file.display()), format!("  commit  {commit}")];
             text.push_str(&format!("\n{}\n", lines.join("\n")));
             self.reporter.set_hint([vec![String::new()], lines].concat());
         }
@@ -256,6 +275,19 @@ impl Fleet {
             shell(&binary)
         ));
         self.reporter.message(&text)
+    }
+
+    async fn print_hints(&mut self) -> Result<()> {
+        if let Some(lines) = self.demo_hint.take_if(|_| demo::is_ready(&self.hub_state.status)) {
+            self.reporter.message(&format!("\n{}\n", lines.join("\n")))?;
+            self.reporter.set_hint([vec![String::new()], lines].concat());
+        }
+        if let Some(checkout) = &mut self.checkout
+            && let Some(message) = checkout.new_edits(self.arguments.path.as_deref(), self.work_dir.path()).await
+        {
+            self.reporter.message(&message)?;
+        }
+        Ok(())
     }
 
     /// Reports processes that have exited. Fails if no hub replica is left; a dead spoke only shows as disconnected.

@@ -1,6 +1,7 @@
 //! `drover up`: runs a complete fleet on one machine, using the real hub and spoke binaries over loopback.
 
 pub mod absent;
+mod checkout;
 pub mod child;
 pub mod clusters;
 pub mod demo;
@@ -34,7 +35,7 @@ pub struct Arguments {
     /// built-in example]
     #[arg(long, value_name = "URL|PATH")]
     source: Option<String>,
-    /// Branch or tag to follow [default: main]
+    /// Branch or tag to follow [default: the branch of a local checkout, or else main]
     #[arg(long = "ref", value_name = "REF", requires = "source")]
     reference: Option<String>,
     /// Directory within the repository

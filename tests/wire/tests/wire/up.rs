@@ -32,6 +32,21 @@ fn settled(up: &mut Up) -> Result<()> {
 }
 
 #[test]
+fn follows_the_branch_of_a_checkout_and_names_uncommitted_edits() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    workspace.repo.git(&["branch", "--move", "master"])?;
+    let mut up = workspace.up(&[])?;
+    settled(&mut up)?;
+    ensure!(up.stderr().contains("Branch       master") && !up.stderr().contains("uncommitted"), "{}", up.stderr());
+    workspace.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    wait_for("the warning", || Ok(up.stderr().contains("uncommitted changes, such as web/web.yaml")))?;
+    let commit = workspace.repo.commit("two")?;
+    up.wait("the commit", |event| event["commit"] == *commit && event["health"] == "Healthy")?;
+    ensure!(up.stderr().matches("uncommitted").count() == 1, "{}", up.stderr());
+    Ok(())
+}
+
+#[test]
 fn sigkill_leaves_no_orphans() -> Result<()> {
     let mut workspace = workspace(DECLARED)?;
     let mut up = workspace.up(&[])?;
