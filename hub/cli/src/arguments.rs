@@ -111,13 +111,14 @@ enum Command {
     /// Show the sync and health of every bundle in every cluster, worst first
     ///
     /// On a terminal, more than 100 deployments are shown as a summary with the worst ones; --all lists every one. A
-    /// deployment is one bundle in one cluster.
+    /// deployment is one bundle in one cluster. Below the table, each failed release has its cause, its commit and the
+    /// next command; a terminal then leaves out the settled deployments.
     Status(fleet::status::Arguments),
-    /// List clusters, bundles, versions, rollouts, objects, events and more
+    /// List clusters, bundles, versions, objects, events and more
     #[command(subcommand)]
     Get(Get),
     /// Show the details of a cluster or of a bundle's rollout
-    #[command(subcommand)]
+    #[command(subcommand, hide = true)]
     Describe(Describe),
     /// Explain why a cluster, or one of its bundles, does not match Git
     Explain(fleet::explain::Arguments),
@@ -159,10 +160,10 @@ enum Command {
     ///
     /// Only an admin can end somebody else's freeze.
     Unfreeze(fleet::freeze::Unfreeze),
-    /// Add, list and remove clusters
+    /// Add, replace and remove clusters
     #[command(subcommand)]
     Cluster(cluster::Action),
-    /// List and fetch Git sources, and approve rewritten history
+    /// Fetch Git sources, and approve rewritten history
     #[command(subcommand)]
     Source(source::Action),
     /// List the clusters' age keys, and re-encrypt SOPS files for them
@@ -211,7 +212,7 @@ enum Get {
     #[command(flatten)]
     Fleet(fleet::get::Resource),
     /// List the current rollout of each bundle, like `drover rollout list`
-    #[command(alias = "rollout")]
+    #[command(alias = "rollout", hide = true)]
     Rollouts(fleet::get::BundleArguments),
 }
 
@@ -236,6 +237,12 @@ pub fn parse_and_run() -> Result<ExitCode> {
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let context = arguments.context.clone().filter(|path| !path.is_empty()).map(PathBuf::from);
     let settings = Settings { context, request_timeout: arguments.request_timeout };
+    if let Some(selector) = crate::labels::typed_selector(&matches) {
+        block_on(async {
+            crate::labels::warn_of_unknown(&selector, &settings).await;
+            Ok(ExitCode::SUCCESS)
+        })?;
+    }
     arguments
         .run(&settings)
         .or_else(|error| block_on(async { Err(names::add_suggestions(error, &matches, &settings).await) }))

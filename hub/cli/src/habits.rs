@@ -34,6 +34,7 @@ fn for_command(word: &str) -> Option<&'static str> {
             "`drover status` lists the bundles in each cluster, and `drover get objects CLUSTER` their objects"
         }
         "app" | "apps" | "applications" | "kustomizations" | "helmreleases" => "use `drover get bundles`",
+        "approve" => "use `drover rollout approve BUNDLE`",
         "events" => "use `drover get events`",
         "exec" | "port-forward" => "Drover opens no connection into a Pod; `drover logs CLUSTER BUNDLE` shows its log",
         "config" => "a context is a file; select it with --context FILE or $DROVER_CONTEXT",

@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: &[(&str, &[&str])] = &[
     ("to get started", &["up", "demo", "init", "login", "ui"]),
     ("for a checkout, before you push", &["lint", "render", "plan", "simulate", "lock", "secret"]),
-    ("to see what runs, and why", &["status", "get", "describe", "explain", "diff", "logs", "inventory"]),
+    ("to see what runs, and why", &["status", "get", "explain", "diff", "logs", "inventory"]),
     ("to release", &["rollout", "wait", "history", "rollback", "freeze", "unfreeze", "suspend", "resume"]),
     ("to manage the fleet", &["cluster", "source", "hub", "operator", "token", "whoami"]),
     ("to migrate", &["import", "compare"]),
@@ -101,11 +101,32 @@ mod tests {
     #[test]
     fn every_command_is_in_one_group() {
         let root = Arguments::command();
-        let mut commands = Vec::from_iter(root.get_subcommands().map(Command::get_name));
+        let mut commands =
+            Vec::from_iter(root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name));
         let mut grouped = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.iter().copied()));
         commands.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, commands);
+    }
+
+    #[test]
+    fn duplicates_work_and_are_in_no_help() {
+        let root = with_groups_and_examples(Arguments::command());
+        let parse =
+            |line: &str| root.clone().try_get_matches_from(["drover"].into_iter().chain(line.split_whitespace()));
+        for (parent, name, rest) in [
+            ("", "describe", "cluster a"),
+            ("", "describe", "rollout web"),
+            ("get", "rollouts", ""),
+            ("rollout", "undo", "web"),
+            ("rollout", "history", "web"),
+            ("cluster", "list", ""),
+            ("source", "list", ""),
+        ] {
+            assert!(parse(&format!("{parent} {name} {rest}")).is_ok(), "{parent} {name}");
+            let help = parse(&format!("{parent} --help")).err().map(|help| help.to_string()).unwrap_or_default();
+            assert!(help.contains("Commands") && !help.contains(&format!("\n  {name} ")), "{help}");
+        }
     }
 
     #[test]

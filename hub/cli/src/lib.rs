@@ -16,6 +16,7 @@ pub mod fleet;
 mod habits;
 mod help;
 pub mod hub;
+mod labels;
 pub mod names;
 pub mod output;
 pub mod programs;

@@ -12,7 +12,7 @@ use crate::client::{Client, Settings};
 use crate::error::Error;
 
 /// Names are only a convenience, so a slow hub must not delay a command or a shell for long.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Commands whose names come from a checkout. They never contact a hub.
 pub const OFFLINE_COMMANDS: [&str; 8] = ["up", "init", "import", "lint", "render", "lock", "plan", "simulate"];
 
@@ -80,18 +80,30 @@ pub fn closest<'a>(kind: Kind, typed: &str, known: &'a [String]) -> Option<&'a s
     distances.min().filter(|(distance, ..)| *distance <= typed.len() / 3).map(|(.., name)| name)
 }
 
-/// Adds "did you mean" to a not-found error, for each misspelt name on the command line.
+/// Adds to a not-found error: "did you mean" for each misspelt name on the command line, and the right command for a
+/// bundle in the place of a cluster.
 pub async fn add_suggestions(error: anyhow::Error, matches: &ArgMatches, settings: &Settings) -> anyhow::Error {
     let Some(Error::NotFound(message)) = error.downcast_ref::<Error>() else { return error };
-    if message.contains("did you mean") || matches.subcommand_name().is_none_or(|name| OFFLINE_COMMANDS.contains(&name))
-    {
+    let Some(command) = hub_command(matches) else { return error };
+    let Ok(mut client) = settings.client() else { return error };
+    let has_suggestion = message.contains("did you mean");
+    let mut message = format!("{error:#}");
+    let (typed_clusters, typed_bundles) = (typed_names(matches, Kind::Cluster), typed_names(matches, Kind::Bundle));
+    if typed_clusters.is_empty() && (typed_bundles.is_empty() || has_suggestion) {
         return error;
     }
-    let Ok(mut client) = settings.client() else { return error };
-    let mut message = format!("{error:#}");
-    for kind in [Kind::Cluster, Kind::Bundle] {
-        let typed = typed_names(matches, kind);
-        let known = if typed.is_empty() { Vec::new() } else { list(&mut client, kind).await };
+    let clusters = if typed_clusters.is_empty() { Vec::new() } else { list(&mut client, Kind::Cluster).await };
+    let bundles = list(&mut client, Kind::Bundle).await;
+    let is_bundle = |name: &&String| !clusters.contains(*name) && bundles.contains(&qualify_bundle(name));
+    if let Some(bundle) = typed_clusters.iter().find(is_bundle) {
+        let cluster = typed_bundles.iter().find(|name| clusters.contains(*name));
+        let advice = for_bundle(&command, bundle, cluster.map(String::as_str));
+        return Error::NotFound(format!("{message}\n{bundle:?} is a bundle; {advice}")).into();
+    }
+    if has_suggestion {
+        return error;
+    }
+    for (kind, typed, known) in [(Kind::Cluster, typed_clusters, clusters), (Kind::Bundle, typed_bundles, bundles)] {
         for name in &typed {
             if let Some(closest) = closest(kind, name, &known) {
                 message += &format!("\ndid you mean {closest:?} instead of {name:?}?");
@@ -101,11 +113,44 @@ pub async fn add_suggestions(error: anyhow::Error, matches: &ArgMatches, setting
     Error::NotFound(message).into()
 }
 
-fn typed_names(mut matches: &ArgMatches, kind: Kind) -> Vec<String> {
+/// The way to do what `command` does for a bundle. `cluster` was typed in the place of the bundle.
+fn for_bundle(command: &str, bundle: &str, cluster: Option<&str>) -> String {
+    let takes_both = matches!(command, "explain" | "suspend" | "resume" | "diff" | "logs" | "get objects");
+    let in_cluster = format!("`drover {command} {} {bundle}`", cluster.unwrap_or("CLUSTER"));
+    match command {
+        _ if takes_both && cluster.is_some() => format!("the cluster comes first: {in_cluster}"),
+        "explain" => format!("run `drover rollout describe {bundle}`, or {in_cluster} for one cluster"),
+        "suspend" => {
+            format!("stop its rollout with `drover rollout pause {bundle}`, or run {in_cluster} for one cluster")
+        }
+        "resume" => format!("run `drover rollout resume {bundle}`, or {in_cluster} for one cluster"),
+        _ if takes_both => format!("run {in_cluster}; `drover status {bundle}` lists its clusters"),
+        "describe cluster" => format!("run `drover rollout describe {bundle}`"),
+        "get events" => format!("run `drover get events --bundle {bundle}`"),
+        _ => format!("`drover status {bundle}` lists its clusters"),
+    }
+}
+
+/// The words of the subcommand, such as `get objects`; `None` if it never contacts a hub.
+pub(crate) fn hub_command(mut matches: &ArgMatches) -> Option<String> {
+    let mut words = Vec::new();
+    while let Some((word, inner)) = matches.subcommand() {
+        words.push(word);
+        matches = inner;
+    }
+    (!OFFLINE_COMMANDS.contains(words.first()?)).then(|| words.join(" "))
+}
+
+fn typed_names(matches: &ArgMatches, kind: Kind) -> Vec<String> {
+    typed_values(matches, |id| Kind::of_argument(id) == Some(kind))
+}
+
+/// The values of some of the subcommand's arguments.
+pub(crate) fn typed_values(mut matches: &ArgMatches, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;
     }
-    let ids = matches.ids().filter(|id| Kind::of_argument(id.as_str()) == Some(kind));
+    let ids = matches.ids().filter(|id| is_wanted(id.as_str()));
     let values = ids.filter_map(|id| matches.try_get_raw(id.as_str()).ok()?).flatten();
     values.map(|value| value.to_string_lossy().into_owned()).collect()
 }

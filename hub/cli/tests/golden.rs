@@ -125,7 +125,7 @@ fn hold(kind: HoldKind, message: &str) -> Hold {
 }
 
 fn problem(object: &str, is_final: bool, message: &str) -> Problem {
-    Problem { object: object.into(), r#final: is_final, message: message.into(), reason: String::new() }
+    Problem { object: object.into(), r#final: is_final, message: message.into(), ..Problem::default() }
 }
 
 /// A source with a fetch error, a pending history rewrite, a defect and a note.
@@ -214,12 +214,12 @@ fn unassessed_fleet() -> FleetStatus {
 #[test]
 fn status_lists_worst_first() {
     let status = failing_fleet();
-    golden("status.txt", &status::tables(&status, DISPLAY));
-    golden("status-wide.txt", &status::tables(&status, DisplayOptions { is_wide: true, ..DISPLAY }));
-    golden("status-narrow.txt", &status::tables(&status, DisplayOptions { width: Some(80), ..DISPLAY }));
+    golden("status.txt", &status::tables(&status, &[], DISPLAY));
+    golden("status-wide.txt", &status::tables(&status, &[], DisplayOptions { is_wide: true, ..DISPLAY }));
+    golden("status-narrow.txt", &status::tables(&status, &[], DisplayOptions { width: Some(80), ..DISPLAY }));
     golden("status.json", &output::json(&document::Status::from(&status)).unwrap());
     golden("status.yaml", &output::yaml(&document::Status::from(&healthy_fleet())).unwrap());
-    golden("status-empty.txt", &status::tables(&FleetStatus::default(), DISPLAY));
+    golden("status-empty.txt", &status::tables(&FleetStatus::default(), &[], DISPLAY));
 }
 
 #[test]
@@ -234,6 +234,11 @@ fn get_lists_worst_first() {
         applied: healthy,
         healthy,
         failed,
+        assessment: Some(proto_wire::status::BundleAssessment {
+            severity: if failed > 0 { Severity::Degraded } else { Severity::Settled }.into(),
+            headline: (failed > 0).then(|| Headline { text: "store-a: webhook unreachable".into(), ..<_>::default() }),
+            ..<_>::default()
+        }),
         ..BundleDetails::default()
     };
     let mut text = get::clusters_table(&status.clusters, DisplayOptions { is_wide: true, ..DISPLAY }).text(DISPLAY);
@@ -281,8 +286,8 @@ fn explain_shows_problems_holds_and_variable_origins() {
         .clusters
         .iter()
         .map(|cluster| match cluster.name.as_str() {
-            "store-a" => explain::text(cluster, &notes, Some(&variables), DISPLAY),
-            _ => explain::text(cluster, &[], None, DISPLAY),
+            "store-a" => explain::text(cluster, &notes, Some(&variables), &[], DISPLAY),
+            _ => explain::text(cluster, &[], None, &[], DISPLAY),
         })
         .collect();
     golden("explain.txt", &texts.join("--\n"));
@@ -292,9 +297,10 @@ fn explain_shows_problems_holds_and_variable_origins() {
         last_seen_time: None,
         ..cluster("store-z", Vec::new())
     };
-    let is_behind = |cluster: &ClusterDetails| explain::text(cluster, &[], None, DISPLAY).contains("has not received");
+    let is_behind =
+        |cluster: &ClusterDetails| explain::text(cluster, &[], None, &[], DISPLAY).contains("has not received");
     assert!(!is_behind(&never_seen) && is_behind(&ClusterDetails { acked_generation: 6, ..never_seen.clone() }));
-    let first = explain::text(&never_seen, &[], None, DISPLAY).lines().next().map(str::to_owned);
+    let first = explain::text(&never_seen, &[], None, &[], DISPLAY).lines().next().map(str::to_owned);
     assert_eq!(
         first.as_deref(),
         Some("store-z, not connected"),
@@ -340,11 +346,11 @@ fn wide_output_is_not_truncated() {
     let display = DisplayOptions { width: Some(80), ..DISPLAY };
     let lines = |format| {
         let output = output::Output { format };
-        let text = output.text(&(), |display| status::tables(&failing_fleet(), display), display).unwrap();
+        let text = output.text(&(), |display| status::tables(&failing_fleet(), &[], display), display).unwrap();
         text.lines().map(str::len).max().unwrap()
     };
     assert!(lines(output::Format::Wide) > 120);
-    let tables = status::tables(&failing_fleet(), display);
+    let tables = status::tables(&failing_fleet(), &[], display);
     let rows = tables.split_once("\n\n").unwrap().1;
     assert!(rows.lines().all(|line| line.chars().count() <= 80), "{rows}");
 }
@@ -621,9 +627,9 @@ fn shows_suspended_bundles_and_leaving_clusters() {
     };
     let clusters = vec![cluster("store-a", vec![held, settled]), leaving];
     let status = FleetStatus { applied_index: 43, sources: vec![source()], clusters, ..FleetStatus::default() };
-    let mut text = status::tables(&status, DISPLAY);
+    let mut text = status::tables(&status, &[], DISPLAY);
     for cluster in &status.clusters {
-        text += &format!("--\n{}", explain::text(cluster, &[], None, DISPLAY));
+        text += &format!("--\n{}", explain::text(cluster, &[], None, &[], DISPLAY));
     }
     golden("suspended.txt", &text);
     golden("suspended.json", &output::json(&document::Status::from(&status)).unwrap());
@@ -639,7 +645,9 @@ fn message_cannot_forge_lines_or_control_the_terminal() {
         ..bundle("web", 1)
     };
     let status = FleetStatus { sources: vec![SourceDetails { error: message.into(), ..source() }], ..healthy_fleet() };
-    for text in [explain::text(&cluster("a", vec![web]), &[], None, DISPLAY), status::tables(&status, DISPLAY)] {
+    for text in
+        [explain::text(&cluster("a", vec![web]), &[], None, &[], DISPLAY), status::tables(&status, &[], DISPLAY)]
+    {
         assert!(text.contains("failed [2J    main/other") && !text.contains("\nmain/other"), "{text:?}");
     }
 }

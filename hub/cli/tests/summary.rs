@@ -40,6 +40,7 @@ fn pages() -> Vec<wire::GetSummaryResponse> {
         clusters,
         example_clusters: examples.iter().map(|name| (*name).to_owned()).collect(),
         reason: String::new(),
+        cause: String::new(),
         hint: (clusters == 412).then(|| wire::ErrorHint {
             message: format!("410 of 415 with main/mesh at {HEAD:.8} fail, 2 of 1576 others; 8 more are waiting"),
             bundle: "main/mesh".into(),

@@ -196,7 +196,7 @@ async fn a_revoked_stream_ends_within_a_second() {
     let unknown = Operator::RevokeCluster(RevokeCluster { cluster: "unknown".into() });
     let error = world.execute("another", unknown).await.unwrap_err();
     assert_eq!(error.code(), Code::NotFound);
-    assert!(error.message().contains("unknown") && error.message().contains("drover cluster list"), "{error}");
+    assert!(error.message().contains("unknown") && error.message().contains("drover get clusters"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

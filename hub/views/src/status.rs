@@ -58,7 +58,7 @@ mod verdicts;
 pub mod versions;
 mod words;
 
-pub use bundle_view::BundleView;
+pub use bundle_view::{BundleView, problem_headline};
 pub use cluster::ClusterAssessment;
 pub use cluster_view::{ClusterView, clusters};
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
@@ -77,14 +77,14 @@ pub use review::{
     action_warning, approval_warning, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
     withdrawn_target_warning,
 };
-pub use rollback_extent::unrestored_count;
+pub use rollback_extent::{catching_up, unrestored_count};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, rollout_within, rollouts};
 pub use rollout_state::{RolloutState, final_state_name, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
 pub use rollout_summary::{RolloutSummary, rollout_summaries, rollout_summaries_where};
 pub use stages::{CandidateView, StageView, stage, stages};
-pub use summary::{BundleSummary, bundles};
+pub use summary::{BundleQuery, BundleSummary, bundles};
 pub use suspension::SuspensionView;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Reads the hub's assessments, which protobuf makes optional.
 
 use crate::status::{
-    BundleDeployment, Cluster, ClusterAssessment, ClusterDetails, Connection, DeploymentDetails, Headline, Health,
-    Rollout, RolloutDetails, Severity,
+    Bundle, BundleAssessment, BundleDeployment, BundleDetails, Cluster, ClusterAssessment, ClusterDetails, Connection,
+    DeploymentDetails, Headline, Health, Rollout, RolloutDetails, Severity,
 };
 
 macro_rules! assessed {
@@ -27,19 +27,37 @@ macro_rules! assessed {
     };
 }
 
-assessed!(BundleDeployment, DeploymentDetails, Cluster, ClusterDetails, Rollout, RolloutDetails);
+assessed!(Bundle, BundleDetails, BundleDeployment, DeploymentDetails, Cluster, ClusterDetails, Rollout, RolloutDetails);
 
-impl Rollout {
-    #[must_use]
-    pub fn change_commit(&self) -> &str {
-        self.assessment.as_ref().map_or(&self.commit, |assessment| &assessment.change_commit)
-    }
+macro_rules! assessed_rollout {
+    ($($message:ident),+) => {
+        $(impl $message {
+            #[must_use]
+            pub fn change_commit(&self) -> &str {
+                self.assessment.as_ref().map_or(&self.commit, |assessment| &assessment.change_commit)
+            }
+
+            /// Empty unless a release has failed or is failing.
+            #[must_use]
+            pub fn failed_commit(&self) -> &str {
+                self.assessment.as_ref().map_or("", |assessment| &assessment.failed_commit)
+            }
+
+            /// `None` unless it is a rollback, or follows one.
+            #[must_use]
+            pub fn restored_clusters(&self) -> Option<u32> {
+                self.assessment.as_ref()?.restored_clusters
+            }
+        })+
+    };
 }
 
-impl RolloutDetails {
+assessed_rollout!(Rollout, RolloutDetails);
+
+impl Bundle {
     #[must_use]
-    pub fn change_commit(&self) -> &str {
-        self.assessment.as_ref().map_or(&self.commit, |assessment| &assessment.change_commit)
+    pub fn assessed_health(&self) -> Health {
+        self.assessment.as_ref().map_or(self.health(), BundleAssessment::health)
     }
 }
 

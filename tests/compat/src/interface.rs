@@ -9,6 +9,15 @@ use tests_tools::fleet::{program, run};
 use tests_tools::{Program, tools};
 
 const FLAGS: &str = "flags.txt";
+/// Duplicates of other commands, which no help lists.
+const HIDDEN_COMMANDS: [&[&str]; 6] = [
+    &["describe"],
+    &["get", "rollouts"],
+    &["rollout", "undo"],
+    &["rollout", "history"],
+    &["cluster", "list"],
+    &["source", "list"],
+];
 const PROTOBUF: &str = "protobuf.binpb";
 
 pub fn record(folder: &Path) -> Result<()> {
@@ -59,6 +68,9 @@ fn flags() -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for name in ["drover", "drover-hub", "drover-spoke"] {
         read_help(name, &[], &mut found)?;
+    }
+    for command in HIDDEN_COMMANDS {
+        read_help("drover", command, &mut found)?;
     }
     Ok(found)
 }

@@ -26,6 +26,7 @@ pub enum Action {
     /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
     /// List clusters
+    #[command(hide = true)]
     List(get::ClusterArguments),
     /// Remove a cluster from the fleet; by default its workloads keep running
     ///

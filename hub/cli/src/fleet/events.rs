@@ -13,7 +13,7 @@ use proto_wire::{event_csv, millis, timestamp};
 use super::short;
 use crate::client::Client;
 use crate::output::history::{Assignment, Assignments, Event, Events};
-use crate::output::table::{Cell, DisplayOptions, Table};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output, time};
 
 const LIMIT_DEFAULT: usize = 100;
@@ -237,7 +237,10 @@ fn events_table(events: &[Event], display: DisplayOptions) -> Table {
             row.extend([Cell::or_dash(event.cluster.as_deref()), Cell::from(&event.id)]);
         }
         let reason = event.reason.as_ref().map(|reason| format!(" (reason: {reason})")).unwrap_or_default();
-        row.push(Cell::from(event.message.clone() + &reason));
+        let message = event.message.clone() + &reason;
+        // Of a rollout's events, only a failure is about one cluster. Its cause must survive a narrow terminal.
+        let is_failure = event.kind == "rollout" && event.cluster.is_some();
+        row.push(if is_failure { Cell::message(message, Tone::Bad) } else { Cell::from(message) });
         table.push(row);
     }
     table

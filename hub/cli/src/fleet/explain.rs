@@ -1,5 +1,6 @@
 //! `drover explain`: shows why a cluster or bundle does not match Git, down to individual objects.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::process::ExitCode;
 
@@ -7,15 +8,17 @@ use anyhow::{Context, Result};
 use proto_model::ProblemReason;
 use proto_wire::millis;
 use proto_wire::status::{
-    Backend, ClusterDetails, Connection, Defect, DeploymentDetails, GetClusterRequest, HoldKind, Problem, Severity,
-    SyncState, VariableOrigin,
+    Backend, ClusterDetails, Connection, Defect, DeploymentDetails, GetClusterRequest, HoldKind, Problem, SyncState,
+    VariableOrigin,
 };
 
+use super::failures::{self, describe_commit};
 use super::{qualify_bundle, short_or_none, shown_commit, tone};
 use crate::client::Client;
+use crate::output::preview::Commit;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
 use crate::output::wrap::wrap;
-use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, time};
+use crate::output::{Format, Output, count, defect_line, detail, document, non_zero, problem_line, push_line, time};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -46,8 +49,22 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             .collect(),
         variables: variables.map(|list| list.iter().map(detail::Variable::from).collect()),
     };
-    arguments.output.show(&document, |display| text(&cluster, &response.notes, variables, display))?;
+    let commits = match arguments.output.format {
+        Format::Table | Format::Wide => failed_commits(&mut client, &cluster).await,
+        Format::Json | Format::Yaml => Vec::new(),
+    };
+    arguments.output.show(&document, |display| text(&cluster, &response.notes, variables, &commits, display))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// By bundle: the commit that fails in this cluster, or else the one whose failure holds it.
+async fn failed_commits(client: &mut Client, cluster: &ClusterDetails) -> Vec<(String, Commit)> {
+    let (failing, others): (Vec<_>, Vec<_>) = cluster.deployments.iter().partition(|one| failures::is_failing(one));
+    let own = failing.iter().map(|one| (one.bundle.as_str(), shown_commit(&one.change_commit, &one.newest_commit)));
+    let mut commits = Vec::from_iter(failures::titles(client, own.collect()).await);
+    let holding = failures::behind(client, others.into_iter()).await.unwrap_or_default();
+    commits.extend(holding.into_iter().filter_map(|failure| Some((failure.bundle, failure.commit?))));
+    commits
 }
 
 /// Formats the cluster, then its bundles with their holds, problems and rendering notes, worst first.
@@ -56,6 +73,7 @@ pub fn text(
     cluster: &ClusterDetails,
     notes: &[Defect],
     variables: Option<&[VariableOrigin]>,
+    failed_commits: &[(String, Commit)],
     display: DisplayOptions,
 ) -> String {
     let mut text = Tone::Heading.paint(&cluster.name, display.has_colour);
@@ -85,7 +103,17 @@ pub fn text(
     for bundle in bundles {
         text.push('\n');
         write_state(&mut text, bundle, display);
-        write_problems(&mut text, bundle);
+        // A failure comes before the hold, which often only delays its fix.
+        if failures::is_failing(bundle) {
+            write_problems(&mut text, bundle);
+            write_holds(&mut text, bundle, display);
+        } else {
+            write_holds(&mut text, bundle, display);
+            write_problems(&mut text, bundle);
+        }
+        for (_, commit) in failed_commits.iter().filter(|(name, _)| *name == bundle.bundle) {
+            push_line(&mut text, &format!("  failure of commit {}", describe_commit(commit)));
+        }
         for note in
             bundle.notes.iter().filter(|note| bundle.hold.as_ref().is_none_or(|hold| !hold.message.contains(*note)))
         {
@@ -138,14 +166,10 @@ fn write_state(text: &mut String, bundle: &DeploymentDetails, display: DisplayOp
         let _ = write!(text, " (unchanged at {})", short_or_none(&bundle.newest_commit));
     }
     text.push('\n');
-    if let Some(failing) = &bundle.failing {
-        push_line(text, &format!("  {}", failing.message));
-    } else if let Some(headline) = bundle.headline().filter(|_| bundle.severity() == Severity::Degraded)
-        && !hold_message(bundle).starts_with(&headline.cause)
-        && bundle.problems.first().is_some_and(|first| bundle.hold.is_some() || problem_line(first) != headline.cause)
-    {
-        push_line(text, &format!("  {}", headline.cause));
-    }
+}
+
+fn write_holds(text: &mut String, bundle: &DeploymentDetails, display: DisplayOptions) {
+    let age = |since| time::age(since, display.now_unix_millis);
     if !bundle.up_to_date {
         let cause = match (&*bundle.variant, &*bundle.goal_variant) {
             (_, "") => "Git no longer has this bundle for this cluster",
@@ -167,7 +191,10 @@ fn write_state(text: &mut String, bundle: &DeploymentDetails, display: DisplayOp
         let since = non_zero(millis(hold.start_time)).map(|since| format!(" for {}", age(since)));
         // This kind also keeps a release out after a rollback, which nobody aborted.
         let kind = if hold.kind() == HoldKind::Aborted { "withdrawn".into() } else { hold.kind().name() };
-        push_line(text, &format!("  held{} ({kind}): {}", since.unwrap_or_default(), hold.message));
+        let own = bundle.problems.first().filter(|first| failures::is_failing(bundle) && !is_in_hold(bundle, first));
+        let rest = own.and_then(|own| hold.message.strip_prefix(own.headline.as_ref()?.cause.as_str()));
+        let message = rest.map_or_else(|| hold.message.clone(), |rest| format!("the same failure{rest}"));
+        push_line(text, &format!("  held{} ({kind}): {message}", since.unwrap_or_default()));
         for object in &hold.objects {
             push_line(text, &format!("    would delete: {object}"));
         }
@@ -182,21 +209,27 @@ fn hold_message(bundle: &DeploymentDetails) -> &str {
     bundle.hold.as_ref().map_or("", |hold| &hold.message)
 }
 
-/// Writes the problems that the hold and the suspensions have not already described.
-fn write_problems(text: &mut String, bundle: &DeploymentDetails) {
+fn is_in_hold(bundle: &DeploymentDetails, problem: &Problem) -> bool {
     let hold = hold_message(bundle);
+    hold.starts_with(&problem.message) || hold.starts_with(&format!("{}: {}", problem.object, problem.message))
+}
+
+/// Writes the problems that the hold and the suspensions do not describe, each with its cause first.
+fn write_problems(text: &mut String, bundle: &DeploymentDetails) {
     let is_duplicate = |problem: &Problem| {
         let is_suspension = [ProblemReason::SuspendedLocally, ProblemReason::SuspendedAtHub]
             .iter()
             .any(|reason| problem.reason == reason.to_string());
-        (is_suspension && !bundle.suspensions.is_empty())
-            || hold.starts_with(&problem.message)
-            || hold.starts_with(&format!("{}: {}", problem.object, problem.message))
+        (is_suspension && !bundle.suspensions.is_empty()) || is_in_hold(bundle, problem)
     };
     // Problems of an Applied or Applying bundle describe its health, so there is nothing to retry.
     let is_health = matches!(bundle.sync(), SyncState::Applied | SyncState::Applying);
     // A revert names its own next step.
     let is_reverted = bundle.problems.iter().any(|problem| problem.reason == ProblemReason::CutOff.as_str());
+    let mut causes = BTreeSet::new();
+    if let Some(failing) = &bundle.failing {
+        push_line(text, &format!("  {}", failing.message));
+    }
     for problem in bundle.problems.iter().filter(|problem| !is_duplicate(problem)) {
         let outlook = match problem.r#final {
             _ if is_reverted => "",
@@ -204,7 +237,20 @@ fn write_problems(text: &mut String, bundle: &DeploymentDetails) {
             false if is_health => "",
             false => "; will be retried",
         };
-        push_line(text, &format!("  {}{outlook}", problem_line(problem)));
+        let Some(headline) = &problem.headline else {
+            push_line(text, &format!("  {}{outlook}", problem_line(problem)));
+            continue;
+        };
+        let is_new = causes.insert(&headline.cause);
+        if bundle.failing.as_ref().is_some_and(|failing| failing.cause == headline.text) {
+            if let Some(outlook) = outlook.strip_prefix("; ") {
+                push_line(text, &format!("  {outlook}"));
+            }
+        } else if is_new || headline.details.is_empty() {
+            push_line(text, &format!("  {}{outlook}", headline.text));
+        } else {
+            push_line(text, &format!("  the same in {}{outlook}", headline.details));
+        }
     }
     if bundle.problems_omitted > 0 {
         let _ = writeln!(text, "  and {} more", bundle.problems_omitted);

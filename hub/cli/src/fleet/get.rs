@@ -1,23 +1,22 @@
 //! `drover get`: lists clusters, bundles, sources, join tokens or the audit log.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Subcommand;
 use hub_desired::source::selector::Selector;
 use proto_model::profile;
 use proto_wire::millis;
 use proto_wire::status::{
-    Backend, BundleDetails, ClusterDetails, Connection, DeploymentDetails, FleetStatus, GetAuditLogRequest,
-    GetFleetStatusRequest, Health, ListBundleDetailsRequest, SourceDetails, SyncState,
+    Backend, BundleDetails, ClusterDetails, Connection, FleetStatus, GetAuditLogRequest, ListBundleDetailsRequest,
+    SourceDetails,
 };
 
 use super::selection::Selection;
 use super::{events, fields, images, objects, records, short, stages, tone, versions};
 use crate::client::Client;
 use crate::fleet::shown_commit;
-use crate::output::assessment::ClusterAssessment;
+use crate::output::assessment::{BundleAssessment, ClusterAssessment};
 use crate::output::list::ListOutput;
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
@@ -28,7 +27,7 @@ pub enum Resource {
     /// List clusters with their connection state, health and labels, worst first
     #[command(alias = "cluster")]
     Clusters(ClusterArguments),
-    /// List bundles and how many of their clusters are up to date and healthy
+    /// List bundles and how many of their clusters are up to date and healthy, worst first
     ///
     /// All numbers count clusters. CLUSTERS should run the bundle, and CURRENT are assigned the content in Git.
     /// APPLIED and FAILED follow each spoke's last report, HEALTHY counts only connected clusters, and HELD have a
@@ -192,36 +191,19 @@ async fn clusters(mut client: Client, arguments: ClusterArguments) -> Result<Exi
 }
 
 async fn bundles(mut client: Client, arguments: BundleArguments) -> Result<ExitCode> {
-    let bundles = arguments.bundles();
-    let mut list =
-        client.bundles_where(ListBundleDetailsRequest { bundles: bundles.clone(), ..Default::default() }).await?;
-    if let Some(selector) = arguments.selector {
-        let status = client.status(GetFleetStatusRequest { selector, bundles, ..Default::default() }).await?;
-        recount(&mut list.bundles, &status.clusters);
-    }
+    let selector = arguments.selector.clone().unwrap_or_default();
+    let request = ListBundleDetailsRequest { bundles: arguments.bundles(), selector, ..Default::default() };
+    let list = client.bundles_where(request).await?;
+    // Such a hub ignores the selector.
+    let is_old_hub = !list.bundles.is_empty() && list.bundles.iter().all(|bundle| bundle.assessment.is_none());
+    ensure!(
+        arguments.selector.is_none() || !is_old_hub,
+        "this hub is too old for `get bundles -l`; upgrade it, or use `drover status -l SELECTOR --group-by bundle`"
+    );
     let document =
         document::Bundles { applied_index: list.applied_index, bundles: list.bundles.iter().map(Into::into).collect() };
     arguments.output.show(&document, |_| bundles_table(&list.bundles))?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Keeps the bundles of `clusters`, and counts only those clusters.
-fn recount(bundles: &mut Vec<BundleDetails>, clusters: &[ClusterDetails]) {
-    let mut deployments = BTreeMap::<&str, Vec<&DeploymentDetails>>::new();
-    for one in clusters.iter().flat_map(|cluster| &cluster.deployments) {
-        deployments.entry(&one.bundle).or_default().push(one);
-    }
-    bundles.retain_mut(|bundle| {
-        let Some(own) = deployments.get(bundle.name.as_str()) else { return false };
-        let count = |counts: fn(&DeploymentDetails) -> bool| own.iter().map(|one| u32::from(counts(one))).sum::<u32>();
-        bundle.clusters = count(|one| !one.goal_variant.is_empty());
-        bundle.up_to_date = count(|one| !one.goal_variant.is_empty() && one.up_to_date);
-        bundle.applied = count(|one| one.sync() == SyncState::Applied);
-        bundle.healthy = count(|one| one.health() == Health::Healthy);
-        bundle.held = count(|one| one.hold.is_some());
-        bundle.failed = count(|one| one.sync() == SyncState::Failed);
-        true
-    });
 }
 
 const FACT_COLUMNS: [(&str, &str); 4] = [
@@ -280,9 +262,10 @@ pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> T
 #[must_use]
 pub fn bundles_table(bundles: &[BundleDetails]) -> Table {
     let mut bundles: Vec<&BundleDetails> = bundles.iter().collect();
-    bundles.sort_by_key(|bundle| (bundle.failed == 0, bundle.held == 0, bundle.healthy >= bundle.clusters));
-    let mut table =
-        Table::new(&["BUNDLE", "COMMIT", "CLUSTERS", "CURRENT", "APPLIED", "HEALTHY", "HELD", "FAILED", "PATH"]);
+    bundles.sort_by_key(|bundle| bundle.severity());
+    let mut table = Table::new(&[
+        "BUNDLE", "COMMIT", "CLUSTERS", "CURRENT", "APPLIED", "HEALTHY", "HELD", "FAILED", "PATH", "REASON",
+    ]);
     for bundle in bundles {
         let expect_all =
             |count: u32| Cell::new(count.to_string(), if count >= bundle.clusters { Tone::Good } else { Tone::Busy });
@@ -297,6 +280,7 @@ pub fn bundles_table(bundles: &[BundleDetails]) -> Table {
             expect_zero(bundle.held),
             expect_zero(bundle.failed),
             Cell::or_dash(Some(&bundle.path)),
+            BundleAssessment::cell(bundle),
         ]);
     }
     table

@@ -4,6 +4,7 @@ pub mod compare;
 pub mod diff;
 pub mod events;
 pub mod explain;
+pub mod failures;
 pub mod fields;
 pub mod freeze;
 pub mod get;

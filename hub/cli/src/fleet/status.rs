@@ -10,6 +10,7 @@ use proto_model::time::utc;
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, Severity, SourceDetails};
 
+use super::failures::{self, Failure};
 use super::selection::Selection;
 use super::summary::{self, GroupBy};
 use super::{qualify_bundle, short, tone};
@@ -41,7 +42,7 @@ pub struct Arguments {
     /// Show the summary with one row per value of this cluster label, or per bundle with `bundle`
     #[arg(long, value_name = "LABEL", conflicts_with_all = ["watch", "all"])]
     group_by: Option<GroupBy>,
-    /// List every deployment, even of a large fleet on a terminal
+    /// List every deployment, even on a terminal during a failure or for a large fleet
     #[arg(long)]
     all: bool,
     /// Update the output after every change until Ctrl-C; with -o json, print one document per line
@@ -79,8 +80,12 @@ impl Arguments {
         Ok(())
     }
 
-    fn text(&self, status: &FleetStatus, display: DisplayOptions) -> String {
-        if self.no_headers { table(status, display).rows_text(display) } else { tables(status, display) }
+    fn text(&self, status: &FleetStatus, failures: &[Failure], display: DisplayOptions) -> String {
+        if self.no_headers {
+            table(status, failures, display).rows_text(display)
+        } else {
+            tables(status, failures, display)
+        }
     }
 }
 
@@ -92,8 +97,9 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
     if arguments.summary || arguments.group_by.is_some() {
         return summary::run(client, &filter, arguments.group_by.as_ref(), output).await;
     }
-    let may_summarize = output.format == Format::Table && !arguments.all && !arguments.watch && !arguments.no_headers;
-    if may_summarize && io::stdout().is_terminal() && summary::show_overview(&mut client, &filter, output).await? {
+    let is_complete = output.format != Format::Table || arguments.all || arguments.watch || arguments.no_headers;
+    let may_summarize = !is_complete && io::stdout().is_terminal();
+    if may_summarize && summary::show_overview(&mut client, &filter, output).await? {
         return Ok(ExitCode::SUCCESS);
     }
     // This also rejects unknown names, which a watch tolerates.
@@ -111,15 +117,33 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
             return Ok(ExitCode::SUCCESS);
         }
     }
-    output.show(&document::Status::from(&status), |display| arguments.text(&status, display))?;
-    if matches!(output.format, Format::Table | Format::Wide) && !arguments.no_headers {
-        // Scripts read every line below the heading as a row, and do not need the hints.
-        let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
-        output::wrap::wrap(&summary::error_list(&errors), DisplayOptions::for_stdout().width)
-            .lines()
-            .for_each(output::write_stderr);
+    if !matches!(output.format, Format::Table | Format::Wide) || arguments.no_headers {
+        output.show(&document::Status::from(&status), |display| arguments.text(&status, &[], display))?;
+        return Ok(ExitCode::SUCCESS);
     }
+    // The table is complete without these.
+    let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
+    let failures = failures::behind(&mut client, deployments).await.unwrap_or_default();
+    let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
+    let settled = if may_summarize && !failures.is_empty() { remove_settled(&mut status) } else { 0 };
+    output.show(&(), |display| tables(&status, &failures, display))?;
+    // Scripts read every line of stdout below the heading as a row.
+    if settled > 0 {
+        output::write_stderr(&format!("Add --all to list {} too.", output::count(settled, "settled deployment")));
+    }
+    summary::write_notes(&failures::text(&failures, &errors));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Removes the deployments that need no attention, and returns their number.
+fn remove_settled(status: &mut FleetStatus) -> u64 {
+    let mut removed = 0;
+    status.clusters.retain_mut(|cluster| {
+        let settled = cluster.deployments.extract_if(.., |one| one.severity() == Severity::Settled).count();
+        removed += settled as u64;
+        settled == 0 || !cluster.deployments.is_empty()
+    });
+    removed
 }
 
 /// The message to show if the filters match no cluster.
@@ -150,15 +174,15 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
             arguments.output.show_update(&mut screen, &document::Status::from(&status), |display| match no_match {
                 Some(_) if arguments.no_headers => String::new(),
                 Some(message) => format!("{}{message}\n", warnings(&status)),
-                None => arguments.text(&status, display),
+                None => arguments.text(&status, &[], display),
             })?;
         }
     }
 }
 
-/// Formats warnings about the hub and the sources, then one row per bundle and cluster.
+/// Formats warnings about the hub and the sources, then one row per bundle and cluster. The caller prints `failures`.
 #[must_use]
-pub fn tables(status: &FleetStatus, display: DisplayOptions) -> String {
+pub fn tables(status: &FleetStatus, failures: &[Failure], display: DisplayOptions) -> String {
     let mut text = warnings(status);
     if !text.is_empty() {
         text.push('\n');
@@ -169,10 +193,10 @@ pub fn tables(status: &FleetStatus, display: DisplayOptions) -> String {
         );
         return text;
     }
-    text + &table(status, display).text(display)
+    text + &table(status, failures, display).text(display)
 }
 
-fn table(status: &FleetStatus, display: DisplayOptions) -> Table {
+fn table(status: &FleetStatus, failures: &[Failure], display: DisplayOptions) -> Table {
     let mut rows: Vec<(Severity, &ClusterDetails, Option<&DeploymentDetails>)> = Vec::new();
     for cluster in &status.clusters {
         if cluster.deployments.is_empty() {
@@ -190,14 +214,19 @@ fn table(status: &FleetStatus, display: DisplayOptions) -> Table {
     let mut table = Table::new(&heading);
     for (_, cluster, bundle) in rows {
         table.push(match bundle {
-            Some(bundle) => bundle_row(cluster, bundle, display),
+            Some(bundle) => bundle_row(cluster, bundle, failures, display),
             None => empty_cluster_row(cluster, display),
         });
     }
     table
 }
 
-fn bundle_row(cluster: &ClusterDetails, bundle: &DeploymentDetails, display: DisplayOptions) -> Vec<Cell> {
+fn bundle_row(
+    cluster: &ClusterDetails,
+    bundle: &DeploymentDetails,
+    failures: &[Failure],
+    display: DisplayOptions,
+) -> Vec<Cell> {
     let mut row = vec![
         Cell::from(&cluster.name),
         Cell::from(&bundle.bundle),
@@ -210,7 +239,13 @@ fn bundle_row(cluster: &ClusterDetails, bundle: &DeploymentDetails, display: Dis
         row.push(Cell::from(if bundle.up_to_date { "yes" } else { "no" }));
         row.push(Cell::from(bundle.objects.to_string()));
     }
-    row.extend(DeploymentAssessment::cells(bundle.assessment.as_ref()));
+    let is_explained = failures.iter().any(|failure| {
+        failure.bundle == bundle.bundle
+            && failures::is_affected(bundle)
+            && bundle.reason().contains(&failure.headline.cause)
+    });
+    let reason = DeploymentAssessment::cells(bundle.assessment.as_ref());
+    row.extend(reason.into_iter().map(|cell| if is_explained { cell.explained() } else { cell }));
     row
 }
 
@@ -274,6 +309,23 @@ pub(super) fn source_warnings(source: &SourceDetails) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settled_rows_make_room_for_a_failure() {
+        let deployment = |severity: Severity| DeploymentDetails {
+            assessment: Some(proto_wire::status::DeploymentAssessment { severity: severity.into(), headline: None }),
+            ..DeploymentDetails::default()
+        };
+        let cluster = |severities: &[Severity]| ClusterDetails {
+            deployments: severities.iter().copied().map(deployment).collect(),
+            ..ClusterDetails::default()
+        };
+        let clusters =
+            vec![cluster(&[Severity::Settled, Severity::Degraded]), cluster(&[Severity::Settled]), cluster(&[])];
+        let mut status = FleetStatus { clusters, ..FleetStatus::default() };
+        assert_eq!(remove_settled(&mut status), 2);
+        assert_eq!(status.clusters, [cluster(&[Severity::Degraded]), cluster(&[])]);
+    }
 
     #[test]
     fn empty_result_names_the_filters() {

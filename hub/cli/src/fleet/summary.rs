@@ -11,16 +11,17 @@ use proto_model::limits;
 use proto_wire::status::get_summary_request::GroupBy as WireGroupBy;
 use proto_wire::status::{
     BundleDeployment, Filter, GetSummaryRequest, GetSummaryResponse, ListBundleDeploymentsRequest, ListRolloutsRequest,
-    Severity, SourceDetails,
+    Rollout, Severity, SourceDetails,
 };
 
+use super::failures::{self, Failure};
 use super::status::source_warnings;
 use super::{short, tone};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output::summary::{Counts, ErrorCount, Summary};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{self, Output};
+use crate::output::{self, Format, Output};
 
 /// The most deployments that a terminal gets as a complete table.
 const TABLE_DEPLOYMENTS_MAX: u32 = 100;
@@ -53,8 +54,12 @@ pub(super) async fn run(
     let pages = fetch(&mut client, filter, group_by).await?;
     let sources = client.sources().await?.sources;
     let summary = Summary::new(pages, &sources);
-    let failing = failing_releases(&mut client, filter).await?;
+    let rollouts = selected_rollouts(&mut client, filter).await?;
+    let failing = failing_releases(&rollouts, filter);
     output.show(&summary, |display| failing + &text(&summary, &sources, group_by, display))?;
+    if matches!(output.format, Format::Table | Format::Wide) {
+        name_failed_commits(&mut client, rollouts, &summary).await;
+    }
     if let (Some(GroupBy::Label(key)), [only]) = (group_by, &summary.groups[..])
         && only.name.is_none()
     {
@@ -80,24 +85,50 @@ pub(super) async fn show_overview(client: &mut Client, filter: &Filter, output: 
     };
     let worst = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await?;
     let summary = Summary::new(pages, &sources);
-    let failing = failing_releases(client, filter).await?;
+    let rollouts = selected_rollouts(client, filter).await?;
+    let failing = failing_releases(&rollouts, filter);
     output.show(&summary, |display| failing + &overview(&summary, &sources, &worst.deployments, display))?;
+    name_failed_commits(client, rollouts, &summary).await;
     Ok(true)
 }
 
-/// A paragraph with one line for each selected bundle whose release is failing; empty if there is none.
-async fn failing_releases(client: &mut Client, filter: &Filter) -> Result<String, Error> {
+async fn selected_rollouts(client: &mut Client, filter: &Filter) -> Result<Vec<Rollout>, Error> {
     let request =
         |page_token| ListRolloutsRequest { selector: filter.selector.clone(), page_token, ..Default::default() };
     let pages = client.status_pages(async |mut hub, token| hub.list_rollouts(request(token)).await).await?;
-    let selects = |names: &[String], name: &String| names.is_empty() || names.contains(name);
+    let rollouts = pages.into_iter().flat_map(|page| page.rollouts);
+    Ok(rollouts.filter(|rollout| filter.bundles.is_empty() || filter.bundles.contains(&rollout.bundle)).collect())
+}
+
+/// A paragraph with one line for each release that is failing; empty if there is none.
+fn failing_releases(rollouts: &[Rollout], filter: &Filter) -> String {
     let mut text = String::new();
-    for failing in pages.into_iter().flat_map(|page| page.rollouts).filter_map(|rollout| rollout.failing) {
-        if selects(&filter.bundles, &failing.bundle) && selects(&filter.clusters, &failing.cluster) {
+    for failing in rollouts.iter().filter_map(|rollout| rollout.failing.as_ref()) {
+        if filter.clusters.is_empty() || filter.clusters.contains(&failing.cluster) {
             output::push_line(&mut text, &format!("{}: {}", failing.bundle, failing.message));
         }
     }
-    Ok(if text.is_empty() { text } else { text + "\n" })
+    if text.is_empty() { text } else { text + "\n" }
+}
+
+/// Adds the commit and the next command to the errors of a summary.
+async fn name_failed_commits(client: &mut Client, mut rollouts: Vec<Rollout>, summary: &Summary) {
+    rollouts.retain(|rollout| summary.errors.iter().any(|error| error.bundle == rollout.bundle));
+    let mut text = String::new();
+    for Failure { bundle, headline, commit } in failures::of_rollouts(client, rollouts).await {
+        let Some(commit) = commit else { continue };
+        text.push('\n');
+        output::push_line(&mut text, &format!("{bundle}: failure of commit {}", failures::describe_commit(&commit)));
+        if !headline.command.is_empty() {
+            output::push_line(&mut text, &format!("  push a fix, or run `{}`", headline.command));
+        }
+    }
+    write_notes(&text);
+}
+
+/// Writes text that follows a table to stderr.
+pub(super) fn write_notes(text: &str) {
+    output::wrap::wrap(text, DisplayOptions::for_stdout().width).lines().for_each(output::write_stderr);
 }
 
 /// The frequent errors whose clusters have something in common.

@@ -7,7 +7,7 @@ use anyhow::Result;
 use hub_views::status::versions::ImagePattern;
 use proto_wire::status::list_versions_request::GroupBy;
 use proto_wire::status::{ListVersionsRequest, VersionCell};
-use proto_wire::version_text::short_image;
+use proto_wire::version_text::ImageNames;
 
 use super::selection::Selection;
 use super::{qualify_bundle, short};
@@ -98,6 +98,7 @@ fn table(cells: &[VersionCell], group_by: Option<&GroupBy>, display: DisplayOpti
     heading.extend(group.as_deref().into_iter().chain(has_counts.then_some("CLUSTERS")));
     heading.extend(["IMAGES", "CHART", "COMMIT", "NOTE"]);
     let mut table = Table::new(&heading);
+    let names = ImageNames::of(cells);
     for cell in cells {
         let mut push = |clusters: &str, values: [&str; 3], note: &str| {
             let mut row = vec![Cell::from(&cell.bundle)];
@@ -109,9 +110,9 @@ fn table(cells: &[VersionCell], group_by: Option<&GroupBy>, display: DisplayOpti
         };
         for version in &cell.versions {
             let images =
-                version.images.iter().map(|image| if display.is_wide { image.as_str() } else { short_image(image) });
+                version.images.iter().map(|image| if display.is_wide { image.as_str() } else { names.short(image) });
             let (images, charts) = (images.collect::<Vec<_>>().join(","), version.charts.join(","));
-            push(&version.clusters.to_string(), [&images, &charts, short(&version.commit)], &version.notes());
+            push(&version.clusters.to_string(), [&images, &charts, short(&version.commit)], &version.notes(&names));
         }
         if cell.versions_omitted > 0 {
             let more = output::count(cell.versions_omitted.into(), "more version");

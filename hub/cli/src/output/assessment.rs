@@ -89,6 +89,26 @@ impl ClusterAssessment {
     }
 }
 
+/// The hub's judgement of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct BundleAssessment {
+    /// One of, worst first: degraded, unknown, progressing, behind, settled. An offline cluster counts only if it lacks
+    /// a change.
+    pub severity: String,
+    /// Its error in Git, or else the headline of its worst cluster; null if there is none.
+    pub headline: Option<Headline>,
+}
+
+impl BundleAssessment {
+    pub(crate) fn new(bundle: &wire::BundleDetails) -> Self {
+        Self { severity: bundle.severity().name(), headline: bundle.headline().map(Into::into) }
+    }
+
+    pub(crate) fn cell(bundle: &wire::BundleDetails) -> Cell {
+        reason(bundle.headline(), bundle.severity())
+    }
+}
+
 /// The hub's judgement of a rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RolloutAssessment {
@@ -100,6 +120,9 @@ pub struct RolloutAssessment {
     pub up_to_date: bool,
     /// Full id of the commit that last changed the release's content, which a new cluster does not; null if unknown.
     pub change_commit: Option<String>,
+    /// During and after a rollback, the number of clusters that are healthy without the undone release; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored: Option<u32>,
     /// Its place in the table.
     #[serde(skip)]
     pub rank: u32,
@@ -112,6 +135,7 @@ impl From<wire::RolloutAssessment> for RolloutAssessment {
             headline: assessment.headline.as_ref().map(Into::into),
             up_to_date: assessment.up_to_date,
             change_commit: non_empty(&assessment.change_commit),
+            restored: assessment.restored_clusters,
             rank: assessment.rank,
         }
     }

@@ -7,7 +7,7 @@ use proto_wire::{millis, status as wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::assessment::{ClusterAssessment, DeploymentAssessment};
+use super::assessment::{BundleAssessment, ClusterAssessment, DeploymentAssessment};
 use super::detail::{Suspension, Variable};
 use super::failing::Failing;
 use super::record::Recovery;
@@ -146,7 +146,7 @@ pub struct Hold {
     pub objects_total: u64,
 }
 
-/// Output of `drover get clusters` and `drover cluster list`.
+/// Output of `drover get clusters`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Clusters {
     /// Index of the last hub log entry that this output reflects.
@@ -230,9 +230,12 @@ pub struct BundleSummary {
     pub held: u32,
     /// Clusters that last reported Failed.
     pub failed: u32,
+    /// The hub's judgement.
+    #[serde(flatten)]
+    pub assessment: BundleAssessment,
 }
 
-/// Output of `drover get sources` and `drover source list`.
+/// Output of `drover get sources`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Sources {
     /// Index of the last hub log entry that this output reflects.
@@ -511,6 +514,7 @@ impl From<&wire::BundleDetails> for BundleSummary {
             healthy: bundle.healthy,
             held: bundle.held,
             failed: bundle.failed,
+            assessment: BundleAssessment::new(bundle),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::assessment::{Headline, RolloutAssessment};
 use super::failing::Failing;
 use super::non_empty;
+use super::preview::Commit;
 use super::summary::ErrorCount;
 use super::time::rfc3339;
 
@@ -44,6 +45,10 @@ pub struct Rollout {
     /// Present while updated clusters are failing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<Failing>,
+    /// The commit of the release that is failing, has failed or was rolled back after a failure. Not in `rollout list`;
+    /// omitted if there is none, or the hub no longer knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_commit: Option<Commit>,
     /// The frequent errors whose clusters have something in common. Only in `rollout describe`; omitted if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors_with_hints: Vec<ErrorCount>,
@@ -508,6 +513,7 @@ impl From<status::RolloutDetails> for Rollout {
             awaited_clusters: rollout.awaited_clusters,
             notes: rollout.notes,
             failing: rollout.failing.map(Into::into),
+            failed_commit: None,
             errors_with_hints: Vec::new(),
         }
     }

@@ -72,6 +72,9 @@ pub struct ErrorCount {
     pub bundle: String,
     /// Description of the error.
     pub message: String,
+    /// The start of `message`.
+    #[serde(skip)]
+    pub cause: String,
     /// Number of clusters that report it.
     pub clusters: u32,
     /// Up to 3 of these clusters.
@@ -133,8 +136,9 @@ impl Summary {
 
 impl From<wire::ErrorCount> for ErrorCount {
     fn from(error: wire::ErrorCount) -> Self {
-        let wire::ErrorCount { bundle, message, clusters, example_clusters, reason, hint } = error;
-        Self { bundle, message, clusters, example_clusters, reason: non_empty(&reason), hint: hint.map(Into::into) }
+        let wire::ErrorCount { bundle, message, cause, clusters, example_clusters, reason, hint } = error;
+        let (reason, hint) = (non_empty(&reason), hint.map(Into::into));
+        Self { bundle, message, cause, clusters, example_clusters, reason, hint }
     }
 }
 

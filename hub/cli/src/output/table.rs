@@ -114,6 +114,12 @@ impl Cell {
         Self { is_message: true, ..Self::new(text, tone) }
     }
 
+    /// A message that is not repeated if it is cut, because other text has its cause.
+    #[must_use]
+    pub fn explained(self) -> Self {
+        Self { is_message: false, ..self }
+    }
+
     /// Shows a dash for missing or empty text.
     #[must_use]
     pub fn or_dash(text: Option<&str>) -> Self {

@@ -29,10 +29,10 @@ pub struct Arguments {
     /// Do not ask for confirmation
     #[arg(long, requires = "deletions")]
     yes: bool,
-    /// Approve this wave, even before the rollout reaches it; waves are numbered from 1 [default: the wave that is
-    /// waiting for approval]
-    #[arg(long, value_name = "N", conflicts_with = "deletions")]
-    wave: Option<u32>,
+    /// Approve the wave with this name or number, even before the rollout reaches it; waves are numbered from 1
+    /// [default: the wave that is waiting for approval]
+    #[arg(long, value_name = "WAVE", conflicts_with = "deletions", value_parser = WaveChoice::parse)]
+    wave: Option<WaveChoice>,
     /// Approve only if the rollout is deploying this commit (full id or prefix), so that you never approve a newer one
     /// by accident. For a bundle with `promotedFrom`, start and approve this eligible commit
     #[arg(long, value_name = "COMMIT", conflicts_with = "deletions")]
@@ -44,16 +44,53 @@ pub struct Arguments {
     output: Output,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum WaveChoice {
+    Number(u32),
+    Name(String),
+}
+
+impl WaveChoice {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        if text.is_empty() {
+            return Err("give the name or the number of a wave");
+        }
+        Ok(text.parse().map_or_else(|_| Self::Name(text.to_owned()), Self::Number))
+    }
+
+    /// The title of a group is `NAME, GROUP`.
+    fn matches(&self, wave: &Wave) -> bool {
+        match self {
+            Self::Number(number) => wave.wave == *number,
+            Self::Name(name) => {
+                wave.title.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(", "))
+            }
+        }
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Self::Number(number) => format!("wave {number}"),
+            Self::Name(name) => format!("wave {name:?}"),
+        }
+    }
+}
+
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = qualify_bundle(&arguments.bundle);
     if let Some(commit) = arguments.commit.clone()
         && promote::later_stage(&mut client, &bundle).await?.is_some()
     {
-        let wave = match arguments.wave {
-            Some(0) => return Err(Error::Refused("--wave: waves are numbered from 1".into()).into()),
-            number => number.map(|number| number - 1),
+        let (wave, wave_name) = match &arguments.wave {
+            Some(WaveChoice::Number(0)) => {
+                return Err(Error::Refused("--wave: waves are numbered from 1".into()).into());
+            }
+            Some(WaveChoice::Number(number)) => (Some(number - 1), String::new()),
+            // A hub that does not know names must not approve another wave.
+            Some(WaveChoice::Name(name)) => (Some(u32::MAX), name.clone()),
+            None => (None, String::new()),
         };
-        let request = PromoteCommit { bundle: bundle.clone(), commit, wave, ..<_>::default() };
+        let request = PromoteCommit { bundle: bundle.clone(), commit, wave, wave_name, ..<_>::default() };
         let before = show::rollout(&mut client, &bundle).await.unwrap_or_default();
         let response = client.execute(Command::PromoteCommit(request), &arguments.reason).await?;
         // The waves of a candidate exist only once it has started. The command has taken effect even if this read fails.
@@ -81,8 +118,16 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         );
         return Err(Error::Refused(message).into());
     }
-    let is_selected = |wave: &&Wave| match requested {
-        Some(number) => wave.wave == number && wave.status != "done",
+    if let Some(choice @ WaveChoice::Name(_)) = &requested
+        && !rollout.waves.iter().any(|wave| choice.matches(wave))
+    {
+        let titles = some_names(&Vec::from_iter(rollout.waves.iter().map(|wave| format!("{:?}", wave.title))), 10);
+        return Err(
+            Error::Refused(format!("{} has no {}; its waves are {titles}", rollout.bundle, choice.label())).into()
+        );
+    }
+    let is_selected = |wave: &&Wave| match &requested {
+        Some(choice) => choice.matches(wave) && wave.status != "done",
         None => wave.status == "awaiting_approval",
     };
 
@@ -92,12 +137,12 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     });
     let Some(first) = rollout.waves.iter().find(is_selected) else {
         if let Some(pause) = pause.filter(|_| requested.is_none()) {
-            return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave N")).into());
+            return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave NAME")).into());
         }
         let message = format!(
             "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
              --deletions to approve blocked deletions",
-            requested.map_or_else(|| "wave".to_owned(), |number| format!("wave {number}")),
+            requested.map_or_else(|| "wave".to_owned(), |choice| choice.label()),
             rollout.bundle
         );
         return Err(Error::Refused(message).into());
@@ -221,6 +266,14 @@ fn describe_blocked_deletions(status: &FleetStatus, bundle: &str) -> Option<Stri
 mod tests {
     use super::*;
     use proto_wire::status::{ClusterDetails, DeploymentDetails, Hold};
+
+    #[test]
+    fn wave_is_chosen_by_name_or_number() {
+        let wave = Wave { title: "online, eu".into(), wave: 3, ..Wave::default() };
+        let matches = |text| WaveChoice::parse(text).map(|choice| choice.matches(&wave));
+        assert_eq!(["online", "3", "on", "2", "eu"].map(matches), [true, true, false, false, false].map(Ok));
+        assert!(matches("").is_err());
+    }
 
     #[test]
     fn groups_clusters_with_the_same_deletions() {

@@ -67,8 +67,10 @@ pub enum Action {
     /// Continue a rollout without soak times, maintenance windows or budgets
     Expedite(actions::ExpediteArguments),
     /// Roll a bundle back to an earlier release and pin it there, like `drover rollback`
+    #[command(hide = true)]
     Undo(actions::Rollback),
     /// List a bundle's recent rollouts, like `drover history`
+    #[command(hide = true)]
     History(show::Arguments),
 }
 

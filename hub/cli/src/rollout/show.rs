@@ -12,7 +12,7 @@ use proto_wire::status::{GetRolloutRequest, ListRolloutDetailsRequest, RolloutDe
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::get::BundleArguments;
-use crate::fleet::{qualify_bundle, short, summary};
+use crate::fleet::{failures, qualify_bundle, short, summary};
 use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
 use crate::output::wrap::wrap;
@@ -34,7 +34,10 @@ const WARNING: &str = "warning: ";
 
 /// Fetches a bundle's current rollout.
 pub(crate) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout, Error> {
-    fetch(client, bundle).await.map(Rollout::from)
+    let details = fetch(client, bundle).await?;
+    let failed = Some((details.bundle.as_str(), details.failed_commit())).filter(|(_, commit)| !commit.is_empty());
+    let failed_commit = Box::pin(failures::titles(client, failed.into_iter().collect())).await.into_values().next();
+    Ok(Rollout { failed_commit, ..details.into() })
 }
 
 /// Fetches a bundle's current rollout and its history.
@@ -57,7 +60,7 @@ pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCo
     let mut rollout = rollout(&mut client, &arguments.bundle).await?;
     let filter = proto_wire::status::Filter { bundles: vec![rollout.bundle.clone()], ..Default::default() };
     rollout.errors_with_hints = summary::errors_with_hints(&mut client, &filter).await?;
-    let mut footer = summary::error_list(&rollout.errors_with_hints);
+    let mut footer = hints(&rollout);
     let held = rollout.waves.iter().flat_map(|wave| &wave.issues).filter(|issue| issue.held);
     let held = Vec::from_iter(held.map(|issue| issue.cluster.clone()));
     // The description is complete without it.
@@ -69,6 +72,24 @@ pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCo
     let gap = if footer.is_empty() { "" } else { "\n" };
     arguments.output.show(&rollout, |display| text(&rollout, display) + gap + &wrap(&footer, display.width))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// An error that is the rollout's cause is not said again.
+fn hints(rollout: &Rollout) -> String {
+    let mut others = rollout.errors_with_hints.clone();
+    let mut text = String::new();
+    let own = others.extract_if(.., |error| Some(error.cause.as_str()) == failure_cause(rollout));
+    for hint in own.filter_map(|error| error.hint) {
+        output::push_line(&mut text, &hint.message);
+    }
+    text + &summary::error_list(&others)
+}
+
+/// The cause that the description starts with, if some clusters have it.
+fn failure_cause(rollout: &Rollout) -> Option<&str> {
+    let headline = rollout.assessment.headline.as_ref()?;
+    let is_shown = rollout.failing.is_some() || cause_note(rollout).is_some();
+    (is_shown && headline.place.is_some()).then_some(headline.cause.as_str())
 }
 
 /// The time that the last of these clusters to disconnect has left; `None` if all are connected or long gone.
@@ -101,7 +122,10 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
         table.push(vec![
             Cell::from(&rollout.bundle),
             Cell::new(rollout.shown_state().replace('_', " "), tone(rollout.shown_state())),
-            Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
+            Cell::from(match rollout.assessment.restored {
+                Some(restored) => format!("{restored}/{} restored", rollout.clusters),
+                None => format!("{}/{}", rollout.healthy, rollout.clusters),
+            }),
             if rollout.failed > 0 { Cell::new(rollout.failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.shown_commit().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
@@ -145,16 +169,14 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     {
         return format!("{}  {state}  {}\n", rollout.bundle, proto_model::printable::line(message));
     }
-    let commit = rollout.shown_commit().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
-    let release = rollout.release.get(..12).unwrap_or(&rollout.release);
-    let target = if rollout.is_rollback { "rollback to release" } else { "release" };
-    let subject = format!("{target} {release}{commit}");
-    let progress = format!("{} of {} clusters updated and healthy", rollout.healthy, rollout.clusters);
-    let length = [&*rollout.bundle, rollout.shown_state(), &subject, &progress].join("  ").len();
-    let gap = if display.width.is_some_and(|width| length > width) { "\n" } else { "  " };
-    let mut text = format!("{}  {state}  {subject}{gap}{progress}\n", rollout.bundle);
-    let failing = rollout.failing.iter().map(|failing| sentence(&failing.message));
-    for note in failing.chain(cause_note(rollout)).chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
+    let mut text = heading(rollout, &state, display);
+    // The headline leaves out clusters that are failing with the cause of the stop.
+    let headline = rollout.assessment.headline.as_ref();
+    let failing = rollout.failing.iter().map(|failing| &failing.message);
+    let failing = failing.filter(|message| headline.is_none_or(|headline| headline.text.starts_with(*message)));
+    let commit = rollout.failed_commit.iter().map(|commit| format!("Commit {}", failures::describe_commit(commit)));
+    let cause = failing.map(|message| sentence(message)).chain(cause_note(rollout)).chain(commit);
+    for note in cause.chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
     for note in hub_notes(rollout, &text) {
@@ -196,13 +218,36 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     text
 }
 
+fn heading(rollout: &Rollout, painted_state: &str, display: DisplayOptions) -> String {
+    let commit = rollout.shown_commit().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
+    let release = rollout.release.get(..12).unwrap_or(&rollout.release);
+    let target = match rollout.assessment.restored {
+        _ if rollout.is_rollback => "rollback to release",
+        Some(_) => "withdrawn release",
+        None => "release",
+    };
+    let subject = format!("{target} {release}{commit}");
+    let progress = match rollout.assessment.restored {
+        Some(restored) => format!("{restored} of {} clusters healthy on the restored release", rollout.clusters),
+        None => format!("{} of {} clusters updated and healthy", rollout.healthy, rollout.clusters),
+    };
+    let length = [&*rollout.bundle, rollout.shown_state(), &subject, &progress].join("  ").len();
+    let gap = if display.width.is_some_and(|width| length > width) { "\n" } else { "  " };
+    format!("{}  {painted_state}  {subject}{gap}{progress}\n", rollout.bundle)
+}
+
 /// Clusters with the same state and reason share a row.
 fn issues_table(rollout: &Rollout) -> Table {
+    let cause = failure_cause(rollout);
+    let reason = |issue: &ClusterIssue| match cause {
+        Some(cause) if issue.message.starts_with(cause) => "as above".to_owned(),
+        _ => issue.message.clone(),
+    };
     let mut groups: Vec<(&ClusterIssue, Vec<&str>)> = Vec::new();
     for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
         match groups
             .iter_mut()
-            .find(|(first, _)| first.message == issue.message && issue_state(first) == issue_state(issue))
+            .find(|(first, _)| reason(first) == reason(issue) && issue_state(first) == issue_state(issue))
         {
             Some((_, clusters)) => clusters.push(&issue.cluster),
             None => groups.push((issue, vec![&issue.cluster])),
@@ -213,7 +258,7 @@ fn issues_table(rollout: &Rollout) -> Table {
         table.push(vec![
             Cell::from(some_names(&clusters, 3)),
             issue_state(issue),
-            Cell::message(&issue.message, Tone::Plain),
+            Cell::message(reason(issue), Tone::Plain),
         ]);
     }
     table

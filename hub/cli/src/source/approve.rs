@@ -36,11 +36,11 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 /// The full id of the head that is waiting for approval, if `head` is a prefix of it.
 fn resolve_pending_head(sources: &[SourceDetails], name: &str, head: &str) -> Result<String, Error> {
     let Some(source) = sources.iter().find(|source| source.name == name) else {
-        return Err(Error::NotFound(format!("source {name} not found; list sources with `drover source list`")));
+        return Err(Error::NotFound(format!("source {name} not found; list sources with `drover get sources`")));
     };
     match source.rewind_commit.as_str() {
         "" => {
-            Err(Error::Refused(format!("source {name} has no commit waiting for approval; see `drover source list`")))
+            Err(Error::Refused(format!("source {name} has no commit waiting for approval; see `drover get sources`")))
         }
         commit if !head.is_empty() && commit.starts_with(head) => Ok(commit.to_owned()),
         commit => Err(Error::Refused(format!(

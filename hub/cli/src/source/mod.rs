@@ -15,6 +15,7 @@ use crate::output::list::ListOutput;
 #[derive(Subcommand)]
 pub enum Action {
     /// List Git sources
+    #[command(hide = true)]
     List {
         #[command(flatten)]
         output: ListOutput,

@@ -45,7 +45,7 @@ pub async fn run(mut client: Client, Arguments { source, output }: Arguments) ->
         }
         RefreshOutcome::Failed => ("failed", 1, format!("cannot update source {source}: {}", found.error)),
         RefreshOutcome::Pending | RefreshOutcome::Unspecified => {
-            let next = "check `drover source list` later, or wait longer with --request-timeout";
+            let next = "check `drover get sources` later, or wait longer with --request-timeout";
             ("pending", 3, format!("the hub is still fetching {source}; {next}"))
         }
     };

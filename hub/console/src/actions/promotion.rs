@@ -111,8 +111,13 @@ pub(super) async fn execute(client: &Client, at: &Location) -> Result<Location> 
     let invalid = |_| Status::invalid_argument("The form has no valid goal; start again from the stages.");
     let goal = at.get("goal").parse::<Digest>().map_err(invalid)?.0.to_vec().into();
     let hotfix = is_hotfix(at);
-    let request =
-        PromoteCommit { bundle: at.get("bundle").into(), commit: at.get("commit").into(), hotfix, wave: None, goal };
+    let request = PromoteCommit {
+        bundle: at.get("bundle").into(),
+        commit: at.get("commit").into(),
+        hotfix,
+        goal,
+        ..<_>::default()
+    };
     form::send(client, at, Command::PromoteCommit(request)).await?;
     Ok(origin(at).with("done", if hotfix { "hotfix" } else { "promote" }))
 }

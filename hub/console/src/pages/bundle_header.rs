@@ -33,7 +33,7 @@ impl Overview {
             .commits(
                 ids.chain([&rollout.commit])
                     .map(String::as_str)
-                    .chain([rollout.change_commit()])
+                    .chain([rollout.change_commit(), rollout.failed_commit()])
                     .map(|id| (bundle, id))
                     .collect(),
             )
@@ -70,6 +70,7 @@ impl Overview {
         let details = html! {
             span {
                 @if rollout.is_rollback { "Rollback to " }
+                @else if rollout.restored_clusters().is_some() { "Withdrawn: " }
                 (view::commit_in_full(rollout.change_commit(), commits))
             }
         };

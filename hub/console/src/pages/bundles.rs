@@ -1,7 +1,7 @@
 //! The list of bundles, worst first.
 
 use maud::html;
-use proto_wire::status::{Bundle, Counts, Health, ListBundlesRequest, ResourceKind};
+use proto_wire::status::{ListBundlesRequest, ResourceKind, Severity};
 
 use super::filter;
 use crate::client::{Client, ROWS, Result};
@@ -32,7 +32,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         @for (one, counts) in &bundles {
             tr data-key=(one.name) {
                 th scope="row" { (view::bundle_link("bundles", &one.name)) }
-                td { (state::health(health(one, counts))) }
+                td { (state::health(one.assessed_health())) }
                 td { (view::bundle_progress(counts)) }
                 td {
                     @for commit in counts.commits.iter().take(COMMITS_SHOWN) {
@@ -46,6 +46,9 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
                     @if !one.defect.is_empty() {
                         p { a href="/sources" { "Error in Git" } ": " (view::message(&one.defect)) }
                     }
+                    @if let Some(headline) = one.headline().filter(|_| one.severity() == Severity::Degraded) {
+                        p { (view::message(&headline.cause)) }
+                    }
                     @for hold in &counts.holds { p { (state::hold(hold.kind())) ": " (number(hold.deployments)) } }
                     @if counts.drifted > 0 { p { "Drifted: " (number(counts.drifted)) } }
                 }
@@ -54,7 +57,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     };
     let content = html! {
         @if !bundles.is_empty() {
-            (view::table(&["Bundle", "Health", "Healthy clusters", "Commits", "Waiting clusters"], rows))
+            (view::table(&["Bundle", "Health", "Healthy clusters", "Commits", "Details"], rows))
         }
         @else if at.parameters().next().is_some() { (view::empty("No bundle matches", "Change or clear the filter.")) }
         @else {
@@ -64,13 +67,4 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     };
     page.add(Slot::Main, "bundles", view::card(&view::count(found.total_size, "bundle"), "", content));
     Ok(())
-}
-
-/// In a large fleet some cluster is always offline, which must not make every bundle's health unknown.
-fn health(bundle: &Bundle, counts: &Counts) -> Health {
-    match (bundle.health(), counts.health.unwrap_or_default()) {
-        (Health::Unknown, known) if known.progressing > 0 => Health::Progressing,
-        (Health::Unknown, known) if known.healthy > 0 => Health::Healthy,
-        (worst, _) => worst,
-    }
 }

@@ -102,8 +102,13 @@ fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: 
             tr data-key=(one.bundle) {
                 th scope="row" { (view::bundle_link("bundles", &one.bundle)) }
                 td { (state::deployment(one)) p.muted.nowrap { (view::timestamp(one.change_time.as_ref())) } }
-                td { (view::commit_of(&one.bundle, &one.commit, commits)) }
                 @let details = cluster.deployments.iter().find(|known| known.bundle == one.bundle);
+                td {
+                    (view::commit_of(&one.bundle, &one.commit, commits))
+                    @if one.severity() == Severity::Degraded || details.is_some_and(|details| details.failing.is_some()) {
+                        (view::author_of(&one.bundle, &one.commit, commits))
+                    }
+                }
                 td.text {
                     (causes(one, details))
                     @if is_operator && details.is_some_and(has_own_suspension) {

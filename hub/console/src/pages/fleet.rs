@@ -53,7 +53,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.add(Slot::Side, "approvals", approvals(&rollouts, &bundles, &sources, &commits));
     page.add(Slot::Side, "errors", errors(&summary, &list.with("only", "")));
     page.has_countdown = rollouts.iter().any(|rollout| rollout.failing.is_some());
-    page.add(Slot::Side, "rollouts", unfinished(&rollouts));
+    page.add(Slot::Side, "rollouts", unfinished(&rollouts, &commits));
     page.layout = "side-first";
     Ok(())
 }
@@ -165,7 +165,7 @@ fn errors(summary: &GetSummaryResponse, list: &Location) -> Markup {
     view::card("Top errors", "", content)
 }
 
-fn unfinished(rollouts: &[Rollout]) -> Markup {
+fn unfinished(rollouts: &[Rollout], commits: &Commits) -> Markup {
     let is_unfinished = |one: &&Rollout| !matches!(one.state(), RolloutState::Succeeded | RolloutState::Incomplete);
     let shown: Vec<_> = rollouts.iter().filter(is_unfinished).take(ENTRIES_SHOWN).collect();
     let content = html! {
@@ -174,9 +174,13 @@ fn unfinished(rollouts: &[Rollout]) -> Markup {
                 @for one in shown {
                     li data-key=(one.bundle) { div {
                         p.spread { (view::bundle_link("rollouts", &one.bundle)) (state::current_rollout(one.state(), one.failing.as_ref())) }
-                        (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters))
+                        (view::rollout_progress(one))
                         @if let Some(failing) = &one.failing { p { (view::message(&failing.message)) } }
                             @else if let Some(headline) = one.headline() { p { (view::message(&view::cause(headline))) } }
+                        @if !one.failed_commit().is_empty() && one.failed_commit() == one.change_commit() {
+                            p { (view::commit_of(&one.bundle, one.change_commit(), commits)) }
+                            (view::author_of(&one.bundle, one.change_commit(), commits))
+                        }
                     } }
                 }
             }

@@ -32,7 +32,11 @@ pub(super) fn waves(overview: &Overview, next_window: Option<&Timestamp>) -> Mar
         @else { ol.pipeline { @for groups in stages { (stage(overview, groups, next_window)) } } }
     };
     let total = html! {
-        (number(rollout.healthy_clusters)) " of " (count(rollout.clusters, "cluster")) " updated and healthy"
+        @if let Some(restored) = rollout.restored_clusters() {
+            (number(restored)) " of " (count(rollout.clusters, "cluster")) " healthy on the restored release"
+        } @else {
+            (number(rollout.healthy_clusters)) " of " (count(rollout.clusters, "cluster")) " updated and healthy"
+        }
         @if rollout.start_time.is_some() {
             " · started " (view::timestamp(rollout.start_time.as_ref()))
         }

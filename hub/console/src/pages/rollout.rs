@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    ClusterIssue, Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListClustersRequest, ListEventsRequest,
-    RolloutDetails, RolloutState,
+    ClusterIssue, ErrorCount, Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListClustersRequest,
+    ListEventsRequest, RolloutDetails, RolloutState,
 };
 use proto_wire::{millis, unix_millis};
 
@@ -70,10 +70,15 @@ fn hints(overview: &Overview) -> Markup {
     if hints.is_empty() {
         return html! {};
     }
+    let is_shown =
+        |error: &ErrorCount| overview.rollout.headline().is_some_and(|headline| headline.cause == error.cause);
     let content = html! {
         ul.entries {
             @for (error, hint) in hints {
-                li { div { p { strong { (hint.message) } } p.muted { (view::message(&error.message)) } } }
+                li { div {
+                    p { strong { (hint.message) } }
+                    @if !is_shown(error) { p.muted { (view::message(&error.message)) } }
+                } }
             }
         }
     };
@@ -100,6 +105,10 @@ fn notices(overview: &Overview) -> Markup {
             }))
         }
         @if is_stopped && !is_only_guarded && rollout.failing.is_none() { (cause_notice(rollout, badge.tone, badge.name)) }
+        // The header has the commit, unless that is the one to which a rollback returns.
+        @if !rollout.failed_commit().is_empty() && rollout.failed_commit() != rollout.change_commit() {
+            (view::notice(Tone::Off, "The commit that failed", view::commit_in_full(rollout.failed_commit(), &overview.commits)))
+        }
         @if let Some(failure) = failure {
             (view::notice(Tone::Off, &format!("The previous rollout failed in {}", failure.cluster), view::message(&failure.message)))
         }

@@ -51,8 +51,12 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
             tr data-key=(one.bundle) {
                 th scope="row" { (view::bundle_link("rollouts", &one.bundle)) }
                 td { (state::current_rollout(one.state(), one.failing.as_ref())) }
-                td { (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters)) }
-                td { (view::commit_of(&one.bundle, one.change_commit(), &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
+                td { (view::rollout_progress(one)) }
+                td {
+                    (view::commit_of(&one.bundle, one.change_commit(), &commits))
+                    @if one.failed_commit() == one.change_commit() { (view::author_of(&one.bundle, one.change_commit(), &commits)) }
+                    p.muted { (view::timestamp(one.start_time.as_ref())) }
+                }
                 td.text { (view::headline(one.headline())) }
             }
         }

@@ -9,7 +9,7 @@ use proto_wire::status::{
     Bundle, Candidate, Eligibility, Filter, ListBundlesRequest, ListStagesRequest, ListVersionsRequest, RolloutState,
     Stage, VersionCell,
 };
-use proto_wire::version_text::short_image;
+use proto_wire::version_text::ImageNames;
 
 use crate::actions::promotion;
 use crate::client::{Client, Commits, ROWS, Result, names};
@@ -97,7 +97,7 @@ impl Stages {
                         @if stage.proven { (badge(Tone::Good, "healthy", "Proven")) }
                     }
                     (self.running(stage))
-                    (view::progress(rollout.clusters, rollout.healthy_clusters, rollout.failed_clusters))
+                    (view::rollout_progress(rollout))
                     @if let Some(by) = &stage.hotfix { p { strong { "Hotfix " } (view::attribution(by)) } }
                     @if rollout.state() == RolloutState::AwaitingApproval {
                         p { a.button.primary href=(Location::of("rollouts", &stage.bundle)) { "Review the rollout" } }
@@ -116,18 +116,19 @@ impl Stages {
     fn running(&self, stage: &Stage) -> Markup {
         let versions = self.versions.iter().filter(|cell| cell.bundle == stage.bundle).flat_map(|cell| &cell.versions);
         let images: BTreeSet<&String> = versions.flat_map(|version| &version.images).collect();
+        let names = ImageNames::of(&self.versions);
         let bundle = self.bundles.iter().find(|bundle| bundle.name == stage.bundle);
         let start = stage.rollout.as_ref().and_then(|rollout| rollout.start_time.as_ref());
         html! {
             span.labels.images {
-                @for image in images.iter().take(IMAGES_SHOWN) { span.label title=(image) { (image_label(image, &images)) } }
+                @for image in images.iter().take(IMAGES_SHOWN) { span.label title=(image) { (names.short(image)) } }
                 @if images.len() > IMAGES_SHOWN {
                     a href=(Location::of("versions", "").with("bundle", &stage.bundle)) { "All images" }
                 }
             }
             div.spread.running {
                 span.muted { @if start.is_some() { "Started " (view::timestamp(start)) } }
-                @if let Some(bundle) = bundle { (state::health(bundle.health())) }
+                @if let Some(bundle) = bundle { (state::health(bundle.assessed_health())) }
             }
         }
     }
@@ -166,23 +167,5 @@ fn eligibility(eligibility: Eligibility) -> Badge {
         Eligibility::Failed => badge(Tone::Bad, "failing", "Failed"),
         Eligibility::RolledBack => badge(Tone::Bad, "undo", "Rolled back"),
         Eligibility::Skipped => badge(Tone::Off, "absent", "Skipped"),
-    }
-}
-
-/// The short name of an image, unless another of `all` has the same.
-fn image_label<'a>(image: &'a str, all: &BTreeSet<&String>) -> &'a str {
-    let short = short_image(image);
-    if all.iter().any(|other| *other != image && short_image(other) == short) { image } else { short }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::image_label;
-
-    #[test]
-    fn images_that_differ_only_in_their_registry_show_it() {
-        let images = ["eu.example.com/pos:2", "us.example.com/pos:2", "eu.example.com/pos:3"].map(String::from);
-        let labels: Vec<&str> = images.iter().map(|image| image_label(image, &images.iter().collect())).collect();
-        assert_eq!(labels, ["eu.example.com/pos:2", "us.example.com/pos:2", "pos:3"]);
     }
 }

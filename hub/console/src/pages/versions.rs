@@ -5,7 +5,7 @@ mod comparison;
 use maud::{Markup, html};
 use proto_wire::status::list_versions_request::GroupBy;
 use proto_wire::status::{Filter, ListVersionsRequest, ResourceKind, Version, VersionCell};
-use proto_wire::version_text::short_image;
+use proto_wire::version_text::ImageNames;
 
 use super::{Grouping, UNGROUPED, filter};
 use crate::client::{ALL, Client, ROWS, Result};
@@ -149,6 +149,7 @@ fn by_bundle(cells: &[VersionCell]) -> impl Iterator<Item = (&str, &[VersionCell
 
 fn matrix(at: &Location, columns: &Columns<'_>, cells: &[VersionCell]) -> Markup {
     let titles: Vec<String> = columns.values.iter().map(|value| columns.title(value)).collect();
+    let names = ImageNames::of(cells);
     let heading: Vec<&str> = ["Bundle"].into_iter().chain(titles.iter().map(String::as_str)).collect();
     let rows = html! {
         @for (bundle, row) in by_bundle(cells) {
@@ -158,7 +159,7 @@ fn matrix(at: &Location, columns: &Columns<'_>, cells: &[VersionCell]) -> Markup
                     td data-label=(title) {
                         @if let Some(found) = row.iter().find(|cell| cell.group == value) {
                             @let selector = columns.selector(at.get("selector"), &[value]);
-                            (cell(found, Some(&of_image(at.get("image")).with("bundle", bundle).with("selector", &selector))))
+                            (cell(found, &names, Some(&of_image(at.get("image")).with("bundle", bundle).with("selector", &selector))))
                         } @else { span.muted { "–" } }
                     }
                 }
@@ -172,12 +173,13 @@ fn matrix(at: &Location, columns: &Columns<'_>, cells: &[VersionCell]) -> Markup
 }
 
 fn list(cells: &[VersionCell]) -> Markup {
+    let names = ImageNames::of(cells);
     let rows = html! {
         @for found in cells {
             tr data-key={ (found.bundle) " " (found.group) } {
                 th scope="row" { (view::cluster_link(&found.group)) }
                 td { (view::bundle_link("bundles", &found.bundle)) }
-                td { (cell(found, None)) }
+                td { (cell(found, &names, None)) }
             }
         }
     };
@@ -185,9 +187,9 @@ fn list(cells: &[VersionCell]) -> Markup {
 }
 
 /// `clusters` is the list of a group's clusters; `None` in that list.
-fn cell(cell: &VersionCell, clusters: Option<&Location>) -> Markup {
+fn cell(cell: &VersionCell, names: &ImageNames<'_>, clusters: Option<&Location>) -> Markup {
     html! {
-        @for found in &cell.versions { (version(found, clusters)) }
+        @for found in &cell.versions { (version(found, names, clusters)) }
         @if cell.versions_omitted > 0 { p.version.muted { (count(cell.versions_omitted, "more version")) } }
         @if cell.unreported > 0 {
             p.version.muted { "Nothing applied yet" @if clusters.is_some() { " in " (count(cell.unreported, "cluster")) } }
@@ -195,12 +197,12 @@ fn cell(cell: &VersionCell, clusters: Option<&Location>) -> Markup {
     }
 }
 
-fn version(version: &Version, clusters: Option<&Location>) -> Markup {
-    let notes = version.notes();
+fn version(version: &Version, names: &ImageNames<'_>, clusters: Option<&Location>) -> Markup {
+    let notes = version.notes(names);
     html! {
         div.version {
             @for image in &version.images {
-                p { code.plain title=(image) { @if clusters.is_some() { (short_image(image)) } @else { (image) } } }
+                p { code.plain title=(image) { @if clusters.is_some() { (names.short(image)) } @else { (image) } } }
             }
             @for chart in &version.charts { p.muted { "Chart " (chart) } }
             p.muted {

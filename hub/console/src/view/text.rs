@@ -95,6 +95,12 @@ pub(crate) fn commit_of(bundle: &str, id: &str, commits: &Commits) -> Markup {
     commit_line(id, commits.get(id).and_then(|by_name| by_name.get(bundle)))
 }
 
+/// The line below [`commit_of`] where that commit has failed.
+pub(crate) fn author_of(bundle: &str, id: &str, commits: &Commits) -> Markup {
+    let known = commits.get(id).and_then(|by_name| by_name.get(bundle));
+    html! { @if let Some(known) = known { p.muted { "by " bdi { (known.author) } } } }
+}
+
 fn commit_line(id: &str, known: Option<&Commit>) -> Markup {
     html! {
         span.commit-line {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, Render, html};
-use proto_wire::status::{Counts, Hold};
+use proto_wire::status::{Counts, Hold, Rollout};
 
 use super::icons::icon;
 use super::state::{self, Tone};
@@ -108,6 +108,14 @@ pub(crate) fn progress(total: u32, healthy: u32, failed: u32) -> Markup {
             (bar(total.into(), &[(Tone::Good, healthy.min(total.saturating_sub(failed)).into()), (Tone::Bad, failed.into())]))
             span { (number(healthy)) " / " (number(total)) @if failed > 0 { ", " (number(failed)) " failed" } }
         }
+    }
+}
+
+/// After a rollback it counts the restored clusters, because none has the rollout's own release.
+pub(crate) fn rollout_progress(rollout: &Rollout) -> Markup {
+    match rollout.restored_clusters() {
+        Some(restored) => html! { (progress(rollout.clusters, restored, 0)) " " span.muted { "restored" } },
+        None => progress(rollout.clusters, rollout.healthy_clusters, rollout.failed_clusters),
     }
 }
 

@@ -4,7 +4,7 @@ use hub_desired::waves::{WaveGroup, title};
 
 use super::{Event, EventKind, source_of};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, FailedCluster, Fleet, stored_text};
+use crate::state::{Bundle, FailedCluster, Fleet, not_rolled_back, stored_text};
 
 /// `fleet` is the state that contains `new`.
 pub(super) fn events(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Option<&Bundle>) -> Vec<Event> {
@@ -16,7 +16,7 @@ pub(super) fn events(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Optio
         log.replaced(previous, current);
     }
     if let Some((bundle, rollout)) = current {
-        if continued.is_none() {
+        if continued.is_none() && !rollout.state.is_refused() {
             let by = bundle.goals.pinned().as_ref().map(|(_, by)| by).filter(|_| rollout.is_rollback);
             log.push(rollout, "started", by);
         }
@@ -97,7 +97,7 @@ impl EventList<'_> {
             let failed = self.fleet.rollout_record(bundle, new, 0).failed;
             self.clusters_failed(old, new, &failed);
         }
-        let unrestored = if new.is_rollback { bundle.assignments.unrestored().len() as u64 } else { 0 };
+        let unrestored = if new.is_rollback { not_rolled_back(bundle).len() } else { 0 };
         self.state_changed(new, old.map_or(&State::Running, |old| &old.state), &new.state, unrestored);
     }
 

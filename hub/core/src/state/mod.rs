@@ -82,6 +82,7 @@ pub use delivery::rollouts::metric_gate::{GateResult, GateVerdict};
 pub use delivery::rollouts::passed_gates::{GateBreach, PassedGates};
 pub use delivery::rollouts::prepull::{PrepullRecord, PrepullUpdate, Prepulls};
 pub use delivery::rollouts::relapses::Relapses;
+pub use delivery::rollouts::rollback::not_rolled_back;
 pub use delivery::rollouts::rollback_target::RollbackTarget;
 pub use delivery::rollouts::rollout;
 pub use delivery::rollouts::shared_commits::MissingPart;

@@ -58,7 +58,7 @@ impl SourceRefresher {
         let mut response = RefreshSourceResponse::default();
         let outcome = match timeout_at(deadline, self.poll(name)).await.ok().transpose()? {
             None if self.triggers.get(name).is_none() => {
-                let cause = format!("the hub is not polling source {name}; see its errors with `drover source list`");
+                let cause = format!("the hub is not polling source {name}; see its errors with `drover get sources`");
                 return Err(Status::failed_precondition(cause));
             }
             None => RefreshOutcome::Pending,

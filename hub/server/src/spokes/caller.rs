@@ -131,7 +131,7 @@ impl SpokeCaller {
 pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Result<String, Status> {
     let Some(known) = fleet.clusters().get(cluster) else {
         return Err(Status::not_found(format!(
-            "cluster {cluster:?} not found; list clusters with `drover cluster list`"
+            "cluster {cluster:?} not found; list clusters with `drover get clusters`"
         )));
     };
     let mut matches = fleet.bundles().iter().filter(|(full, bundle)| {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use hub_core::state::Fleet;
-use proto_model::{Digest, Report};
+use proto_model::{Digest, ObjectProblem, Report};
 
 use super::deployment::Deployment;
 use super::failing::Failing;
@@ -111,4 +111,10 @@ impl ClusterBundle<'_> {
             report,
         })
     }
+}
+
+/// One of a spoke's problems, with the cause first.
+#[must_use]
+pub fn problem_headline(found: &ObjectProblem) -> Message {
+    problem::cause_first(&problem::with_object(found))
 }

@@ -1,6 +1,5 @@
 //! The hub's judgement of a cluster, from its connection, its own hold and its deployments.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use proto_model::printable::truncate;
@@ -63,8 +62,7 @@ impl<'a> RollUp<'a> {
             (Some(hold), _) => ("", Some(hold.message.clone())),
             _ if connection == ConnectionState::Unknown => ("", Some(RECONNECTING.into())),
             (None, Some((bundle, worst))) if worst.severity() != Severity::Settled => {
-                let state = || format!("{}, {}", worst.sync, worst.health).into();
-                (bundle, Some(worst.headline().map_or_else(state, Cow::into_owned).labelled(bundle)))
+                (bundle, Some(worst.headline_or_state().labelled(bundle)))
             }
             (None, _) => ("", None),
         };

@@ -171,7 +171,7 @@ impl<'a> Scope<'a> {
     }
 
     fn outcome_of_goal(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
-        let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
+        let Progress { all, settled, mut ready, failed, .. } = Progress::of(bundle, &self.availability);
         let is_replaced = position.is_replaced_in(bundle);
         if is_replaced {
             ready |= settled & position.assigned_meanwhile(self.fleet, bundle);

@@ -14,6 +14,7 @@ mod lapse_tests;
 mod model_tests;
 mod notification_tests;
 mod observer_tests;
+mod on_call_tests;
 mod pending_tests;
 mod promotion_tests;
 mod revert_tests;

@@ -194,6 +194,7 @@ impl Deployment {
                 let failure = first.cause();
                 if wait.starts_with(failure.cause()) { wait.clone() } else { failure.and(wait) }
             }
+            (_, Some(wait)) if self.is_behind_a_stop() => held_by(wait),
             (_, Some(wait)) => return Some(Cow::Borrowed(wait)),
             (Some(first), None) => first.cause(),
             (None, None) if self.connection == ConnectionState::Unknown => RECONNECTING.into(),
@@ -201,4 +202,21 @@ impl Deployment {
             (None, None) => return None,
         }))
     }
+
+    pub(super) fn headline_or_state(&self) -> Message {
+        self.headline().map_or_else(|| format!("{}, {}", self.sync, self.health).into(), Cow::into_owned)
+    }
+
+    fn is_behind_a_stop(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted))
+    }
+}
+
+/// Words a stopped rollout for a cluster that does not have its failure.
+fn held_by(stop: &Message) -> Message {
+    if stop.place().is_empty() {
+        return stop.clone().after("held: ");
+    }
+    let held = Message::new(format!("held: the release failed in {}", stop.place()));
+    held.detail(stop.cause()).detail(stop.details()).suggesting(stop.command())
 }

@@ -556,7 +556,7 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
 }
 
 /// The hold caused by the cluster's own state or its spoke's report.
-pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
+fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     // During a rollback, a cluster that is Healthy on the release in Git still has to move.
     let lacks_evidence = target.bundle.reports.verdicts().no_evidence.contains(target.record.number);
     let finding = || super::application::finding_hold(target.name, target.bundle, target.cluster, target.record.number);

@@ -6,6 +6,7 @@
 //! **Invariant:** an updated index equals one that is built from the same inputs at once.
 
 mod axes;
+mod bundle;
 mod cluster_map;
 mod derive;
 mod errors;
@@ -32,6 +33,7 @@ use hub_core::state::Fleet;
 
 pub use super::deployment::{Deployment, Problem, Severity};
 pub use super::replica::ConnectionState;
+pub use bundle::BundleAssessment;
 pub use cluster_map::{ClusterState, LabelKey, MapEntry};
 pub use field_condition::FieldCondition;
 pub use field_groups::FieldGroup;

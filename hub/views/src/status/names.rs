@@ -28,7 +28,7 @@ pub fn resolve_bundle<'a>(known: impl IntoIterator<Item = &'a str>, name: &str) 
 
 /// The error for a cluster that is not among `known`.
 pub fn unknown_cluster<'a>(known: impl IntoIterator<Item = &'a str>, name: &str) -> NameError {
-    not_found("cluster", name, known.into_iter().map(|known| (known, known)), "drover cluster list")
+    not_found("cluster", name, known.into_iter().map(|known| (known, known)), "drover get clusters")
 }
 
 fn short_name(full: &str) -> &str {

@@ -1,7 +1,10 @@
 //! Whether a rollback has restored all clusters.
 
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, RolloutRecord};
+use hub_core::state::{Bundle, Fleet, RolloutRecord, not_rolled_back};
+use roaring::RoaringBitmap;
+
+use super::words::with_more;
 
 /// It follows from the replicated state alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,15 +20,15 @@ impl Extent {
     /// Of the bundle's last rollback.
     pub(super) fn of(bundle: &Bundle) -> Self {
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
-        let remaining = || bundle.assignments.unrestored().keys().copied();
-        if bundle.assignments.unrestored().is_empty() {
+        let remaining = not_rolled_back(bundle);
+        if remaining.is_empty() {
             // Below level 9, only the waves tell.
             let is_running =
                 rollback.is_some_and(|rollback| rollback.is_in_progress() && !rollback.relapses.is_stored());
             if is_running { Self::InProgress } else { Self::Complete }
-        } else if rollback.is_some_and(|rollback| remaining().any(|cluster| rollback.failed.contains(cluster))) {
+        } else if rollback.is_some_and(|rollback| remaining.iter().any(|cluster| rollback.failed.contains(cluster))) {
             Self::Incomplete
-        } else if remaining().any(|cluster| bundle.can_restore(cluster)) {
+        } else if remaining.iter().any(|cluster| bundle.can_restore(cluster)) {
             Self::InProgress
         } else {
             Self::Incomplete
@@ -71,7 +74,19 @@ pub fn unrestored_count(bundle: &Bundle, records: &[RolloutRecord], at: usize) -
         Some(undone) if record.moved == 0 && record.release == undone.release && record.revision.is_none() => {
             undone.moved
         }
-        _ if is_last_rollback(bundle, record) => bundle.assignments.unrestored().len() as u64,
+        _ if is_last_rollback(bundle, record) => not_rolled_back(bundle).len(),
         _ => record.unrestored,
     }
+}
+
+/// The clusters that never had what the last rollback undoes, and do not run its target yet.
+#[must_use]
+pub fn catching_up(bundle: &Bundle) -> RoaringBitmap {
+    bundle.assignments.unrestored().key_set() - not_rolled_back(bundle)
+}
+
+pub(super) fn catch_up_note(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
+    let clusters = catching_up(bundle);
+    let first = with_more(fleet.names().get(&clusters.min()?)?.clone(), clusters.len() - 1);
+    Some(format!("{first}: never had the undone release, and has yet to get the restored one"))
 }

@@ -7,7 +7,7 @@ use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::holds::Decider;
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet, RollbackTarget};
+use hub_core::state::{Bundle, Fleet, RollbackTarget, not_rolled_back};
 use hub_desired::goal::Goal;
 use roaring::RoaringBitmap;
 
@@ -178,10 +178,11 @@ impl<'a> RollbackCheck<'a> {
     #[must_use]
     pub fn remaining(&self) -> Unrestored {
         let bundle = self.bundle;
-        if bundle.assignments.unrestored().is_empty() {
+        let remaining = not_rolled_back(bundle);
+        if remaining.is_empty() {
             return Unrestored::default();
         }
-        let held = self.obstacles(&bundle.assignments.unrestored().keys().copied().collect());
+        let held = self.obstacles(&remaining);
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
         let is_paused = rollback.is_some_and(|rollback| matches!(rollback.state, State::Paused(_)));
         let obstacle = |cluster: u32| {
@@ -197,7 +198,7 @@ impl<'a> RollbackCheck<'a> {
                 None => Obstacle::Updating,
             }
         };
-        self.list(bundle.assignments.unrestored().keys().map(|cluster| (obstacle(*cluster), *cluster)))
+        self.list(remaining.iter().map(|cluster| (obstacle(cluster), cluster)))
     }
 
     /// The clusters that a rollback would not reach now.

@@ -73,6 +73,8 @@ pub(super) struct Progress {
     pub(super) settled: RoaringBitmap,
     /// Settled clusters that are assigned what Git asks for.
     pub(super) ready: RoaringBitmap,
+    /// Disconnected clusters that last reported passing with what Git asks for, and so need nothing.
+    pub(super) ready_when_last_seen: RoaringBitmap,
     /// Clusters that failed on what Git asks for and have not recovered.
     pub(super) failed: RoaringBitmap,
 }
@@ -98,8 +100,9 @@ impl Progress {
             let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
             failed |= if bundle.goals.queued().is_some() { recorded & &at_goal } else { recorded };
         }
+        let ready_when_last_seen = (&reported & disconnected & &at_goal) - unsynced - &bundle.reports.reverted().0;
         let settled = (reported - disconnected) - unsynced;
-        Self { ready: &settled & at_goal, failed: failed & &all, settled, all }
+        Self { ready: &settled & at_goal, ready_when_last_seen, failed: failed & &all, settled, all }
     }
 
     /// The settled clusters that have the current rollout's release, which is not what Git asks for while that is queued.
@@ -111,6 +114,11 @@ impl Progress {
             }
             None => self.ready.clone(),
         }
+    }
+
+    /// The settled clusters that a rollback has restored, or had nothing to undo in.
+    pub(super) fn restored(&self, bundle: &Bundle) -> RoaringBitmap {
+        &self.settled - bundle.assignments.unrestored().key_set()
     }
 
     /// The clusters that lists and details count as failed.

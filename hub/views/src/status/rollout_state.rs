@@ -16,7 +16,8 @@ pub enum RolloutState {
     Blocked,
     Paused,
     AwaitingApproval,
-    /// All waves have ended, but some clusters are offline or suspended, were skipped or cannot try the release.
+    /// All waves have ended, but some clusters lack the release because they are offline, suspended or skipped, or
+    /// cannot try it.
     Incomplete,
     Running,
     Succeeded,

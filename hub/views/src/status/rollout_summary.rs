@@ -35,6 +35,8 @@ pub struct RolloutSummary {
     pub commit: String,
     /// The commit that last changed the release's content. A cluster that is added does not change it.
     pub change_commit: String,
+    /// The commit of the release whose failure explains the state; otherwise empty.
+    pub(super) stopped_commit: String,
     /// Whether every cluster is assigned what Git asks for.
     pub is_up_to_date: bool,
     pub state: RolloutState,
@@ -50,6 +52,8 @@ pub struct RolloutSummary {
     pub clusters: u64,
     pub healthy_clusters: u64,
     pub failed_clusters: u64,
+    /// During and after a rollback, the clusters that are healthy without the undone release.
+    pub restored_clusters: Option<u64>,
     /// The clusters that were counted as not connected, for counting again within a scope.
     pub(super) disconnected: Bits,
     /// Clusters whose goal is pending.
@@ -73,6 +77,12 @@ impl RolloutSummary {
             Succeeded if self.is_up_to_date => Severity::Settled,
             RolledBack | Aborted | Blocked | Paused | AwaitingApproval | Incomplete | Succeeded => Severity::Behind,
         }
+    }
+
+    /// The commit of the release that is failing, has failed or was rolled back after a failure; otherwise empty.
+    #[must_use]
+    pub fn failed_commit(&self) -> &str {
+        if self.failing.is_some() { &self.change_commit } else { &self.stopped_commit }
     }
 
     /// Its place in a list, worst first. A failing release comes before all states.
@@ -159,22 +169,20 @@ impl Summarizer<'_> {
             awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.fleet, self.bundle, offline);
         let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
         let absent = super::verdicts::absent_names(self.fleet, self.bundle, AWAITED_CLUSTERS_MAX);
-        let unjudged = &self.availability.unjudged;
-        let mut notes = super::verdicts::notes(self.fleet, self.replica, self.name, self.bundle, unjudged);
-        notes.extend(super::review::head_notes(self.fleet, self.name, self.bundle));
-        notes.extend(super::review::merged_bundle_note(self.fleet, self.bundle));
-        notes.extend(super::application::rollback_warnings(self.fleet, self.name, self.bundle));
         let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
             commit: commit.unwrap_or_default().to_owned(),
             change_commit: change_commit.unwrap_or_default().to_owned(),
+            stopped_commit: self.stopped_commit(state, change_commit).unwrap_or_default().to_owned(),
+            restored_clusters: matches!(state, RolloutState::RolledBack | RolloutState::RollingBack)
+                .then(|| self.progress.restored(self.bundle).len()),
             is_up_to_date: super::rollout_progress::outdated(self.bundle).next().is_none(),
             state,
             message,
             failing: failing.and_then(|failing| failing.among(self.replica, &self.progress.all)),
-            notes,
+            notes: self.notes(),
             wave: wave.unwrap_or_default(),
             awaited_clusters: if absent.is_empty() { awaited.take(AWAITED_CLUSTERS_MAX).collect() } else { absent },
             clusters: self.progress.all.len(),
@@ -185,6 +193,32 @@ impl Summarizer<'_> {
             start_unix_millis: start.unwrap_or_default(),
             end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
         }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let Self { fleet, replica, name, bundle, .. } = *self;
+        let mut notes = super::verdicts::notes(fleet, replica, name, bundle, &self.availability.unjudged);
+        notes.extend(super::review::head_notes(fleet, name, bundle));
+        notes.extend(super::review::merged_bundle_note(fleet, bundle));
+        notes.extend(super::application::rollback_warnings(fleet, name, bundle));
+        notes.extend(super::rollback_extent::catch_up_note(fleet, bundle));
+        notes
+    }
+
+    /// After a rollback, the current rollout is no longer the one that failed.
+    fn stopped_commit<'s>(&'s self, state: RolloutState, change_commit: Option<&'s str>) -> Option<&'s str> {
+        use RolloutState::{Aborted, Failed, RolledBack, RollingBack};
+        if !matches!(state, Failed | RollingBack | RolledBack | Aborted) {
+            return None;
+        }
+        if !self.rollout.is_some_and(|rollout| rollout.is_rollback || rollout.state.is_refused()) {
+            return if state == Failed { change_commit } else { None };
+        }
+        let past = &self.bundle.past;
+        let undone = past.rollouts().iter().rev().find(|record| !record.is_rollback && !record.state.is_refused())?;
+        let revision = undone.revision.and_then(|id| past.revisions().get(&id));
+        let commit = revision.map(|revision| &revision.commit).filter(|commit| !commit.is_empty());
+        matches!(undone.state, State::Failed(_)).then(|| commit.unwrap_or(&undone.commit).as_str())
     }
 
     /// The states that need a fix or an operator.
@@ -248,7 +282,7 @@ impl Summarizer<'_> {
         }) {
             return (RolloutState::Running, format!("waiting for the first promotion from {from}").into());
         }
-        let remaining = &self.progress.all - &self.progress.ready;
+        let remaining = &self.progress.all - &self.progress.ready - &self.progress.ready_when_last_seen;
         let offline = &remaining & &self.availability.disconnected;
         let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
         let without_evidence = (bundle.without_evidence() & &remaining) - &offline - &skipped;

@@ -12,19 +12,16 @@ use hub_core::state::Fleet;
 use hub_core::state::rollout::Rollout;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
-use proto_model::{Health, Sync};
 
 use super::bundle_view::BundleView;
 use super::cluster_view::ClusterView;
 use super::deployment::Deployment;
 use super::hold_kind::{Hold, HoldKind};
 use super::message::Message;
-use super::replica::StatusSource;
 use super::rollout_progress::{Availability, Progress};
 use super::rollout_state::RolloutState;
 use super::rollout_stop::active_rollout;
 use super::rollout_summary::RolloutSummary;
-use super::summary::BundleSummary;
 use super::words::count_clusters;
 
 pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
@@ -98,32 +95,6 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
     }
 }
 
-/// Like [`super::bundles`], counting only the clusters in the scope.
-#[must_use]
-pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, visible: &Visible) -> Vec<BundleSummary> {
-    let restrict = |summary: BundleSummary| match visible.coverage(fleet, &summary.bundle) {
-        Coverage::None => None,
-        Coverage::Full => Some(summary),
-        Coverage::Part(_) => {
-            let views = super::cluster_view::clusters(fleet, replica, &[], std::slice::from_ref(&summary.bundle));
-            let views: Vec<BundleView> =
-                clusters(fleet, visible, views).into_iter().flat_map(|cluster| cluster.bundles).collect();
-            let count = |holds: fn(&BundleView) -> bool| views.iter().filter(|view| holds(view)).count() as u64;
-            Some(BundleSummary {
-                clusters: count(|view| view.goal_variant.is_some()),
-                current: count(|view| view.goal_variant.is_some() && view.is_up_to_date),
-                applied: count(|view| view.sync == Sync::Applied),
-                healthy: count(|view| view.health == Health::Healthy),
-                held: count(|view| view.hold.is_some()),
-                failed: count(|view| view.sync == Sync::Failed),
-                held_digest: None,
-                ..summary
-            })
-        }
-    };
-    super::summary::bundles(fleet, replica).into_iter().filter_map(restrict).collect()
-}
-
 /// Limits a rollout's summary to the scope.
 #[must_use]
 pub fn rollout_summary(
@@ -149,8 +120,10 @@ pub fn rollout_summary(
         (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, summary.disconnected.0.clone()));
     let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
     let (healthy, failed) = (progress.on_release(bundle), progress.counted_as_failed(bundle, &availability));
+    let restored = progress.restored(bundle);
     let [all, healthy, failed] = [progress.all, healthy, failed].map(|clusters| clusters & covered);
-    let (remaining, is_in_progress) = (&all - &healthy, rollout.is_some_and(Rollout::is_in_progress));
+    let remaining = &all - &healthy - progress.ready_when_last_seen;
+    let is_in_progress = rollout.is_some_and(Rollout::is_in_progress);
     let is_own_wave = rollout.is_some_and(|rollout| !rollout.members.0.is_disjoint(covered));
     let (state, message) = match summary.state {
         RolloutState::Paused => (summary.state, summary.message),
@@ -177,6 +150,8 @@ pub fn rollout_summary(
         _ => (RolloutState::Running, format!("{} not ready", count_clusters(remaining.len())).into()),
     };
     Some(RolloutSummary {
+        stopped_commit: if state == summary.state { summary.stopped_commit } else { String::new() },
+        restored_clusters: summary.restored_clusters.map(|_| restored.intersection_len(covered)),
         state,
         message,
         wave: if is_own_wave { summary.wave } else { String::new() },

@@ -1,12 +1,16 @@
 //! Per-bundle cluster counts: the aggregate of the views that `clusters` returns.
 
+use std::collections::BTreeSet;
+
+use hub_core::access::{Coverage, Visible};
 use hub_core::planner::guard;
 use hub_core::state::{Bundle, Fleet};
+use hub_desired::source::selector::Selector;
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 
-use super::hold;
 use super::replica::{Connection, Defect, StatusSource, defects};
+use super::rollout_holds::RolloutHolds;
 use super::target::ClusterBundle;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,13 +37,49 @@ pub struct BundleSummary {
     pub failed: u64,
 }
 
-/// Summarizes all bundles. Settled clusters are counted from bitmaps; only the others are examined one by one.
+/// The default selects everything.
+#[derive(Default)]
+pub struct BundleQuery {
+    /// Full names.
+    pub bundles: BTreeSet<String>,
+    /// Counts only the matching clusters, and leaves out the bundles that have none.
+    pub selector: Selector,
+    pub visible: Option<Visible>,
+}
+
+/// Settled clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
-pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource) -> Vec<BundleSummary> {
-    let connections = Connections::of(fleet, replica);
+pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, query: &BundleQuery) -> Vec<BundleSummary> {
+    let holds = RolloutHolds::new(fleet, replica.planner_inputs());
+    let counter = Counter { fleet, replica, holds, connections: Connections::of(fleet, replica) };
     let defects = defects(fleet, replica);
-    let summary = |(name, bundle)| summary(fleet, replica, &connections, (name, bundle), defects.get(name));
-    fleet.bundles().iter().map(|(name, bundle)| summary((name, &**bundle))).collect()
+    let matching = fleet.clusters().values().filter(|cluster| cluster.matches_filter(&query.selector));
+    let matching: RoaringBitmap = matching.map(|cluster| cluster.number).collect();
+    let mut summaries = Vec::new();
+    for (name, bundle) in fleet.bundles() {
+        if !query.bundles.is_empty() && !query.bundles.contains(name) {
+            continue;
+        }
+        let coverage = query.visible.as_ref().map_or(Coverage::Full, |visible| visible.coverage(fleet, name));
+        let mut counted = bundle.goals.latest_goal().key_set() | bundle.assigned().key_set();
+        counted |= &bundle.assignments.removing().0;
+        counted &= &matching;
+        match &coverage {
+            Coverage::None => continue,
+            Coverage::Part(covered) => counted &= covered,
+            Coverage::Full => {}
+        }
+        if counted.is_empty() && query.selector != Selector::default() {
+            continue;
+        }
+        let mut summary = counter.summary(name, bundle, defects.get(name), &counted);
+        if coverage == Coverage::Full {
+            let held = guard::held(fleet, bundle);
+            summary.held_digest = (!held.is_empty()).then(|| guard::held_digest(&held));
+        }
+        summaries.push(summary);
+    }
+    summaries
 }
 
 /// The connections of all clusters, by number.
@@ -64,57 +104,50 @@ impl Connections {
     }
 }
 
-fn summary(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    connections: &Connections,
-    (name, bundle): (&String, &Bundle),
-    defect: Option<&Defect>,
-) -> BundleSummary {
-    let source = fleet.sources().get(name.split('/').next().unwrap_or_default());
-    let head = source.and_then(|source| source.head.as_ref());
-    let goal = bundle.goals.latest_goal();
-    let current: RoaringBitmap =
-        goal.iter().filter(|(at, pair)| bundle.assigned().get(at) == Some(*pair)).map(|(at, _)| *at).collect();
-    let sync = |value| bundle.reports.with_sync(value).into_owned();
-    let applied = sync(Sync::Applied);
-    let healthy = &*bundle.reports.with_health(Health::Healthy) & &connections.connected;
-    let settled = (&current & &applied & &healthy) - &bundle.assignments.removing().0;
-    let mut unsettled: RoaringBitmap = goal.keys().chain(bundle.assigned().keys()).copied().collect();
-    unsettled |= &bundle.assignments.removing().0;
-    unsettled -= &settled;
-    let is_held = |number: &u32| {
-        let Some((cluster, known)) = fleet.by_number(*number) else { return false };
-        let connection = connections.get(*number);
-        is_held(fleet, replica, &ClusterBundle { cluster, record: known, name, bundle, connection, defect })
-    };
-    let held = unsettled.iter().filter(is_held).count() as u64;
-    BundleSummary {
-        bundle: name.clone(),
-        commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
-        change_commit: bundle.past.last_commit().unwrap_or_default().to_owned(),
-        path: bundle.declaration.path().to_owned(),
-        clusters: goal.len() as u64,
-        current: current.len(),
-        applied: applied.len(),
-        healthy: healthy.len(),
-        // A defect holds settled clusters too, because the content at the head is unknown.
-        held: held + defect.map_or(0, |_| settled.len()),
-        held_digest: Some(guard::held(fleet, bundle))
-            .filter(|held| !held.is_empty())
-            .map(|held| guard::held_digest(&held)),
-        failed: sync(Sync::Failed).len(),
-    }
+struct Counter<'a> {
+    fleet: &'a Fleet,
+    replica: &'a dyn StatusSource,
+    holds: RolloutHolds<'a>,
+    connections: Connections,
 }
 
-/// Whether an unsettled cluster has a hold.
-fn is_held(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> bool {
-    // Counting a guard hold does not require computing its deletions.
-    if target.defect.is_some() || target.bundle.deletions.held().contains_key(&target.record.number) {
-        return true;
+impl Counter<'_> {
+    fn summary(&self, name: &str, bundle: &Bundle, defect: Option<&Defect>, counted: &RoaringBitmap) -> BundleSummary {
+        let source = self.fleet.sources().get(name.split('/').next().unwrap_or_default());
+        let head = source.and_then(|source| source.head.as_ref());
+        let goal = bundle.goals.latest_goal();
+        let targeted = goal.key_set() & counted;
+        let current = &targeted - goal.changed_set(bundle.assigned());
+        let applied = counted & &*bundle.reports.with_sync(Sync::Applied);
+        let healthy = counted & &*bundle.reports.with_health(Health::Healthy) & &self.connections.connected;
+        let settled = (&current & &applied & &healthy & bundle.passing()) - &bundle.assignments.removing().0;
+        BundleSummary {
+            bundle: name.to_owned(),
+            commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
+            change_commit: bundle.past.last_commit().unwrap_or_default().to_owned(),
+            path: bundle.declaration.path().to_owned(),
+            clusters: targeted.len(),
+            current: current.len(),
+            applied: applied.len(),
+            healthy: healthy.len(),
+            // A defect holds settled clusters too, because the content at the head is unknown.
+            held: if defect.is_some() { counted.len() } else { self.count_holds(name, bundle, &(counted - settled)) },
+            held_digest: None,
+            failed: counted.intersection_len(&bundle.reports.with_sync(Sync::Failed)),
+        }
     }
-    let is_held = |view: &super::bundle_view::BundleView| {
-        !view.is_up_to_date && (target.bundle.rollout.is_some() || target.bundle.goals.stage().is_some())
-    };
-    target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
+
+    fn count_holds(&self, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> u64 {
+        // Counting a guard hold does not require computing its deletions.
+        let guarded = RoaringBitmap::from_iter(bundle.deletions.held().keys()) & clusters;
+        let others = clusters - &guarded;
+        self.holds.set_scope(others.clone());
+        let is_held = |number: &u32| {
+            let Some((cluster, record)) = self.fleet.by_number(*number) else { return false };
+            let connection = self.connections.get(*number);
+            let target = ClusterBundle { cluster, record, name, bundle, connection, defect: None };
+            target.view(self.fleet, self.replica, &self.holds).is_some_and(|view| view.hold.is_some())
+        };
+        guarded.len() + others.iter().filter(is_held).count() as u64
+    }
 }

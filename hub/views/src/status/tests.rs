@@ -332,7 +332,7 @@ fn replaced_cluster_does_not_show_old_reports() {
 
 /// The applied, healthy and held counts of the only bundle.
 fn summary(fixture: &Fixture) -> (u64, u64, u64) {
-    let all = bundles(&fixture.fleet, fixture);
+    let all = bundles(&fixture.fleet, fixture, &BundleQuery::default());
     (all[0].applied, all[0].healthy, all[0].held)
 }
 
@@ -341,7 +341,7 @@ fn summary_counts_clusters() {
     let mut fixture = Fixture::new();
     assert_eq!(summary(&fixture), (0, 0, 0));
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    let all = bundles(&fixture.fleet, &fixture);
+    let all = bundles(&fixture.fleet, &fixture, &BundleQuery::default());
     assert_eq!((all[0].clusters, all[0].current, all[0].applied, all[0].healthy), (1, 1, 1, 1));
 }
 

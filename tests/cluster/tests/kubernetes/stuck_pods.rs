@@ -41,7 +41,7 @@ fn reverted_stateful_set_names_its_stuck_pod_and_replaces_it_on_request(site: &S
     let attempt = || {
         release(NO_SUCH_NODE, 2)?;
         site.fleet.repo.commit("a release that cannot be scheduled")?;
-        site.wait_explained("app", &["Pod store-1: Unschedulable: 0/1 nodes are available"])?;
+        site.wait_explained("app", &["Unschedulable: 0/1 nodes are available", "Pod store-1"])?;
         release("", 1)
     };
     let uid = |pod| site.object("pod", pod, "shop").map(|pod| pod["metadata"]["uid"].clone());

@@ -71,11 +71,32 @@ fn lists_take_names_selectors_and_formats() -> Result<()> {
         let error = String::from_utf8(output.stderr)?;
         assert!(output.status.code() == Some(5) && error.contains("did you mean"), "{line}: {error}");
     }
+    check_misplaced_names(&command)?;
     let mut watch = command("get clusters berlin -w -o name")?.stdout(Stdio::piped()).spawn()?;
     let first = BufReader::new(watch.stdout.take().context("no stdout")?).lines().next();
     watch.kill().and_then(|()| watch.wait())?;
     assert_eq!(first.transpose()?.as_deref(), Some("berlin"));
     assert_eq!(run("version")?, run("--version")?);
+    Ok(())
+}
+
+fn check_misplaced_names(command: &dyn Fn(&str) -> Result<Command>) -> Result<()> {
+    for (line, code, advice) in [
+        ("explain web", 5, "\"web\" is a bundle; run `drover rollout describe web`"),
+        ("suspend web --for 1h", 5, "`drover rollout pause web`, or run `drover suspend CLUSTER web`"),
+        ("explain web berlin", 5, "the cluster comes first: `drover explain berlin web`"),
+        ("get objects web", 5, "run `drover get objects CLUSTER web`"),
+        ("status -l regoin=eu --unhealthy", 0, "no cluster has the label \"regoin\"; did you mean \"region\"?"),
+        ("rollout list -l regoin!=eu", 0, "no cluster has the label \"regoin\""),
+        ("get bundles -l region=ue", 0, "no cluster has the label region=ue"),
+        ("rollout approve web --wave nightly", 1, "has no wave \"nightly\"; its waves are \"canary\", \"rest\""),
+    ] {
+        let output = command(line)?.output()?;
+        let error = String::from_utf8(output.stderr)?;
+        assert!(output.status.code() == Some(code) && error.contains(advice), "{line}: {error}");
+    }
+    let known = command("get clusters -l region=eu")?.output()?;
+    assert!(known.status.success() && known.stderr.is_empty(), "{known:?}");
     Ok(())
 }
 
@@ -85,6 +106,7 @@ fn missing_commands_point_to_the_right_one() -> Result<()> {
     for (line, tip) in [
         ("sync", "drover source refresh"),
         ("get pods", "--tree"),
+        ("approve web", "drover rollout approve"),
         ("rollout restart web", "changes come from Git"),
         ("get clusters -o jsonpath={.items}", "jq -r"),
         ("get clusters -A", "omit this flag"),

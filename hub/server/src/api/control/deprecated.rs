@@ -46,7 +46,9 @@ pub(super) fn get(
     let mut response = control::GetResponse { applied_index: caller.state.index, ..Default::default() };
     match &request.what {
         Some(What::Clusters(_)) => response.clusters = each(views.status(caller, None, &[]).clusters, cluster),
-        Some(What::Bundles(_)) => response.bundles = each(views.bundles(caller), bundle),
+        Some(What::Bundles(_)) => {
+            response.bundles = each(views.bundles(caller, <_>::default(), <_>::default()), bundle)
+        }
         Some(What::Sources(_)) => response.sources = each(views.sources(caller), source),
         Some(What::Tokens(_)) => response.tokens = each(convert::join_tokens(caller.state.fleet()), token),
         Some(What::Audit(_)) => response.audit = each(convert::audit_log(caller.state.fleet()), audit),

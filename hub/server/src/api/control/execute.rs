@@ -98,7 +98,7 @@ impl Commands {
             if fleet.clusters().contains_key(&cluster) || fleet.requests().contains_key(&request_id) {
                 return Ok(cluster);
             }
-            let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
+            let message = format!("cluster {cluster:?} not found; list clusters with `drover get clusters`");
             Err(Status::not_found(message))
         };
         let scope = |cluster: &str, bundle| suspension_scope(fleet, &request_id, cluster, bundle);

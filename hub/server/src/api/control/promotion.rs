@@ -1,7 +1,7 @@
 //! Converts a `PromoteCommit` request to an operator action.
 
-use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, RolloutAction};
+use hub_core::state::{Bundle, Fleet};
 use hub_desired::feature::Feature;
 use proto_wire::control::PromoteCommit;
 use tonic::Status;
@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::api::invalid::invalid_field;
 
 pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) -> Result<OperatorAction, Status> {
-    let PromoteCommit { bundle, commit, hotfix, wave, goal: shown } = request;
+    let PromoteCommit { bundle, commit, hotfix, wave, wave_name, goal: shown } = request;
     fleet.require(Feature::Promotion).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     if !(7..=64).contains(&commit.len()) || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(invalid_field(
@@ -18,14 +18,16 @@ pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) ->
         ));
     }
     let commit = commit.to_ascii_lowercase();
+    let known = fleet.bundles().get(&bundle).ok_or_else(|| {
+        Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
+    })?;
+    let wave =
+        if wave_name.is_empty() { wave } else { Some(wave_index(fleet, (&bundle, known), &commit, &wave_name)?) };
     let action = match (hotfix, wave) {
         (false, _) => RolloutAction::Promote { commit, wave },
         (true, None) => RolloutAction::Hotfix { commit },
         (true, Some(_)) => return Err(invalid_field("wave", "a hotfix approves no wave; leave `wave` unset")),
     };
-    let known = fleet.bundles().get(&bundle).ok_or_else(|| {
-        Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
-    })?;
     let goal = fleet.action_digest(known, &action);
     // A retry finds the rollout that it started itself; the log remembers its result.
     if !shown.is_empty() && shown[..] != goal.0[..] && !fleet.requests().contains_key(request_id) {
@@ -34,4 +36,17 @@ pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) ->
         )));
     }
     Ok(OperatorAction::Rollout { bundle, goal, action })
+}
+
+/// Looks in the policy that the commit's rollout would have, which Git may have changed since the current one began.
+fn wave_index(fleet: &Fleet, (name, bundle): (&str, &Bundle), commit: &str, wave: &str) -> Result<u32, Status> {
+    let after = fleet.after_action(name, &RolloutAction::Promote { commit: commit.to_owned(), wave: None });
+    let started = after.as_ref().and_then(|after| after.bundles().get(name)?.rollout.as_deref());
+    let policy = started.map(|rollout| &rollout.policy).or(bundle.goals.wanted().2.map(|policy| &**policy));
+    let names = policy.into_iter().flat_map(|policy| &policy.waves).map(|wave| wave.name.as_deref());
+    (0..).zip(names).find(|(_, known)| *known == Some(wave)).map(|(index, _)| index).ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "{name} has no wave \"{wave:.64}\"; `drover rollout describe {name}` lists its waves"
+        ))
+    })
 }

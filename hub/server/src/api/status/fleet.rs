@@ -190,7 +190,8 @@ impl FleetQueries {
                 let reason = index.defect(group.name()).and_then(|defect| defect.reason);
                 let bundle = wire::Bundle {
                     name: group.name().to_owned(),
-                    health: fleet_wire::health(group.key.0.health()).into(),
+                    health: fleet_wire::health(group.worst.health()).into(),
+                    assessment: selection.assess_bundle(group, scoped).map(fleet_wire::bundle_assessment),
                     counts: Some(fleet_wire::counts(&selection.counts(group))),
                     defect: defect.unwrap_or_default(),
                     defect_reason: reason.map(|reason| reason.to_string()).unwrap_or_default(),
@@ -241,7 +242,9 @@ impl FleetQueries {
 
 fn masked(error: wire::ErrorCount, scoped: Option<&ScopedIndex<'_>>) -> wire::ErrorCount {
     match scoped {
-        Some(scoped) => wire::ErrorCount { message: scoped.mask(&error.message), ..error },
+        Some(scoped) => {
+            wire::ErrorCount { message: scoped.mask(&error.message), cause: scoped.mask(&error.cause), ..error }
+        }
         None => error,
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
 use hub_views::status::index::{
-    Attribute, ClusterRow, ConnectionState, Counts, Deployment, ErrorCount, FieldGroup, Filter, Hint, Kind, Order,
-    ScopedIndex, StatusIndex,
+    Attribute, BundleAssessment, ClusterRow, ConnectionState, Counts, Deployment, ErrorCount, FieldGroup, Filter, Hint,
+    Kind, Order, ScopedIndex, StatusIndex,
 };
 use hub_views::status::{ClusterAssessment, Hold, HoldKind, Message, Severity};
 use proto_model::ansible::Backend;
@@ -167,6 +167,7 @@ pub(super) fn error(error: &ErrorCount<'_>, hint: Option<Hint<'_>>) -> wire::Err
     wire::ErrorCount {
         bundle: error.bundle.to_owned(),
         message: error.message.clone().into(),
+        cause: error.message.cause().into(),
         clusters: count(error.clusters),
         example_clusters: error.example_clusters.iter().copied().map(str::to_owned).collect(),
         reason: error.reason.map(|reason| reason.to_string()).unwrap_or_default(),
@@ -268,6 +269,15 @@ pub(super) fn cluster_assessment(assessment: &ClusterAssessment, state: Connecti
         headline: assessment.headline.as_deref().map(headline),
         bundle: assessment.bundle.clone(),
         connection: connection(state).into(),
+        health: health(assessment.severity.health()).into(),
+    }
+}
+
+pub(super) fn bundle_assessment(assessment: BundleAssessment) -> wire::BundleAssessment {
+    wire::BundleAssessment {
+        severity: severity(assessment.severity).into(),
+        headline: assessment.headline.as_ref().map(headline),
+        cluster: assessment.cluster,
         health: health(assessment.severity.health()).into(),
     }
 }

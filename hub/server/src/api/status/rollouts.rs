@@ -162,6 +162,8 @@ pub(super) fn assessment(summary: &RolloutSummary, now_millis: u64) -> wire::Rol
         up_to_date: summary.is_up_to_date,
         change_commit: summary.change_commit.clone(),
         rank: summary.rank().into(),
+        failed_commit: summary.failed_commit().to_owned(),
+        restored_clusters: summary.restored_clusters.map(count),
     }
 }
 

@@ -24,13 +24,15 @@ fn every_view_has_the_parts_of_a_stop() {
     for (policy, command) in [("rollback", "drover rollout retry main/web"), ("pause", "drover rollback main/web")] {
         let mut hub = Hub::new();
         hub.on_failure(policy).commit(2, "bad").degrade("a").settle();
-        for message in [
-            summary(&hub).message,
-            hub.status(2).message,
-            Arc::unwrap_or_clone(cluster(&hub, "c").assessment().headline.unwrap()),
-        ] {
+        let held = cluster(&hub, "c");
+        for message in
+            [summary(&hub).message, hub.status(2).message, held.bundles[0].hold.clone().unwrap().message.clone()]
+        {
             assert_eq!([message.cause(), message.place(), message.command()], ["bad image", "a", command]);
         }
+        let headline = held.assessment().headline.unwrap();
+        assert_eq!([headline.cause(), headline.command()], ["held: the release failed in a", command]);
+        assert!(headline.details().starts_with("bad image; "), "{headline:?}");
     }
 }
 

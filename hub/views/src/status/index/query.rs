@@ -121,16 +121,20 @@ impl Order {
     }
 }
 
-/// Orders groups: by their worst deployment, then by their number of unhealthy clusters, then by name.
+/// Orders groups: by their severity, then by their number of unhealthy clusters, then by name.
 pub type GroupKey = (Severity, Reverse<u64>, String);
 
 /// The selected deployments of one bundle, or of the clusters with one value of a label.
 #[derive(Debug)]
 pub struct Group {
     pub key: GroupKey,
+    /// The severity of its worst deployment. That of a bundle in `key` ignores offline clusters.
+    pub worst: Severity,
+    /// For a bundle, the first cluster that has the severity in `key`.
+    pub(super) worst_cluster: Option<u32>,
     clusters: RoaringBitmap,
     /// An index into the selection's bundles; `None` for all of them.
-    bundle: Option<usize>,
+    pub(super) bundle: Option<usize>,
 }
 
 impl Group {
@@ -292,11 +296,13 @@ impl<'a> Selection<'a> {
         let group = |(at, bundle): (usize, &SelectedBundle<'_>)| {
             let has = |facet: Facet| bundle.clusters.intersection_len(bundle.table.facets.get(&facet));
             let worst = Severity::ALL.into_iter().find(|severity| has(Facet::Severity(*severity)) > 0);
-            // A bundle that a defect keeps from being published has no deployments, but needs attention.
-            let without_rows =
-                if self.index.defect(bundle.name).is_some() { Severity::Unknown } else { Severity::Settled };
-            let key = (worst.unwrap_or(without_rows), Reverse(has(Facet::Unhealthy)), bundle.name.to_string());
-            Group { key, clusters: bundle.clusters.clone(), bundle: Some(at) }
+            let (severity, worst_cluster) = match worst {
+                Some(Severity::Settled) => (Severity::Settled, None),
+                _ => self.bundle_severity(bundle),
+            };
+            let key = (severity, Reverse(has(Facet::Unhealthy)), bundle.name.to_string());
+            let worst = worst.unwrap_or(severity);
+            Group { key, worst, worst_cluster, clusters: bundle.clusters.clone(), bundle: Some(at) }
         };
         sorted(self.bundles.iter().enumerate().map(group).collect())
     }
@@ -317,6 +323,8 @@ impl<'a> Selection<'a> {
             let worst = worst.map_or(Severity::Settled, |(severity, _)| *severity);
             Group {
                 key: (worst, Reverse(clusters.intersection_len(&unhealthy)), value.to_owned()),
+                worst,
+                worst_cluster: None,
                 clusters,
                 bundle: None,
             }

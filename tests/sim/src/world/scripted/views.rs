@@ -104,13 +104,20 @@ impl World {
         let Some(bundle) = fleet.bundles().get(name) else { return row };
         let Some(view) = status::rollouts(fleet, replica, std::slice::from_ref(name)).pop() else { return row };
         let remaining = RollbackCheck { fleet, replica, name, bundle, covered: None }.remaining();
+        // A note names these.
+        let catching_up = status::catching_up(bundle).into_iter().filter_map(|number| fleet.names().get(&number));
         RolloutRow {
             commit: commit_number(&view.rollout.commit),
             state: status::state_name(&view.rollout.state),
             is_rollback: view.rollout.is_rollback,
             healthy_in_waves: (row.status == "running" && view.rollout.is_in_progress()).then_some(view.healthy),
 
-            not_rolled_back: remaining.clusters.into_iter().map(|unrestored| unrestored.cluster).collect(),
+            not_rolled_back: remaining
+                .clusters
+                .into_iter()
+                .map(|unrestored| unrestored.cluster)
+                .chain(catching_up.cloned())
+                .collect(),
             problems: view.waves.into_iter().flat_map(|wave| wave.problems).map(|problem| problem.message).collect(),
             ..row
         }

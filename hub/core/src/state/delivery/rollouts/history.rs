@@ -146,7 +146,7 @@ impl DeliveryView<'_> {
             failed: named.collect(),
             failed_more: rollout.failed.0.len().saturating_sub(FAILED_NAMED_MAX as u64),
             revision: rollout.revision,
-            unrestored: if rollout.is_rollback { bundle.assignments.unrestored.len() as u64 } else { 0 },
+            unrestored: if rollout.is_rollback { super::rollback::not_rolled_back(bundle).len() } else { 0 },
             reached: reached(rollout),
             is_force_pushed: false,
         }

@@ -20,7 +20,7 @@ pub(in crate::state) mod prepull;
 pub(in crate::state::delivery) mod proven;
 pub(in crate::state) mod relapses;
 pub(in crate::state::delivery) mod revoked_approvals;
-pub(in crate::state::delivery) mod rollback;
+pub(in crate::state) mod rollback;
 pub(in crate::state) mod rollback_target;
 pub mod rollout;
 pub(in crate::state) mod shared_commits;

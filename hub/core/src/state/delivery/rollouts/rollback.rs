@@ -297,6 +297,17 @@ pub(in crate::state::delivery) fn is_pinned_to_unproven(bundle: &Bundle) -> bool
     rollback.and_then(|last| last.revision).is_some_and(is_unproven)
 }
 
+/// The clusters that still have what the last rollback undoes, or are not passing without it. One that had missed the
+/// rollback's target has nothing to undo, and counts only if the target fails there.
+#[must_use]
+pub fn not_rolled_back(bundle: &Bundle) -> RoaringBitmap {
+    let unrestored = bundle.assignments.unrestored.key_set();
+    match bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback) {
+        Some(rollback) => unrestored - (&rollback.updates.0 - &rollback.failed.0),
+        None => unrestored,
+    }
+}
+
 /// Call it after a cluster's report.
 pub(in crate::state::delivery) fn update_unrestored(bundle: &mut Bundle, cluster: ClusterId) {
     if bundle.is_passing(cluster) && !bundle.assignments.awaits_restore(cluster) {

@@ -7,7 +7,9 @@ use hub_views::status::{self, BundleView, ClusterView};
 use proto_model::Digest;
 use proto_wire::{status as wire, timestamp};
 
-use crate::api::status::fleet_wire::{backend, cluster_assessment, count, deployment_assessment, health, hold, sync};
+use crate::api::status::fleet_wire::{
+    backend, cluster_assessment, count, deployment_assessment, headline, health, hold, sync,
+};
 use crate::api::status::rollouts::failing_to_wire;
 
 pub(super) fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire::Recovery> {
@@ -77,6 +79,7 @@ fn deployment(view: BundleView, now_millis: u64) -> wire::DeploymentDetails {
                 object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
                 r#final: problem.is_final,
                 message: problem.message.clone(),
+                headline: Some(headline(&status::problem_headline(problem))),
                 reason: problem.reason.map(|reason| reason.to_string()).unwrap_or_default(),
             })
             .collect(),
@@ -110,6 +113,7 @@ pub(super) fn bundle(view: status::BundleSummary) -> wire::BundleDetails {
         failed: count(view.failed),
         deletions_digest: view.held_digest.map(|digest| digest.0.to_vec().into()).unwrap_or_default(),
         path: view.path,
+        assessment: None,
     }
 }
 

@@ -11,12 +11,13 @@ mod views;
 use std::sync::Arc;
 
 use hub_desired::source::selector::Selector;
+use hub_views::status::index::{Filter, StatusIndex};
 use hub_views::status::{RolloutState, StatusSource as _};
 use proto_wire::{status as wire, timestamp};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::fleet_wire::count;
+use super::fleet_wire::{bundle_assessment, count};
 use super::paging::Page;
 use super::rollouts::{assessment, failing_to_wire, select, state_to_wire};
 use super::{Reply, names};
@@ -124,11 +125,15 @@ impl DetailQueries {
         caller: Caller,
         request: wire::ListBundleDetailsRequest,
     ) -> Reply<wire::ListBundleDetailsResponse> {
-        let page = Page::new(request.page_size, &request.page_token, &request.bundles.join(" "))?;
+        let query = wire::ListBundleDetailsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
+        let page = Page::new(request.page_size, &request.page_token, &query)?;
+        let selector = names::selector(&request.selector)?;
+        let indexer = Arc::clone(&self.indexer);
         self.read(caller, move |views, caller| {
             let named = names::bundles(caller.state.fleet(), caller.visible().as_ref(), &request.bundles)?;
-            let mut bundles = views.bundles(caller);
-            bundles.retain(|bundle| named.is_empty() || named.contains(&bundle.name));
+            let mut bundles = views.bundles(caller, named.clone(), selector.clone());
+            let filter = Filter { bundles: named, selector, scope: caller.scope(), ..Filter::default() };
+            indexer.read_current(|index| assess_bundles(index, &filter, &mut bundles));
             let (bundles, next_page_token) = page.fill_by_name(bundles, |bundle| &bundle.name);
             Ok(wire::ListBundleDetailsResponse { bundles, next_page_token, applied_index: caller.state.index })
         })
@@ -147,6 +152,17 @@ impl DetailQueries {
             Ok(wire::ListJoinTokensResponse { tokens, next_page_token, applied_index: caller.state.index })
         })
         .await
+    }
+}
+
+/// Takes the assessments that `ListBundles` returns. `bundles` is sorted by name.
+fn assess_bundles(index: &StatusIndex, filter: &Filter, bundles: &mut [wire::BundleDetails]) {
+    let scoped = filter.scope.as_ref().map(|scope| index.within(scope));
+    let selection = index.select(filter);
+    for group in selection.by_bundle() {
+        if let Ok(at) = bundles.binary_search_by(|bundle| bundle.name.as_str().cmp(group.name())) {
+            bundles[at].assessment = selection.assess_bundle(&group, scoped.as_ref()).map(bundle_assessment);
+        }
     }
 }
 

@@ -1,15 +1,16 @@
 //! Computes the detailed views within a caller's scope, for `StatusService` and the deprecated reads of `Control`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::access::Visible;
 use hub_core::leader::wall_clock::SKEW_MILLIS_MAX;
 use hub_core::state::{Cluster, Fleet};
 use hub_desired::feature::LEVEL;
+use hub_desired::source::selector::Selector;
 use hub_desired::waves::missing_windows;
 use hub_raft::{Leader, Member};
-use hub_views::status::{self, BundleView, ClusterView, StatusSource as _};
+use hub_views::status::{self, BundleQuery, BundleView, ClusterView, StatusSource as _};
 use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 
@@ -78,7 +79,7 @@ impl Views {
         let found = self.clusters(fleet, caller.visible().as_ref(), only, &bundles).pop();
         let (Some(view), Some(known)) = (found, fleet.clusters().get(&request.cluster)) else {
             return Err(Status::not_found(format!(
-                "cluster {:?} not found; list clusters with `drover cluster list`",
+                "cluster {:?} not found; list clusters with `drover get clusters`",
                 request.cluster
             )));
         };
@@ -98,12 +99,15 @@ impl Views {
         })
     }
 
-    pub(in crate::api) fn bundles(&self, caller: &Caller) -> Vec<wire::BundleDetails> {
-        let all = match caller.visible() {
-            Some(visible) => status::scoped::bundles(caller.state.fleet(), &*self.status, &visible),
-            None => status::bundles(caller.state.fleet(), &*self.status),
-        };
-        all.into_iter().map(convert::bundle).collect()
+    /// Without their assessments, which need the index. An empty `bundles` selects all.
+    pub(in crate::api) fn bundles(
+        &self,
+        caller: &Caller,
+        bundles: BTreeSet<String>,
+        selector: Selector,
+    ) -> Vec<wire::BundleDetails> {
+        let query = BundleQuery { bundles, selector, visible: caller.visible() };
+        status::bundles(caller.state.fleet(), &*self.status, &query).into_iter().map(convert::bundle).collect()
     }
 
     /// Like [`rollouts::rollouts`]. The fields that come from a rollout's summary, such as its state, are not set.
