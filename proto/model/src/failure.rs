@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::problem_parts::join;
 use crate::stored::is_default;
 use crate::{Health, ObjectProblem, ProblemParts, Sync};
 
@@ -79,11 +80,34 @@ impl ReportedProblem {
 
 impl fmt::Display for ReportedProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&crate::problem_parts::join(" ", &[&self.object, &self.sentence()]))
+        f.write_str(&join(" ", &[&self.object, &self.sentence()]))
     }
 }
 
-/// From the status down to the cause, for the history. The views put the cause first instead.
+impl Failure {
+    /// The cause, and the rest; `None` if it is only a state, such as `Pending`.
+    #[must_use]
+    pub fn cause_first(&self) -> Option<(String, String)> {
+        Some(match self {
+            Self::MetricGate { reason } => (reason.clone(), String::new()),
+            Self::Reported { problem: Some(problem), .. } if problem.parts.is_complete() => {
+                problem.parts.cause_first(&join(" ", &[&problem.object, &problem.parts.place()]))
+            }
+            Self::Reported { problem: Some(problem), .. } => (problem.to_string(), String::new()),
+            Self::InDependent { bundle, cause } => {
+                let (cause, rest) = cause.cause_first().unwrap_or_else(|| (cause.to_string(), String::new()));
+                (format!("dependent {bundle}: {cause}"), rest)
+            }
+            Self::InSameCommit { bundle, cause } => {
+                let (cause, rest) = cause.as_ref()?.cause_first()?;
+                (cause, join("; ", &[&format!("failing in {bundle}, which the same commit changed"), &rest]))
+            }
+            Self::Offline | Self::Reported { .. } | Self::Undecoded { .. } => return None,
+        })
+    }
+}
+
+/// From the status down to the cause.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

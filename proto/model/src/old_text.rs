@@ -56,6 +56,9 @@ pub fn problem(mut problem: ObjectProblem) -> ObjectProblem {
 
 /// The inverse of [`ProblemParts::sentence`].
 fn parts(message: &str, reason: Option<ProblemReason>) -> Option<ProblemParts> {
+    if let Some(rejection) = ProblemParts::of_rejection(message) {
+        return Some(rejection);
+    }
     let (place, cause) = message.split_once(": ").unwrap_or((message, ""));
     let mut parts = ProblemParts::default();
     for name in place.split(", ") {

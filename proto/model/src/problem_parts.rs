@@ -5,6 +5,7 @@
 //! | `Pod web-1, container app: CrashLoopBackOff: exit code 1` | `pod`, `container`, `state`, `detail` |
 //! | `Pod web-1, container app: ImagePullBackOff: web:typo not found` | the same, and `image` |
 //! | `condition Ready is False: Expired: renew it` | `condition`, `condition_status`, `state`, `detail` |
+//! | `was rejected in the preflight dry-run: Job "j" is invalid: spec: Required` | `is_preflight`, `state`, `detail` |
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,9 @@ use crate::stored::is_default;
 
 /// A registry's error that reads well right after the image's name.
 pub const IMAGE_NOT_FOUND: &str = "not found";
+
+/// Starts the message of a rejection, and continues the object's name.
+pub const PREFLIGHT: &str = "was rejected in the preflight dry-run";
 
 /// A field that does not apply is empty. Together they have at most `limits::PROBLEM_BYTES_MAX` bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,7 +32,10 @@ pub struct ProblemParts {
     pub condition: String,
     #[serde(skip_serializing_if = "is_default")]
     pub condition_status: String,
-    /// The reason that Kubernetes gives, such as `CrashLoopBackOff`.
+    /// Whether the API server rejected the object in the dry-run before any write.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_preflight: bool,
+    /// The reason that Kubernetes gives, such as `CrashLoopBackOff`, or the words that introduce a rejection.
     #[serde(skip_serializing_if = "is_default")]
     pub state: String,
     /// An image that cannot be pulled.
@@ -40,6 +47,31 @@ pub struct ProblemParts {
 }
 
 impl ProblemParts {
+    /// `None` unless the message starts with [`PREFLIGHT`]. The API server names the object before the field at fault.
+    #[must_use]
+    pub fn of_rejection(message: &str) -> Option<Self> {
+        let answer = message.strip_prefix(PREFLIGHT)?.strip_prefix(": ")?;
+        let names_object = |(start, _): &(&str, &str)| {
+            start.ends_with("\" is invalid") || start.starts_with("failed to create typed patch object (")
+        };
+        let (state, detail) = answer.split_once(": ").filter(names_object).unwrap_or(("", answer));
+        Some(Self { is_preflight: true, state: state.into(), detail: detail.into(), ..Self::default() })
+    }
+
+    /// The cause, and the rest. `context` names the object and the place in it.
+    #[must_use]
+    pub fn cause_first(&self, context: &str) -> (String, String) {
+        let Self { condition, state, image, detail, .. } = self;
+        if !image.is_empty() {
+            (format!("cannot pull image {}", join(": ", &[image, detail])), join(": ", &[context, state]))
+        } else if (self.is_preflight || !condition.is_empty()) && !detail.is_empty() {
+            // A condition's reason is a code for programs.
+            (detail.clone(), join(": ", &[context, state]))
+        } else {
+            (join(": ", &[state, detail]), context.to_owned())
+        }
+    }
+
     /// The part of the object, such as `Pod web-1, container app`.
     #[must_use]
     pub fn place(&self) -> String {
@@ -53,6 +85,9 @@ impl ProblemParts {
         if !self.condition.is_empty() {
             place.push(format!("condition {} is {}", self.condition, self.condition_status));
         }
+        if self.is_preflight {
+            place.push(PREFLIGHT.to_owned());
+        }
         place.join(", ")
     }
 
@@ -60,7 +95,8 @@ impl ProblemParts {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         let has_any = |fields: [&String; 3]| fields.iter().any(|field| !field.is_empty());
-        has_any([&self.pod, &self.container, &self.condition]) && has_any([&self.state, &self.image, &self.detail])
+        let has_place = self.is_preflight || has_any([&self.pod, &self.container, &self.condition]);
+        has_place && has_any([&self.state, &self.image, &self.detail])
     }
 
     /// From the place down to the cause. Hubs of 0.4 and earlier parse this form.
@@ -72,7 +108,17 @@ impl ProblemParts {
 
     /// Every field of text.
     pub fn texts_mut(&mut self) -> [&mut String; 7] {
-        let Self { pod, container, is_init_container: _, condition, condition_status, state, image, detail } = self;
+        let Self {
+            pod,
+            container,
+            is_init_container: _,
+            condition,
+            condition_status,
+            is_preflight: _,
+            state,
+            image,
+            detail,
+        } = self;
         [pod, container, condition, condition_status, state, image, detail]
     }
 }
@@ -81,4 +127,24 @@ impl ProblemParts {
 #[must_use]
 pub fn join(separator: &str, texts: &[&str]) -> String {
     texts.iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(separator)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejection_keeps_its_sentence_and_leads_with_the_field() {
+        for (answer, cause) in [
+            ("Job.batch \"j\" is invalid: spec.x: Required value", "spec.x: Required value"),
+            ("failed to create typed patch object (s/j; batch/v1, Kind=Job): .spec.x: unknown", ".spec.x: unknown"),
+            ("admission webhook \"w\" denied the request: no", "admission webhook \"w\" denied the request: no"),
+        ] {
+            let message = format!("{PREFLIGHT}: {answer}");
+            let parts = ProblemParts::of_rejection(&message).unwrap_or_default();
+            assert!(parts.is_complete());
+            assert_eq!((parts.sentence(), parts.cause_first("").0), (message, cause.to_owned()));
+        }
+        assert_eq!(ProblemParts::of_rejection("is invalid: no"), None);
+    }
 }

@@ -222,6 +222,7 @@ fn problem() -> impl Strategy<Value = ObjectProblem> {
             pod,
             container,
             is_init_container,
+            is_preflight: !is_init_container,
             condition,
             condition_status,
             state,

@@ -1,6 +1,7 @@
 //! Derives rollout events by comparing two states of a bundle.
 
 use hub_desired::waves::{WaveGroup, title};
+use proto_model::problem_parts::join;
 
 use super::{Event, EventKind, source_of};
 use crate::state::rollout::{Attribution, Rollout, State};
@@ -105,9 +106,14 @@ impl EventList<'_> {
         for cluster in failed {
             let number = self.fleet.clusters().get(&cluster.0).map(|known| known.number);
             if !old.zip(number).is_some_and(|(old, number)| old.failed.contains(number)) {
-                let event =
-                    self.event(rollout, &format!("failed in cluster {}: {}", cluster.0, cluster.reason()), None);
-                self.events.push(Event { cluster: cluster.0.clone(), ..event });
+                let event = self.event(rollout, "failed", None);
+                let message = match cluster.cause().cause_first() {
+                    Some((cause, rest)) => {
+                        join("; ", &[&format!("{cause} ({})", cluster.0), &format!("{} there", event.message), &rest])
+                    }
+                    None => format!("{} in cluster {}: {}", event.message, cluster.0, cluster.reason()),
+                };
+                self.events.push(Event { message, cluster: cluster.0.clone(), ..event });
             }
         }
     }

@@ -116,5 +116,5 @@ impl ClusterBundle<'_> {
 /// One of a spoke's problems, with the cause first.
 #[must_use]
 pub fn problem_headline(found: &ObjectProblem) -> Message {
-    problem::cause_first(&problem::with_object(found))
+    problem::cause_first(&found.into())
 }

@@ -5,9 +5,9 @@
 //! | Pod `web-1`, container `app`, `CrashLoopBackOff`, `exit code 1` | `CrashLoopBackOff: exit code 1; Job s/j: Pod web-1, container app` |
 //! | the same in `main/web`, which shares a commit | `CrashLoopBackOff: exit code 1; failing in main/web, which the same commit changed; …` |
 
+use proto_model::ObjectProblem;
 use proto_model::failure::{Failure, ReportedProblem};
 use proto_model::problem_parts::join;
-use proto_model::{ObjectProblem, ProblemParts};
 
 use super::message::Message;
 use super::words::with_more;
@@ -28,23 +28,13 @@ fn name_once(object: &str, message: &str) -> String {
 
 pub(super) fn cause_first(problem: &ReportedProblem) -> Message {
     match problem.parts.is_complete() {
-        true => of_parts(&problem.parts, &join(": ", &[&problem.object, &problem.parts.place()])),
+        true => of_parts(problem.parts.cause_first(&join(": ", &[&problem.object, &problem.parts.place()]))),
         false => name_once(&problem.object, &problem.message).into(),
     }
 }
 
-/// `context` names the object and the place in it.
-fn of_parts(parts: &ProblemParts, context: &str) -> Message {
-    let ProblemParts { condition, state, image, detail, .. } = parts;
-    if !image.is_empty() {
-        Message::new(format!("cannot pull image {}", join(": ", &[image, detail])))
-            .detail(&join(": ", &[context, state]))
-    } else if !condition.is_empty() && !detail.is_empty() {
-        // A condition's reason is a code for programs.
-        Message::new(detail).detail(&join(": ", &[context, state]))
-    } else {
-        Message::new(join(": ", &[state, detail])).detail(context)
-    }
+fn of_parts((cause, details): (String, String)) -> Message {
+    Message::new(cause).detail(&details)
 }
 
 /// What there is to say about one cluster.
@@ -56,35 +46,18 @@ pub(super) enum ClusterStatus {
 
 impl From<&Failure> for ClusterStatus {
     fn from(failure: &Failure) -> Self {
-        Self::Cause(match failure {
-            Failure::Offline => return Self::State("offline".into()),
-            Failure::MetricGate { reason } => Message::new(reason),
-            Failure::Reported { problem: Some(problem), .. } if problem.parts.is_complete() => {
-                of_parts(&problem.parts, &join(" ", &[&problem.object, &problem.parts.place()]))
-            }
-            Failure::Reported { problem: Some(problem), .. } => problem.to_string().into(),
-            Failure::InDependent { bundle, cause } => message_of(cause).after(&format!("dependent {bundle}: ")),
-            Failure::InSameCommit { bundle, cause: Some(cause) } if let Self::Cause(cause) = Self::from(&**cause) => {
-                cause.leading_to(&format!("failing in {bundle}, which the same commit changed"))
-            }
-            Failure::Reported { .. } | Failure::InSameCommit { .. } | Failure::Undecoded { .. } => {
-                return Self::State(failure.to_string());
-            }
-        })
-    }
-}
-
-fn message_of(failure: &Failure) -> Message {
-    match failure.into() {
-        ClusterStatus::Cause(cause) => cause,
-        ClusterStatus::State(_) => failure.to_string().into(),
+        match failure.cause_first() {
+            Some(parts) => Self::Cause(of_parts(parts)),
+            None if *failure == Failure::Offline => Self::State("offline".into()),
+            None => Self::State(failure.to_string()),
+        }
     }
 }
 
 /// A failure as text, with its cause first.
 #[must_use]
 pub fn describe_cause(failure: &Failure) -> String {
-    message_of(failure).into()
+    failure.cause_first().map_or_else(|| failure.to_string(), |parts| of_parts(parts).into())
 }
 
 /// Such as `berlin and 2 more`.

@@ -79,12 +79,22 @@ fn write_problem(problem: &ObjectProblem) -> msg::Problem {
 }
 
 fn write_parts(problem: &ObjectProblem) -> msg::ProblemParts {
-    let ProblemParts { pod, container, is_init_container, condition, condition_status, state, image, detail } =
-        problem.parts.as_deref().cloned().unwrap_or_default();
+    let ProblemParts {
+        pod,
+        container,
+        is_init_container,
+        condition,
+        condition_status,
+        is_preflight,
+        state,
+        image,
+        detail,
+    } = problem.parts.as_deref().cloned().unwrap_or_default();
     msg::ProblemParts {
         pod,
         container,
         init_container: is_init_container,
+        preflight: is_preflight,
         condition,
         condition_status,
         state,
@@ -112,11 +122,13 @@ fn read_problem(problem: msg::Problem) -> Result<ObjectProblem, WireError> {
         image,
         detail,
         other_bundle,
+        preflight,
     } = sent;
     let mut parts = ProblemParts {
         pod,
         container,
         is_init_container: init_container,
+        is_preflight: preflight,
         condition,
         condition_status,
         state,

@@ -61,7 +61,9 @@ pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Sum
     for object in objects {
         if let Some((message, is_final)) = object.failure {
             let (reason, other_bundle) = (object.reason, object.other_bundle.map(str::to_owned));
-            failed.push(ObjectProblem { reason, other_bundle, ..problem(object.identity, is_final, message) });
+            let problem = problem(object.identity, is_final, message);
+            let parts = ProblemParts::of_rejection(&problem.message).map(Box::new);
+            failed.push(ObjectProblem { reason, other_bundle, parts, ..problem });
         } else if object.is_applied && !object.message.is_empty() {
             let ObjectSummary { reason, is_crashing_update, .. } = *object;
             let parts = object.parts.cloned().map(Box::new);

@@ -122,7 +122,7 @@ async fn rollbacks_fail_the_commit_and_show_their_cause() -> Result<()> {
     let broken =
         hub.commit("web/web.yaml", &(config_map("web", "three") + "---\n" + &SERVER.replace("${size|json}", "many")))?;
     let wait = format!("wait --commit {broken} --bundle web --timeout 1m");
-    expect(&hub, &wait, 1, "main/web: Deployment.apps web/server")?;
+    expect(&hub, &wait, 1, "Deployment.apps web/server")?;
     wait_for("the rollback", || rollout(&hub, "web").map(|one| one["status"] == "rolled_back"))?;
     expect(&hub, "rollout describe web", 0, "(a); rolled back")?;
     expect(&hub, "rollout list", 0, "rolled back")?;

@@ -1,6 +1,7 @@
 //! Dry-runs one object, and decides whether a rejection fails the bundle. `bundle::preflight` chooses the objects.
 
 use proto_model::annotations::Replace;
+use proto_model::problem_parts::PREFLIGHT;
 use proto_model::{Digest, Identity, assign};
 use serde_json::Value as Json;
 
@@ -155,8 +156,7 @@ fn on_preflight_failed(handler: &mut ObjectHandler<'_>, is_update: bool, mut fai
             handler.update_object(pass)
         }
         Reason::Invalid | Reason::Forbidden => {
-            failure.message =
-                format!("was rejected in the preflight dry-run: {}", with_remedy(bundle, identity, &failure));
+            failure.message = format!("{PREFLIGHT}: {}", with_remedy(bundle, identity, &failure));
             add_order_hint(bundle, identity, &mut failure);
             handler.fail(Operation::Preflight, &failure);
             record_rejection(handler);
