@@ -105,6 +105,8 @@ fn source() -> SourceDetails {
         url: "https://git.example.com/fleet".into(),
         r#ref: "main".into(),
         fetch_time: timestamp(NOW - 1000),
+        fetched_commit: String::new(),
+        fetch_age_millis: None,
         ..SourceDetails::default()
     }
 }

@@ -80,10 +80,10 @@ fn history_has_the_states_of_rollout_list_and_no_row_for_a_blocked_retry() {
     assert_eq!(shown(RolloutState::Succeeded, &[&good, &bad]), "failed, succeeded", "Git has reverted it");
     let back = wire::PastRollout { is_rollback: true, ..past(3, "a", RolloutPhase::Done) };
     let partial = wire::PastRollout { not_rolled_back: 1, ..back.clone() };
-    assert_eq!(shown(RolloutState::RollingBack, &[&bad, &partial]), "rolling back, not rolled back in 1 cluster");
+    assert_eq!(shown(RolloutState::RollingBack, &[&bad, &partial]), "restoring, not rolled back in 1 cluster");
     let stopped_by = Some(wire::Attribution { actor: "drover-hub".into(), reason: String::new() });
     let retry = wire::PastRollout { stopped_by, ..past(4, "b", RolloutPhase::Aborted) };
-    assert_eq!(shown(RolloutState::RolledBack, &[&good, &bad, &back, &retry]), "rolled back, rolled back, succeeded");
+    assert_eq!(shown(RolloutState::RolledBack, &[&good, &bad, &back, &retry]), "restored, rolled back, succeeded");
     let fix = past(5, "c", RolloutPhase::Done);
-    assert_eq!(shown(RolloutState::Succeeded, &[&bad, &back, &retry, &fix]), "succeeded, rolled back, rolled back");
+    assert_eq!(shown(RolloutState::Succeeded, &[&bad, &back, &retry, &fix]), "succeeded, restored, rolled back");
 }

@@ -32,6 +32,8 @@ pub const RELEASES_KEPT: usize = 20;
 pub const CANDIDATES_KEPT: usize = 20;
 /// Heads remembered per source, so that a bundle's status can name the commit that it runs.
 pub const HEADS_KEPT: usize = 50;
+/// Errors remembered for each of those heads.
+pub const EARLIER_ERRORS_MAX: usize = 20;
 /// Commits remembered per source that were never its head, because a later one arrived before the next fetch.
 pub const SKIPPED_COMMITS_KEPT: usize = 200;
 /// Operator requests whose results are retained.

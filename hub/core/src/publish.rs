@@ -9,6 +9,7 @@
 //! 3. The last command, `Publish`, makes all of those goals take effect together.
 
 mod clusters;
+mod earlier_heads;
 mod force_push;
 pub mod live_fields;
 
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use clusters::cluster_facts;
+pub use earlier_heads::{EarlierHead, earlier_heads};
 pub use force_push::add_removed_commits;
 use hub_desired::desired::{DeployedBundles, GoalCache, Goals, OverrideDigest};
 use hub_desired::feature::Feature;

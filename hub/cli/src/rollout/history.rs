@@ -118,13 +118,18 @@ fn number(past: &PastRollout) -> Cell {
     Cell::or_dash((past.number > 0).then(|| past.number.to_string()).as_deref())
 }
 
-/// In the words of `drover rollout list`.
+/// In the words of `drover rollout list`, except for a rollback.
 fn state(past: &PastRollout) -> String {
-    if let Some(status) = &past.status {
-        return status.replace('_', " ");
+    // The row of a rollback has the release that it brings back.
+    match past.status.as_deref() {
+        Some("rolled_back") if past.is_rollback => return "restored".into(),
+        Some("rolling_back") if past.is_rollback => return "restoring".into(),
+        Some(status) => return status.replace('_', " "),
+        None => {}
     }
     match past.not_rolled_back {
-        0 if past.rolled_back || past.is_rollback && past.state == "done" => "rolled back".into(),
+        0 if past.rolled_back => "rolled back".into(),
+        0 if past.is_rollback && past.state == "done" => "restored".into(),
         0 if past.state == "done" && past.failed.is_empty() => "succeeded".into(),
         0 if is_blocked(past) => "blocked".into(),
         0 => past.state.clone(),

@@ -32,9 +32,6 @@ pub struct Arguments {
     output: Output,
 }
 
-/// A fetch that ends sooner after the watch started may have begun before it.
-const FETCH_DURATION_ASSUMED: Duration = Duration::from_secs(10);
-
 /// The hub's answers in one poll.
 struct Observation {
     /// The bundle's source; `None` with `--commit`.
@@ -49,21 +46,22 @@ struct Observation {
 /// Tracks whether the hub has fetched the source since the watch started. Until then, its head may predate a push.
 #[derive(Default)]
 struct Freshness {
-    fetched_unix_millis: Option<u64>,
-    fetches: u32,
-    is_fresh: bool,
+    /// The ends of the first fetches, for a hub of 0.4 or earlier. That does not say when a fetch began.
+    ends: Vec<u64>,
 }
 
 impl Freshness {
-    /// Returns whether the head is fresh. That starts one poll after the fetch, which leaves time to publish it.
-    fn update(&mut self, fetched_unix_millis: u64, elapsed: Duration) -> bool {
-        let was_fresh = self.is_fresh;
-        let before = self.fetched_unix_millis.replace(fetched_unix_millis);
-        if fetched_unix_millis > 0 && before.is_some_and(|before| before != fetched_unix_millis) {
-            self.fetches += 1;
-            self.is_fresh |= self.fetches > 1 || elapsed >= FETCH_DURATION_ASSUMED;
+    /// `elapsed` is the time from the start of the watch to the request.
+    fn update(&mut self, source: &SourceDetails, elapsed: Duration) -> bool {
+        if let Some(age_millis) = source.fetch_age_millis {
+            return Duration::from_millis(age_millis) < elapsed;
         }
-        was_fresh
+        // The third is the first that began during the watch. One more poll leaves time to publish it.
+        let (is_fresh, end) = (self.ends.len() > 2, millis(source.fetch_time));
+        if !is_fresh && end > 0 && !self.ends.contains(&end) {
+            self.ends.push(end);
+        }
+        is_fresh
     }
 }
 
@@ -73,9 +71,9 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         (Poller::new(arguments.timeout), Screen::for_stdout(), Freshness::default());
     let (mut shown, mut reason, mut was_in_progress) = (None, None, false);
     loop {
+        let elapsed = poller.elapsed();
         if let Some(seen) = poller.ask(Box::pin(observe(&mut client, &bundle, arguments.commit.as_deref()))).await? {
-            let elapsed = poller.elapsed();
-            let is_fresh = seen.source.as_ref().is_none_or(|one| freshness.update(millis(one.fetch_time), elapsed));
+            let is_fresh = seen.source.as_ref().is_none_or(|one| freshness.update(one, elapsed));
             let outcome = seen.has_succeeded();
             let note = match (outcome, &seen.source) {
                 (Some(false), _) if was_in_progress => None,
@@ -126,7 +124,9 @@ async fn observe(client: &mut Client, bundle: &str, commit: Option<&str>) -> Res
             let source = source.ok_or_else(|| {
                 Error::NotFound(format!("bundle {bundle:?} not found; list bundles with `drover rollout list`"))
             })?;
-            let head = if source.rewind_commit.is_empty() { &source.commit } else { &source.rewind_commit }.clone();
+            // The hub may not have accepted the fetched commit yet.
+            let known = [&source.fetched_commit, &source.rewind_commit].into_iter().find(|commit| !commit.is_empty());
+            let head = known.unwrap_or(&source.commit).clone();
             (Some(source), head)
         }
     };
@@ -202,14 +202,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn head_is_fresh_one_poll_after_a_fetch_that_began_during_the_watch() {
-        let fresh = |polls: &[(u64, u64)]| {
+    fn head_is_fresh_after_a_fetch_that_began_during_the_watch() {
+        let source = SourceDetails { fetch_age_millis: Some(2_000), ..SourceDetails::default() };
+        assert_eq!(
+            [1, 2, 3].map(|secs| Freshness::default().update(&source, Duration::from_secs(secs))),
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn head_of_an_old_hub_is_fresh_one_poll_after_two_fetches() {
+        let fresh = |ends: &[u64]| {
             let mut freshness = Freshness::default();
-            polls.iter().position(|(fetched, secs)| freshness.update(*fetched, Duration::from_secs(*secs)))
+            let source =
+                |end: u64| SourceDetails { fetch_time: proto_wire::timestamp(end), ..SourceDetails::default() };
+            ends.iter().position(|end| freshness.update(&source(*end), Duration::MAX))
         };
-        assert_eq!(fresh(&[(1, 0), (2, 1), (3, 2), (3, 3)]), Some(3));
-        assert_eq!(fresh(&[(1, 0), (1, 30), (2, 31), (2, 32)]), Some(3));
-        assert_eq!(fresh(&[(1, 0), (2, 1), (2, 30), (2, 31)]), None);
-        assert_eq!(fresh(&[(1, 0), (0, 30), (0, 31)]), None);
+        assert_eq!(fresh(&[1, 2, 3, 3]), Some(3));
+        assert_eq!(fresh(&[1, 2, 2, 2]), None);
+        assert_eq!(fresh(&[1, 0, 0, 0]), None);
     }
 }

@@ -56,8 +56,7 @@ pub fn unsettled_reasons(status: &FleetStatus, expected: &BTreeSet<String>, fetc
     reasons
 }
 
-/// The first source whose head in `status` is not the one in Git. The hub reports a fetch before it accepts the commit,
-/// so a fleet can look settled on the previous one.
+/// The first source whose head in `status` is not the one in Git, which the hub may not have fetched yet.
 pub async fn outdated_source(client: &mut Client, status: &FleetStatus) -> Option<Reason> {
     for source in &status.sources {
         let message = match client.refresh_source(&source.name).await {
@@ -87,6 +86,9 @@ fn source_reason(source: &SourceDetails, fetched_after_millis: u64) -> Option<St
     }
     if !source.rewind_commit.is_empty() {
         return Some(format!("head {} is waiting for `drover source approve`", short(&source.rewind_commit)));
+    }
+    if !source.fetched_commit.is_empty() && source.fetched_commit != source.commit {
+        return Some(format!("commit {} has not been accepted yet", short(&source.fetched_commit)));
     }
     let mut defects = source.defects.iter().filter(|defect| !defect.note);
     if let Some(defect) = defects.next() {
@@ -160,5 +162,17 @@ mod tests {
         }
         assert_eq!(reason(RefreshOutcome::Pending, "").as_deref(), Some("not fetched yet"));
         assert_eq!(reason(RefreshOutcome::Failed, "").as_deref(), Some("fetch failed: no"));
+    }
+
+    #[test]
+    fn a_fetched_commit_unsettles_the_fleet_before_it_is_accepted() {
+        let reason = |fetched: &str| {
+            let (commit, fetched_commit, fetch_time) = ("aaaa".into(), fetched.into(), proto_wire::timestamp(1));
+            source_reason(&SourceDetails { commit, fetched_commit, fetch_time, ..SourceDetails::default() }, 0)
+        };
+        assert_eq!(
+            ["aaaa", "", "bbbb"].map(reason),
+            [None, None, Some("commit bbbb has not been accepted yet".into())]
+        );
     }
 }

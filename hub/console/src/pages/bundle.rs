@@ -119,10 +119,17 @@ fn history(overview: &Overview) -> Markup {
         let target =
             |past: &PastRollout| if past.revision.is_empty() { past.release.clone() } else { past.revision.clone() };
         let is_restored = past.is_rollback && past.phase() == RolloutPhase::Done && past.not_rolled_back == 0;
-        let badge =
-            if is_restored { state::rollout(RolloutState::RolledBack) } else { state::past_rollout(past.phase()) };
-        let can_return =
-            current.is_some_and(|current| target(past) != target(current)) && Action::RollBack.applies_to(rollout);
+        let mut all = rollout.history.iter().chain(&rollout.record);
+        let rollback = all.find(|next| next.is_rollback && !past.is_rollback && next.number == past.number + 1);
+        let badge = match rollback {
+            Some(rollback) if rollback.not_rolled_back == 0 => state::rollout(RolloutState::RolledBack),
+            _ if is_restored => state::restored(),
+            _ => state::past_rollout(past.phase()),
+        };
+        let is_bad = rollback.is_some() || matches!(past.phase(), RolloutPhase::Failed | RolloutPhase::Aborted);
+        let can_return = !is_bad
+            && current.is_some_and(|current| target(past) != target(current))
+            && Action::RollBack.applies_to(rollout);
         html! {
             li { div {
                 p.spread { (view::commit(&past.commit, &overview.commits)) (badge) }

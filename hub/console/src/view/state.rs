@@ -151,6 +151,11 @@ pub(crate) fn wave(state: WaveState) -> Badge {
     }
 }
 
+/// A release that a rollback has brought back.
+pub(crate) fn restored() -> Badge {
+    badge(Tone::Good, "undo", "Restored")
+}
+
 pub(crate) fn past_rollout(phase: RolloutPhase) -> Badge {
     match phase {
         RolloutPhase::Running => rollout(RolloutState::Running),

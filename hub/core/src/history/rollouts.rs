@@ -5,7 +5,7 @@ use proto_model::problem_parts::join;
 
 use super::{Event, EventKind, source_of};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, FailedCluster, Fleet, not_rolled_back, stored_text};
+use crate::state::{Bundle, Ending, FailedCluster, Fleet, not_rolled_back, stored_text};
 
 /// `fleet` is the state that contains `new`.
 pub(super) fn events(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Option<&Bundle>) -> Vec<Event> {
@@ -57,7 +57,12 @@ impl EventList<'_> {
             next.and_then(|(bundle, _)| bundle.past.rollouts().back()).filter(|one| one.number == rollout.number);
         if let Some(record) = record {
             self.clusters_failed(Some(rollout), rollout, &record.failed);
-            self.state_changed(rollout, &rollout.state, &record.state, record.unrestored);
+            match record.ending() {
+                Some(Ending::Superseded(Some(by))) if rollout.is_in_progress() => {
+                    self.push(rollout, "was superseded", Some(by));
+                }
+                _ => self.state_changed(rollout, &rollout.state, &record.state, record.unrestored),
+            }
         }
         let is_over = matches!(record.map_or(&rollout.state, |one| &one.state), State::Done | State::Aborted(_));
         match next {

@@ -11,7 +11,7 @@ use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, time};
 
 use super::holds::freezes::next_freeze_name;
-use super::{Audit, Fleet, template};
+use super::{Fleet, template};
 use crate::state::command::{
     AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
     SubjectKind,
@@ -78,16 +78,6 @@ pub fn audit_message(stored: &str) -> String {
     ];
     let rows = WORDING.into_iter().map(|(stored, wording)| ((), stored, wording));
     template::translate(rows, stored).map_or_else(|| stored.into(), |((), message)| message)
-}
-
-impl Audit {
-    pub fn is_rollback_of(&self, bundle: &str) -> bool {
-        self.action.starts_with(&format!("rolled {bundle} back to release "))
-    }
-
-    pub fn is_supersession_of(&self, bundle: &str, rollout: u64) -> bool {
-        self.action.starts_with(&format!("superseded the rollout of {bundle}: number {rollout},"))
-    }
 }
 
 impl State {

@@ -152,9 +152,10 @@ fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, b
     defects.dedup();
     let error_count = defects.iter().filter(|defect| !defect.note).count();
     let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(head.notes.clone());
-    let earlier = before.map(|before| before.commits).unwrap_or_default();
-    let commits = commit_notes::retained(fleet, &head.source, &head.push, earlier);
-    (Defects { commits, ..defects }.readable_by(fleet), error_count)
+    let before = before.unwrap_or_default();
+    let commits = commit_notes::retained(fleet, &head.source, &head.push, before.commits);
+    let earlier = publish::earlier_heads(fleet, &head.source, &head.commit, &before.defects, before.earlier);
+    (Defects { commits, earlier, ..defects }.readable_by(fleet), error_count)
 }
 
 /// The number of bundles that are in the fleet or in the catalog.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_core::publish::EarlierHead;
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleHead, Command, PushedCommit};
 use hub_desired::feature::Feature;
@@ -28,7 +29,10 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
     let Ok(Some(stored)) = spawn_blocking(move || bodies.defects(&digest)).await else { return };
     if let Some(base) = base {
         let last_change = |name: &str| fleet.bundles().get(name)?.past.changes().last_commit();
-        let policies = |name: &str| image_policies(&stored.commits, name, last_change(name), &base.commit, &commit);
+        let policies = |name: &str| {
+            let held_since = last_complete_head(&stored.earlier, name);
+            image_policies(&stored.commits, name, last_change(name), held_since.unwrap_or(&base.commit), &commit)
+        };
         for command in commands.iter_mut() {
             set_image_policies(command.bundle_heads_mut(), policies, &commit);
         }
@@ -53,7 +57,15 @@ fn published_notes<'a>(notes: &'a [CommitNote], accepted: &str, head: &str) -> O
     found.iter().all(|note| note.is_contiguous).then_some(found)
 }
 
-/// The ImagePolicies whose commits change a bundle in this publish; empty if a person's commit does too.
+/// The head before those that an error has kept from a bundle; `None` if the previous one had no such error.
+fn last_complete_head<'a>(earlier: &'a [EarlierHead], bundle: &str) -> Option<&'a str> {
+    let has_error = |head: &&EarlierHead| head.errors.iter().any(|error| error.bundle.as_deref() == Some(bundle));
+    earlier.last().filter(has_error)?;
+    Some(&earlier.iter().rfind(|head| !has_error(head))?.commit)
+}
+
+/// The ImagePolicies whose commits change a bundle in this publish. If a person's commit touches it too, nothing shows
+/// whether that changes its content. It is then neither a fix nor something that a later update fixes.
 ///
 /// A bundle that no published commit touches changes because it was rendering or had a defect until now. Its commits
 /// are then those since its `last_change`.
@@ -70,7 +82,9 @@ fn image_policies(
     };
     let mut touching = touching_since(accepted);
     if touching.iter().any(|note| note.image_policies.is_empty()) {
-        return BTreeSet::new();
+        let mut policies = BTreeSet::from_iter(touching.iter().flat_map(|note| &note.image_policies).cloned());
+        policies.extend((!policies.is_empty()).then(|| unknown_author(head)));
+        return policies;
     }
     if touching.is_empty() {
         // A person's commit before the hub's is likely to have been published, and to have changed nothing.
@@ -80,8 +94,12 @@ fn image_policies(
     by_hub.flat_map(|note| &note.image_policies).cloned().collect()
 }
 
-/// Names that do not fit in the log entry are replaced by the commit. That still marks the change as the hub's, and no
-/// later update counts as its fix.
+/// A name that no ImagePolicy has. It marks a change as the hub's, and no later update counts as its fix.
+fn unknown_author(commit: &str) -> String {
+    format!("@{commit:.12}")
+}
+
+/// Names that do not fit in the log entry are replaced by [`unknown_author`].
 fn set_image_policies(heads: &mut [BundleHead], policies_of: impl Fn(&str) -> BTreeSet<String>, commit: &str) {
     let mut free_bytes = limits::ENTRY_IMAGE_POLICIES_BYTES_MAX;
     for head in heads.iter_mut().filter(|head| !head.is_held) {
@@ -91,7 +109,7 @@ fn set_image_policies(heads: &mut [BundleHead], policies_of: impl Fn(&str) -> BT
             free_bytes -= bytes;
             head.image_policies = policies;
         } else {
-            head.image_policies = BTreeSet::from([format!("@{commit:.12}")]);
+            head.image_policies = BTreeSet::from([unknown_author(commit)]);
         }
     }
 }
@@ -130,10 +148,21 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_names_image_policies_only_if_the_hub_made_all_its_commits() {
+    fn the_fix_of_a_defect_does_not_make_the_hubs_commit_a_persons() {
+        let error = hub_desired::source::catalog::Defect::new("web.yaml", 1, "wrong").with_held_bundle("web");
+        let head = |commit: &str, errors| EarlierHead { commit: commit.into(), errors, ..EarlierHead::default() };
+        let earlier = [head("1", vec![]), head("2", vec![error.clone()]), head("3", vec![error])];
+        assert_eq!(["web", "db"].map(|bundle| last_complete_head(&earlier, bundle)), [Some("1"), None]);
+        let notes = [note("4", "web", ""), note("3", "web", "proxy"), note("2", "web", ""), note("1", "web", "app")];
+        assert_eq!(policies(&notes, "1", "4"), ["@4 proxy", ""]);
+        assert_eq!(policies(&notes, "1", "2"), ["", ""], "only a person's commit");
+    }
+
+    #[test]
+    fn a_bundle_names_the_image_policies_of_its_commits() {
         let mut notes =
             [note("4", "web db", "proxy"), note("3", "db", ""), note("2", "web", "app"), note("1", "web db", "")];
-        assert_eq!(policies(&notes, "1", "4"), ["app proxy", ""]);
+        assert_eq!(policies(&notes, "1", "4"), ["app proxy", "@4 proxy"]);
         assert_eq!(policies(&notes, "3", "4"), ["proxy", "proxy"]);
         assert_eq!(policies(&notes, "4", "4"), ["proxy", "proxy"], "the same head again");
         assert_eq!(policies(&notes, "0", "4"), ["", ""], "the accepted head has no note");

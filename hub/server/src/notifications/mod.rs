@@ -124,9 +124,7 @@ impl Notifier {
     }
 
     fn scan(&self, state: &FleetState, subscriptions: &Subscriptions) -> Option<Notify> {
-        let read_defects = &|body: &Digest| {
-            self.bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
-        };
+        let read_defects = &|body: &Digest| self.bodies.defects(body).map(HeadDefects::from);
         let (fleet, replica) = (state.fleet(), &*self.status);
         notifications::scan(&Scan { fleet, replica, subscriptions, read_defects, now_unix_millis: unix_millis() })
     }

@@ -17,7 +17,7 @@ use super::bodies::ReplicaId;
 use super::{Replicas, connections, report_codec, with_timeout};
 use crate::limits;
 use crate::runtime::{StopSignal, stopping, unix_millis};
-use crate::status::{ClusterSnapshot, ClusterUpdate, SourceState, StateDigest, StatusStore};
+use crate::status::{ClusterSnapshot, ClusterUpdate, Fetch, SourceState, StateDigest, StatusStore};
 use crate::storage::LogReader;
 
 /// The minimum time between updates, and the delay before reconnecting.
@@ -246,12 +246,18 @@ fn decode_cluster(one: &ClusterMemory) -> Result<ClusterUpdate, Status> {
 }
 
 fn encode_source((name, state): (String, SourceState)) -> SourceMemory {
-    let SourceState { error, unpublished, fetched_unix_millis } = state;
-    SourceMemory { source: name, error, unpublished, fetched_unix_millis: fetched_unix_millis.unwrap_or_default() }
+    let SourceState { error, unpublished, fetched_unix_millis, fetch } = state;
+    let (fetched_commit, fetch_began_unix_millis) =
+        fetch.map(|fetch| (fetch.commit, fetch.began_unix_millis)).unwrap_or_default();
+    let fetched_unix_millis = fetched_unix_millis.unwrap_or_default();
+    SourceMemory { source: name, error, unpublished, fetched_unix_millis, fetched_commit, fetch_began_unix_millis }
 }
 
 fn decode_source(memory: SourceMemory) -> (String, SourceState) {
-    let SourceMemory { source: name, error, unpublished, fetched_unix_millis } = memory;
+    let SourceMemory { source: name, error, unpublished, fetched_unix_millis, fetched_commit, fetch_began_unix_millis } =
+        memory;
     let fetched_unix_millis = Some(fetched_unix_millis).filter(|at| *at > 0);
-    (name, SourceState { error, unpublished, fetched_unix_millis })
+    let fetch = (!fetched_commit.is_empty())
+        .then_some(Fetch { commit: fetched_commit, began_unix_millis: fetch_began_unix_millis });
+    (name, SourceState { error, unpublished, fetched_unix_millis, fetch })
 }

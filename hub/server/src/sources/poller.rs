@@ -16,6 +16,7 @@ use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, RenderRequest};
 use crate::rate_limit::random_below;
 use crate::runtime::{sleep_until_some, unix_millis};
+use crate::status::Fetch;
 use crate::storage::state_machine;
 use crate::traces::NewCommit;
 
@@ -141,10 +142,12 @@ impl Poller {
         let state = self.service.log.state();
         let head = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
         let accepted = head.map(|head| head.commit.clone());
-        let started = SystemTime::now();
+        let (started, began_unix_millis) = (SystemTime::now(), unix_millis());
         match self.fetch(accepted.clone()).instrument(debug_span!("fetch", source = %self.spec.name)).await {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();
+                let fetch = Fetch { commit: fetched.commit.clone(), began_unix_millis };
+                self.service.status.update_source(&self.spec.name, |state| state.fetch = Some(fetch));
                 let result =
                     self.on_fetched(fetched.commit.clone(), accepted.clone(), started..SystemTime::now()).await;
                 if result.is_err() {

@@ -76,6 +76,14 @@ pub(crate) struct SourceState {
     pub(crate) unpublished: Option<String>,
     /// Time of the last successful fetch.
     pub(crate) fetched_unix_millis: Option<u64>,
+    /// It is known before the commit is rendered.
+    pub(crate) fetch: Option<Fetch>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fetch {
+    pub(crate) commit: String,
+    pub(crate) began_unix_millis: u64,
 }
 
 impl StatusStore {
@@ -302,6 +310,10 @@ impl StatusStore {
             return names;
         }
         self.sources.lock().keys().cloned().collect()
+    }
+
+    pub(crate) fn last_fetch(&self, source: &str) -> Option<Fetch> {
+        self.source_state(source)?.fetch
     }
 
     pub(crate) fn is_unpublished(&self, source: &str) -> bool {

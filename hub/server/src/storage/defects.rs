@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::publish::EarlierHead;
 use hub_core::state::Fleet;
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::{Defect, DefectReason};
+use hub_views::status::HeadDefects;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,15 @@ pub struct Defects {
     /// The head and earlier commits, newest first. They are stored because only the leader has a Git mirror.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commits: Vec<CommitNote>,
+    /// Oldest first. From level 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<EarlierHead>,
+}
+
+impl From<Defects> for HeadDefects {
+    fn from(Defects { defects, since, earlier, .. }: Defects) -> Self {
+        Self { defects, since, earlier }
+    }
 }
 
 /// A note from a rendering. It is stored because renderings are cached, so a restarted hub would not produce it again.

@@ -8,7 +8,7 @@ use hub_core::state::{Bundle, Fleet, Source};
 use super::subscriptions::Subscription;
 use super::{Scan, queue, rollouts};
 use crate::limits;
-use crate::status::{CommitQuery, CommitState, commit_status, rollout_records};
+use crate::status::{CommitQuery, CommitState, commit_status};
 
 const PENDING: &str = "deployment in progress";
 
@@ -114,10 +114,14 @@ fn outcome(
     }
 }
 
-fn selected<'a>(fleet: &'a Fleet, source: &str, subscription: &Subscription) -> impl Iterator<Item = &'a Bundle> {
+fn selected<'a>(
+    fleet: &'a Fleet,
+    source: &str,
+    subscription: &Subscription,
+) -> impl Iterator<Item = (&'a str, &'a Bundle)> {
     let prefix = format!("{source}/");
     let own = fleet.bundles().range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
-    own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(_, bundle)| &**bundle)
+    own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(name, bundle)| (name.as_str(), &**bundle))
 }
 
 /// The commits before the head that have a bundle's newest release, if that has been rolled back.
@@ -127,8 +131,8 @@ fn sharing_release<'a>(
     source: &'a Source,
     subscription: &Subscription,
 ) -> impl Iterator<Item = &'a String> + use<'a> {
-    let undone = selected(fleet, name, subscription).filter_map(|bundle| {
-        let mut records = rollout_records(fleet, bundle);
+    let undone = selected(fleet, name, subscription).filter_map(|(name, bundle)| {
+        let mut records = fleet.rollout_records(name, bundle);
         records.retain(|record| !record.state.is_refused());
         let last = records.iter().rfind(|record| !record.is_rollback)?;
         let first = records.iter().position(|record| {
@@ -144,14 +148,14 @@ fn sharing_release<'a>(
 
 /// How many commits before the head can stay pending, and for how long. A stage deploys such commits as a rule.
 fn pending_limits(fleet: &Fleet, source: &str, subscription: &Subscription) -> (usize, u64) {
-    match selected(fleet, source, subscription).any(|bundle| bundle.goals.stage().is_some()) {
+    match selected(fleet, source, subscription).any(|(_, bundle)| bundle.goals.stage().is_some()) {
         true => (limits::STAGED_PENDING_COMMITS_MAX, limits::STAGED_PENDING_SECS_MAX),
         false => (limits::SUPERSEDED_PENDING_COMMITS_MAX, limits::SUPERSEDED_PENDING_SECS_MAX),
     }
 }
 
 fn has_stopped_rollout(fleet: &Fleet, source: &str, subscription: &Subscription) -> bool {
-    let mut rollouts = selected(fleet, source, subscription).filter_map(|bundle| rollouts::current(fleet, bundle));
+    let mut rollouts = selected(fleet, source, subscription).filter_map(|(_, bundle)| rollouts::current(fleet, bundle));
     rollouts.any(|rollout| rollout.is_rollback || matches!(rollout.phase, Phase::Failed | Phase::Aborted))
 }
 

@@ -13,7 +13,6 @@ use crate::status::coverage::Review;
 use crate::status::rollout_cause::{
     Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause, with_rollback_notes,
 };
-use crate::status::rollout_records;
 
 /// Rollouts of one bundle that one scan reports. It keeps their messages within one log entry.
 const ROLLOUTS_PER_SCAN_MAX: usize = 4;
@@ -125,7 +124,7 @@ impl BundleEvents<'_> {
             }
         };
         let first = reported.number + u64::from(last.is_none());
-        let records = rollout_records(self.scan.fleet, bundle);
+        let records = self.scan.fleet.rollout_records(self.name, bundle);
         // Numbers also start again after a period without waves.
         let restart = records.windows(2).rposition(|pair| matches!(pair, [a, b] if a.number >= b.number));
         let skipped = restart.map_or(0, |at| at + 1).max(records.len().saturating_sub(ROLLOUTS_PER_SCAN_MAX));

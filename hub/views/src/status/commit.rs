@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::per_cluster::STILL_RENDERING;
-use hub_core::state::{Fleet, Source};
+use hub_core::publish::EarlierHead;
+use hub_core::state::{CommitOutcome, Fleet, Source};
 use hub_desired::source::catalog::{Defect, DefectReason};
 use hub_desired::source::selector::Selector;
 use proto_model::Digest;
@@ -75,6 +76,8 @@ pub struct HeadDefects {
     pub defects: Vec<Defect>,
     /// For each held bundle, when it first became defective, in Unix milliseconds.
     pub since: BTreeMap<String, u64>,
+    /// Oldest first.
+    pub earlier: Vec<EarlierHead>,
 }
 
 /// `read_defects` returns `None` while this replica lacks the body. The cost is one pass over the clusters, and one to
@@ -112,20 +115,25 @@ pub(super) fn commit_status_of_parts(
         if named.is_empty() && !query.bundles.is_empty() {
             continue;
         }
-        let Some(position) = position.filter(|_| !holds_rewind_to(source, commit)) else {
+        let Some(mut position) = position.filter(|_| !holds_rewind_to(source, commit)) else {
             findings.waits.push(describe_unaccepted(name, source, commit));
             continue;
         };
         let is_selected =
             |bundle: &str| if named.is_empty() { bundle.starts_with(&prefix) } else { named.contains(bundle) };
         match source.head.as_ref().and_then(|head| read_defects(&head.defects)) {
-            Some(defects) => findings.add_head(fleet, (name, &position), &defects, &is_selected),
+            Some(defects) => {
+                position.has_results = findings.add_source(fleet, (name, &position), &defects, &is_selected)
+            }
             None => findings
                 .waits
                 .push(Message::new(format!("this replica has not received the commit of source {name} yet"))),
         }
         for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| is_selected(name)) {
             findings.names.insert(name.clone());
+            if named.is_empty() && position.outcome_in(bundle) == Some(&CommitOutcome::Absent) {
+                continue;
+            }
             findings.bundles.push(match partial.get(name) {
                 Some(covered) => scope.partial_outcome(&position, (name, bundle), covered),
                 None => scope.outcome(&position, name, bundle),
@@ -186,7 +194,7 @@ fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source
         let is_later =
             |head: &String| index(origin).is_some_and(|at| origin.heads.iter().skip(at).any(|one| one == head));
         let at = index(source).or_else(|| source.heads.iter().position(is_later));
-        Some((name.as_str(), source, at.map(|at| Position { source, commit, at })))
+        Some((name.as_str(), source, at.map(|at| Position { source, commit, at, has_results: false })))
     };
     fleet.sources().iter().filter_map(with_position).collect()
 }
@@ -230,24 +238,50 @@ struct Findings<'a> {
     bundles: Vec<BundleOutcome<'a>>,
     /// The selected bundles that exist, including new ones that have only a defect.
     names: BTreeSet<String>,
+    /// Whether the commit had more errors than the hub has kept.
+    lacks_errors: bool,
 }
 
 impl<'a> Findings<'a> {
-    /// Checks that the source's head is complete for the selected bundles. `Fleet` keeps no earlier commit's defects.
-    fn add_head(
+    /// Adds what keeps the commit's goals from being complete. Returns the value of [`Position::has_results`].
+    fn add_source(
         &mut self,
         fleet: &Fleet,
         (name, position): (&str, &Position<'_>),
-        HeadDefects { defects, since }: &HeadDefects,
+        defects: &HeadDefects,
         is_selected: &dyn Fn(&str) -> bool,
-    ) {
-        let Some(head) = &position.source.head else { return };
+    ) -> bool {
         if fleet.recovery().is_some() || !fleet.is_published(position.source) {
             self.waits.push(
                 Message::new("the hub was recovered and does not deploy yet")
                     .advise_command("see ", "drover hub status"),
             );
         }
+        let is_replaced = position.at + 1 < position.source.heads.len();
+        let own = defects.earlier.iter().rfind(|earlier| is_replaced && earlier.commit == position.head());
+        for error in own.iter().flat_map(|own| &own.errors) {
+            if error.bundle.as_deref().is_none_or(is_selected) {
+                self.names.extend(error.bundle.clone());
+                self.failures.push(describe_defect(error, position.commit, position.commit).into());
+            }
+        }
+        self.lacks_errors |= own.is_some_and(|own| own.has_more_errors);
+        let has_results = own.is_some_and(|own| !own.is_unrendered);
+        if !has_results {
+            self.add_head(fleet, (name, position), defects, is_selected);
+        }
+        has_results
+    }
+
+    /// Checks that the source's head is complete for the selected bundles.
+    fn add_head(
+        &mut self,
+        fleet: &Fleet,
+        (name, position): (&str, &Position<'_>),
+        HeadDefects { defects, since, .. }: &HeadDefects,
+        is_selected: &dyn Fn(&str) -> bool,
+    ) {
+        let Some(head) = &position.source.head else { return };
         let accepted_by = position.accepted_by(fleet, name);
         let is_later = |bundle: &String| since.get(bundle).zip(accepted_by).is_some_and(|(since, by)| *since > by);
         let errors = || defects.iter().filter(|defect| !defect.note);
@@ -312,6 +346,10 @@ impl<'a> Findings<'a> {
         } else if let Some(bundle) = self.bundles.iter().find(|bundle| bundle.is_forgotten) {
             let cause = "the commit is older than the bundle's history, so the hub cannot tell whether it arrived";
             (CommitState::Unknown, Message::new(cause).advise("wait for a newer commit").labelled(bundle.name))
+        } else if self.lacks_errors {
+            let cause =
+                "the commit had more errors than the hub keeps, so it cannot tell whether these bundles had one";
+            (CommitState::Unknown, Message::new(cause).advise("wait for a newer commit"))
         } else {
             (CommitState::Succeeded, "deployed and healthy".into())
         };

@@ -3,7 +3,7 @@
 use hub_core::planner::WaveProgress;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord};
+use hub_core::state::{Bundle, CommitOutcome, FailedCluster, Fleet, Passed, RolloutRecord};
 use roaring::RoaringBitmap;
 
 use super::cluster_view::describe_hold;
@@ -16,9 +16,7 @@ use super::rollback_progress::stop_with_clusters;
 use super::rollout_progress::{
     Availability, Progress, assigned_to, describe_clusters, describe_coming_soak, describe_soak,
 };
-use super::rollout_stop::{
-    active_rollout, deciding_record, describe_failure, recorded_stop, records, wants_rejected_content,
-};
+use super::rollout_stop::{active_rollout, deciding_record, describe_failure, recorded_stop, wants_rejected_content};
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
 use super::words::with_more;
@@ -66,13 +64,13 @@ impl Position<'_> {
     }
 
     /// Clusters that are assigned content of this commit or a later one, other than the newest.
-    fn assigned_meanwhile(&self, fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
+    fn assigned_meanwhile(&self, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
         let mut assigned = RoaringBitmap::new();
         let rollout = bundle.rollout.as_deref();
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
             assigned |= assigned_to(bundle, bundle.goal());
         }
-        let records = records(fleet, bundle);
+        let records = fleet.rollout_records(name, bundle);
         // A revert has no rollout if a rollback has already restored its content.
         if records.iter().all(|record| record.commit != self.head())
             && let Some(own) = bundle.past.revisions().iter().rfind(|revision| revision.commit == self.head())
@@ -170,29 +168,44 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn outcome_of_goal(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
-        let Progress { all, settled, mut ready, failed, .. } = Progress::of(bundle, &self.availability);
-        let is_replaced = position.is_replaced_in(bundle);
-        if is_replaced {
-            ready |= settled & position.assigned_meanwhile(self.fleet, bundle);
+    /// The bundle's progress in the selected clusters, where those that have the commit or a later one count as ready.
+    fn progress(&self, position: &Position<'_>, name: &str, bundle: &Bundle) -> Progress {
+        let mut progress = Progress::of(bundle, &self.availability);
+        if position.is_replaced_in(bundle) {
+            progress.ready |= &progress.settled & position.assigned_meanwhile(self.fleet, name, bundle);
             // A later commit does not count while it is being rolled back.
-            if bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) {
-                ready &= assigned_to(bundle, bundle.goal());
+            if bundle.is_rolling_back() {
+                progress.ready &= assigned_to(bundle, bundle.goal());
             }
         }
-        let all = all & &self.selected;
-        ready &= &all;
-        let offline = (&all & &self.availability.disconnected) - &self.reconnecting;
+        progress.all &= &self.selected;
+        if let Some(outcome) = position.outcome_in(bundle) {
+            let Passed { ever, standing } = self.fleet.passed(name, bundle, position.head());
+            progress.ready |= standing;
+            // A cluster that came later changes no finished result.
+            if *outcome == CommitOutcome::Succeeded && !ever.is_disjoint(&progress.all) {
+                progress.all &= ever;
+            }
+        }
+        progress.ready &= &progress.all;
+        progress.failed = (&progress.failed & &progress.all) - &progress.ready;
+        progress
+    }
+
+    fn outcome_of_goal(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
+        let Progress { all, mut ready, failed, .. } = self.progress(position, name, bundle);
+        let is_replaced = position.is_replaced_in(bundle);
+        let offline = (&all & &self.availability.disconnected) - &self.reconnecting - &ready;
         let pending = (&all - &ready) - &offline;
-        let failed = (failed & &all) - &ready;
         let rollout = active_rollout(bundle);
         // Once a later commit or a revert has replaced the content, only the history knows how it fared.
-        let recorded = match is_replaced || rollout.is_none() {
-            true => self.recorded_failure(position, (name, bundle), is_replaced),
-            false => None,
+        let recorded = match position.outcome_in(bundle) {
+            Some(CommitOutcome::Failed { clusters, more }) => self.selected_failure(clusters, *more),
+            _ if is_replaced || rollout.is_none() => self.recorded_failure(position, (name, bundle), is_replaced),
+            _ => None,
         };
         let current = || {
-            let is_affected = !is_replaced || !pending.is_empty();
+            let is_affected = !is_replaced || !pending.is_subset(&self.reconnecting);
             let stop = self.blocking_stop(name, bundle).filter(|_| is_affected).map(|message| {
                 let is_behind_pin = bundle.goals.pinned().is_some() && position.is_only_queued_in(bundle);
                 if is_behind_pin { message.after("not deployed, because an earlier release was ") } else { message }
@@ -201,7 +214,9 @@ impl<'a> Scope<'a> {
             Some(if is_replaced { cause.labelled("with a newer commit") } else { cause })
         };
         let reverts = match is_replaced && !all.is_empty() {
-            true => commit_reverts::find(self.fleet, self.replica, position, bundle, &ready, !pending.is_empty()),
+            true => {
+                commit_reverts::find(self.fleet, self.replica, position, (name, bundle), &ready, !pending.is_empty())
+            }
             false => commit_reverts::Reverts::default(),
         };
         let reverted =
@@ -214,7 +229,7 @@ impl<'a> Scope<'a> {
         };
         let failure = recorded
             .or_else(current)
-            .or_else(|| self.rollback_in_earlier_stage(position, bundle))
+            .or_else(|| self.rollback_in_earlier_stage(position, name, bundle))
             .or_else(never_deployed)
             .filter(|_| !all.is_empty())
             .map(|cause| cause.labelled(name));
@@ -255,17 +270,17 @@ impl<'a> Scope<'a> {
     }
 
     /// The rollback that kept a commit's change from a later stage. That stage soon drops the commit's candidate.
-    fn rollback_in_earlier_stage(&self, position: &Position<'_>, bundle: &Bundle) -> Option<Message> {
+    fn rollback_in_earlier_stage(&self, position: &Position<'_>, name: &str, bundle: &Bundle) -> Option<Message> {
         bundle.goals.promoted_from()?;
         bundle.past.changes().was_taken_back(position.head())?;
-        let own = records(self.fleet, bundle);
+        let own = self.fleet.rollout_records(name, bundle);
         let first = own
             .iter()
             .find(|record| position.is_included_in(&record.commit))
             .filter(|first| position.is_before(&first.commit))?;
         self.fleet.delivery().earlier_stages(bundle).find_map(|name| {
             let stage = self.fleet.bundles().get(name)?;
-            let records = records(self.fleet, stage);
+            let records = self.fleet.rollout_records(name, stage);
             let is_attempt = |record: &RolloutRecord| !record.is_rollback && !record.state.is_refused();
             let at = records.iter().rposition(|record| is_attempt(record) && record.commit == position.head())?;
             let at = deciding_record(stage, &records, at);
@@ -314,7 +329,7 @@ impl<'a> Scope<'a> {
         (name, bundle): (&str, &Bundle),
         is_replaced: bool,
     ) -> Option<Message> {
-        let records = records(self.fleet, bundle);
+        let records = self.fleet.rollout_records(name, bundle);
         let is_attempt = |record: &RolloutRecord| {
             let never_started = record.state.is_refused();
             !record.is_rollback && !never_started && !position.is_before(&record.commit)
@@ -340,13 +355,16 @@ impl<'a> Scope<'a> {
         // A cluster that joins starts another rollout of the same content, which must not hide tolerated failures.
         let same = records.iter().take(at + 1).rev().take_while(|record| record.commit == last.commit);
         let mut same = same.filter(|record| record.number == last.number || record.state == State::Done);
-        same.find_map(|record| {
-            let is_selected = |failed: &&FailedCluster| {
-                self.fleet.clusters().get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
-            };
-            let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".into());
-            record.failed.iter().find(is_selected).and_then(describe_failure).or_else(unnamed)
-        })
+        same.find_map(|record| self.selected_failure(&record.failed, record.failed_more))
+    }
+
+    /// The first failure in a selected cluster. `more` clusters have failed too, and may be selected.
+    fn selected_failure(&self, failed: &[FailedCluster], more: u64) -> Option<Message> {
+        let is_selected = |failed: &&FailedCluster| {
+            self.fleet.clusters().get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
+        };
+        let unnamed = || (more > 0).then(|| "too many clusters failed to list them all".into());
+        failed.iter().find(is_selected).and_then(describe_failure).or_else(unnamed)
     }
 
     /// What the bundles wait for, preferring one that needs an operator; `None` if all are finished.

@@ -1,6 +1,6 @@
 //! Compares a commit with the other heads of its source.
 
-use hub_core::state::{Fleet, Source};
+use hub_core::state::{Bundle, CommitOutcome, Fleet, Source};
 
 /// A commit's place among the accepted heads of a source.
 pub(super) struct Position<'a> {
@@ -8,6 +8,8 @@ pub(super) struct Position<'a> {
     pub(super) commit: &'a str,
     /// The index of the first head that includes the commit.
     pub(super) at: usize,
+    /// Whether a later head has replaced it after its goals were complete, so that the bundles' results apply to it.
+    pub(super) has_results: bool,
 }
 
 impl Position<'_> {
@@ -23,6 +25,13 @@ impl Position<'_> {
 
     pub(super) fn is_before(&self, other: &str) -> bool {
         self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
+    }
+
+    /// How the commit has ended in a bundle; `None` until a later commit changes that bundle.
+    pub(super) fn outcome_in<'b>(&self, bundle: &'b Bundle) -> Option<&'b CommitOutcome> {
+        let mut results = bundle.past.results().list().iter().filter(|_| self.has_results);
+        let first = results.find(|result| self.is_included_in(&result.last_head))?;
+        (!self.is_before(&first.commit)).then_some(&first.outcome)
     }
 
     /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.

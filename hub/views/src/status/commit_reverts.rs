@@ -14,7 +14,6 @@ use roaring::RoaringBitmap;
 
 use super::commit_position::Position;
 use super::replica::StatusSource;
-use super::rollout_stop::records;
 use crate::limits;
 
 #[derive(Default)]
@@ -56,11 +55,11 @@ pub(super) fn find(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     position: &Position<'_>,
-    bundle: &Bundle,
+    (name, bundle): (&str, &Bundle),
     ready: &RoaringBitmap,
     has_pending: bool,
 ) -> Reverts {
-    let records = records(fleet, bundle);
+    let records = fleet.rollout_records(name, bundle);
     let mut found = Reverts { lacks_evidence: is_before_history(fleet, position, bundle, &records), ..<_>::default() };
     let mut skipped = later_rollouts(position, &records, ready);
     skipped.extend(

@@ -40,9 +40,12 @@ pub fn commit_status_within(
         let mut heads =
             own.sources().iter().filter(|(_, one)| one.head.as_ref().is_some_and(|head| head.defects == *body));
         let is_whole = heads.all(|(name, _)| visible.has_whole_source(name));
-        let found = read_defects(body)?;
-        let defects = found.defects.into_iter().map(|one| if is_whole { one } else { restrict(fleet, visible, one) });
-        Some(HeadDefects { defects: defects.collect(), since: found.since })
+        let mut found = read_defects(body)?;
+        let earlier = found.earlier.iter_mut().flat_map(|head| &mut head.errors);
+        for defect in found.defects.iter_mut().chain(earlier).filter(|_| !is_whole) {
+            *defect = restrict(fleet, visible, defect.clone());
+        }
+        Some(found)
     };
     let status = commit_status_of_parts(&own, replica, read_own, query, &partial)?;
     let failing = status.failing.map(|failing| failing.masked(fleet, visible));

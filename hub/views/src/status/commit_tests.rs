@@ -17,6 +17,7 @@ mod observer_tests;
 mod on_call_tests;
 mod pending_tests;
 mod promotion_tests;
+mod result_tests;
 mod revert_tests;
 mod rollback_tests;
 mod target_tests;
@@ -61,6 +62,8 @@ struct Hub {
     /// Each dependent with a dependency.
     dependencies: Vec<[&'static str; 2]>,
     defects: HeadDefects,
+    /// Those of the accepted head, while `defects` has those of the next.
+    published_defects: Vec<catalog::Defect>,
     gap: Option<UnrenderedGap>,
     mono_millis: u64,
     unix_millis: u64,
@@ -235,6 +238,7 @@ impl Hub {
             overrides: BTreeMap::new(),
             dependencies: Vec::new(),
             defects: HeadDefects::default(),
+            published_defects: Vec::new(),
             gap: None,
             mono_millis: 0,
             unix_millis: 1_700_000_000_000,
@@ -331,6 +335,9 @@ impl Hub {
             held,
             unchanged,
         };
+        let before = std::mem::replace(&mut self.published_defects, self.defects.defects.clone());
+        let earlier = std::mem::take(&mut self.defects.earlier);
+        self.defects.earlier = publish::earlier_heads(&self.fleet, "main", &id(commit), &before, earlier);
         for command in publish::publish_updates(&self.fleet, head) {
             self.queue.push(command);
         }
@@ -680,7 +687,12 @@ fn later_commits_neither_hide_a_failure_nor_delay_a_success() {
         ),
         (|hub| hub.on_failure("pause").commit(2, "two").commit(3, "bad").degrade("a"), Failed, "with a newer commit"),
         (|hub| hub.commit(2, "two").settle().defect(3, Some(WEB), "invalid YAML"), Succeeded, "healthy"),
-        (|hub| hub.defect(2, Some(WEB), "invalid").defect(3, Some(WEB), "invalid"), Failed, "newer commit 33333333"),
+        (|hub| hub.defect(2, Some(WEB), "invalid").defect(3, Some(WEB), "invalid"), Failed, "error in Git: web.yaml"),
+        (
+            |hub| hub.defect_with(2, Some(WEB), "", Some(DefectReason::Rendering)).defect(3, Some(WEB), "invalid"),
+            Failed,
+            "newer commit 33333333",
+        ),
         (
             |hub| {
                 hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three");

@@ -80,12 +80,12 @@ pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'
             (vec![undone], true, check.unreached(&transitions, rollout))
         }
         Subject::CurrentRollout => {
-            (Vec::from_iter(last_release(bundle)), false, check.unreached(&transitions, rollout))
+            (oldest_base(check, last_release(bundle), &transitions), false, check.unreached(&transitions, rollout))
         }
         Subject::Queued | Subject::Candidate { .. } => {
             let settled = rollout.filter(|rollout| rollout.is_rollback || rollout.state == State::Done);
             let base = settled.map(|rollout| rollout.commit.as_str()).or_else(|| last_release(bundle));
-            (Vec::from_iter(base), false, check.unreached(&transitions, None))
+            (oldest_base(check, base, &transitions), false, check.unreached(&transitions, None))
         }
     };
     // They are listed as unreached, and change only if an operator retries them.
@@ -117,6 +117,17 @@ pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(Str
     let is_partner = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.shared_commit.is_none());
     let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(check.name));
     following.filter(|(_, bundle)| is_partner(bundle)).map(transitions).collect()
+}
+
+/// `base`, or an older commit that a changing cluster still runs. That cluster gets the commits in between too.
+fn oldest_base<'a>(check: &RollbackCheck<'a>, base: Option<&'a str>, transitions: &[Transition]) -> Vec<&'a str> {
+    let RollbackCheck { fleet, name, bundle, .. } = *check;
+    let Some(base) = base else { return Vec::new() };
+    let lacking = fleet.lacking(bundle, base);
+    let behind = transitions.iter().filter(|change| change.before.is_some() && lacking.contains(change.cluster));
+    let commits = behind.filter_map(|change| fleet.delivery().assigned_commit(bundle, change.cluster));
+    let commits = BTreeSet::from_iter(commits.filter(|commit| !commit.is_empty()));
+    vec![commits.into_iter().min_by(|left, right| fleet.commit_order(name, left, right)).unwrap_or(base)]
 }
 
 /// The commit of the last release before the current one that completed, or that a rollback returned to.

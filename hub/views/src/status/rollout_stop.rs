@@ -1,6 +1,6 @@
-//! Explains why a rollout failed, was aborted or was rolled back, from the bundle's history and the audit log.
+//! Explains why a rollout failed, was aborted or was rolled back, from the bundle's history.
 
-use hub_core::state::rollout::{Attribution, Rollout, State};
+use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, FailedCluster, Fleet, RolloutRecord, stored_text};
 use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::wave_label;
@@ -111,7 +111,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
         return None;
     }
-    let records = records(fleet, bundle);
+    let records = fleet.rollout_records(name, bundle);
     let last_attempt = |matches: &dyn Fn(&RolloutRecord) -> bool| {
         let at = records.iter().rposition(|record| !record.is_rollback && matches(record))?;
         recorded_stop(fleet, name, &records, at)
@@ -160,13 +160,6 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     })
 }
 
-/// The bundle's earlier rollouts and its current one, oldest first.
-#[must_use]
-pub fn records(fleet: &Fleet, bundle: &Bundle) -> Vec<RolloutRecord> {
-    let current = bundle.rollout.iter().map(|one| fleet.rollout_record(bundle, one, one.ended_unix_millis));
-    bundle.past.rollouts().iter().cloned().chain(current).collect()
-}
-
 /// Why `records[at]` stopped; `None` if it completed, is still in progress or made way for a newer release.
 pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<Stop> {
     let record = records.get(at)?;
@@ -176,16 +169,16 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
     let follows = |(next, number): &(&RolloutRecord, u64)| next.is_rollback && next.number == *number;
     let rollbacks = records.iter().skip(at + 1).zip(record.number + 1..).take_while(follows).count();
     if rollbacks > 0 {
-        let by = rolled_back_by(fleet, name, records, at + 1);
+        let by = records.get(at + 1)?.requested_by.as_ref();
         let extent = Extent::of_record(fleet.bundles().get(name)?, records, at + rollbacks);
         return Some(match (by, failure) {
-            (Some(by), _) => Stop::rollback(extent, format!(" {}", attributed_to(&by))),
+            (Some(by), _) => Stop::rollback(extent, format!(" {}", attributed_to(by))),
             (None, Some(failure)) => Stop::automatic_rollback(extent, failure),
             (None, None) => Stop::rollback(extent, String::new()),
         });
     }
     match &record.state {
-        State::Aborted(by) if !was_superseded(fleet, name, record) => {
+        State::Aborted(by) if !record.is_superseded => {
             let message = format!("aborted {}", attributed_to(by));
             Some(Stop::new(RolloutState::Aborted, message.into(), false))
         }
@@ -211,23 +204,6 @@ pub(super) fn deciding_record(bundle: &Bundle, records: &[RolloutRecord], at: us
         }
     }
     undone.unwrap_or(at)
-}
-
-/// The operator who started the rollback `records[at]`. `None` if it was automatic, or if the audit log no longer
-/// reaches back that far.
-#[must_use]
-pub fn rolled_back_by(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<Attribution> {
-    let rollback = records.get(at).filter(|record| record.is_rollback)?;
-    let after = at.checked_sub(1).and_then(|before| records.get(before)).map_or(0, |one| one.ended_unix_millis);
-    let before = rollback.waves.first().map_or(u64::MAX, |wave| wave.began_unix_millis);
-    let mut lines = fleet.audit().iter().filter(|line| (after..=before).contains(&line.at_unix_millis));
-    let line = lines.find(|line| line.is_rollback_of(name))?;
-    Some(Attribution { actor: line.actor.clone(), reason: line.reason.clone() })
-}
-
-/// `drover rollout supersede` also leaves a rollout in the aborted state, but does not reject its release.
-fn was_superseded(fleet: &Fleet, name: &str, record: &RolloutRecord) -> bool {
-    fleet.audit().iter().any(|line| line.is_supersession_of(name, record.number))
 }
 
 pub(super) fn describe_failures(record: &RolloutRecord) -> Option<Message> {

@@ -134,5 +134,5 @@ fn a_rollback_names_its_commit_and_a_repetition_is_no_second_rollback() {
         let action = &log.events()[0];
         assert!(audit_message(&action.message).starts_with(expected) && action.commit == "c1", "{action:?}");
     }
-    assert_eq!(log.fleet.audit().iter().filter(|line| line.is_rollback_of(WEB)).count(), 1);
+    assert_eq!(log.fleet.audit().iter().filter(|line| line.action.starts_with("rolled ")).count(), 1);
 }

@@ -25,6 +25,7 @@ pub use stored::StoredBundle;
 
 use crate::state::command::Observed;
 use crate::state::delivery::assignments::track_record::record_last_good;
+use crate::state::delivery::releases::commit_results::forget_passed;
 use crate::state::delivery::rollouts::catch_ups::end_catch_up;
 use crate::state::delivery::rollouts::rollback::update_unrestored;
 use crate::state::rollout::Rollout;
@@ -109,6 +110,7 @@ impl Bundle {
         self.deletions.deleted.remove(&cluster);
         self.deletions.emptied.remove(&cluster);
         self.proofs.track_record.forget(cluster);
+        forget_passed(self, cluster);
         Arc::make_mut(&mut self.past.behind_since).remove(&[cluster].into());
     }
 

@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use imbl::OrdMap;
+pub(super) use legacy::endings::read_endings;
 pub(crate) use legacy::records::verdict_flags;
 pub use legacy::since::Since;
 use proto_model::Digest;

@@ -265,7 +265,8 @@ impl Fleet {
     fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
         let previous = self.level();
         self.header.raise_level(level)?;
-        self.delivery_handler().upgrade_bundles(previous);
+        let audit = self.audit().clone();
+        self.delivery_handler().upgrade_bundles(previous, &audit);
         Ok(())
     }
 }

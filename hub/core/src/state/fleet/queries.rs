@@ -16,10 +16,12 @@ use roaring::RoaringBitmap;
 use super::Fleet;
 use crate::state::backfill::BackfillRequest;
 use crate::state::command::{RestoreFinding, RolloutAction};
+use crate::state::delivery::read_endings;
+use crate::state::delivery::releases::commit_results;
 use crate::state::rollout::Rollout;
 use crate::state::{
-    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Refused, RollbackTarget, RolloutRecord,
-    Source, Suspension, Suspensions,
+    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Passed, Refused, RollbackTarget,
+    RolloutRecord, Source, Suspension, Suspensions,
 };
 
 impl Fleet {
@@ -164,6 +166,28 @@ impl Fleet {
     #[must_use]
     pub fn rollout_record(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> RolloutRecord {
         self.delivery_view().rollout_record(bundle, rollout, ended_unix_millis)
+    }
+
+    /// The bundle's earlier rollouts and its current one, oldest first.
+    #[must_use]
+    pub fn rollout_records(&self, name: &str, bundle: &Bundle) -> Vec<RolloutRecord> {
+        let mut records = self.delivery_view().rollout_records(bundle);
+        if !self.supports(Feature::Decisions) {
+            read_endings(self.audit(), name, &mut records);
+        }
+        records
+    }
+
+    /// The clusters that had passed an earlier head of the bundle's source when a later one changed the bundle.
+    #[must_use]
+    pub fn passed(&self, name: &str, bundle: &Bundle, head: &str) -> Passed {
+        commit_results::passed(&self.sources, name, bundle, head)
+    }
+
+    /// The clusters whose assignment lacks a change that a commit includes.
+    #[must_use]
+    pub fn lacking(&self, bundle: &Bundle, commit: &str) -> RoaringBitmap {
+        commit_results::lacking(&self.sources, bundle, commit)
     }
 
     /// Resolves a prefix of a commit, release digest or revision id to the `to` of a rollback. An empty text selects the

@@ -72,9 +72,7 @@ impl RolloutQueries {
         let query = CommitQuery { commit, bundles, selector, max_offline: max_offline.into() };
         let (store, bodies) = (Arc::clone(&self.status), Arc::clone(&self.bodies));
         read(caller, move |caller| {
-            let defects = |body: &Digest| {
-                bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
-            };
+            let defects = |body: &Digest| bodies.defects(body).map(HeadDefects::from);
             let found = match caller.visible() {
                 Some(visible) => status::commit_status_within(caller.state.fleet(), &*store, defects, &query, &visible),
                 None => status::commit_status(caller.state.fleet(), &*store, defects, &query),

@@ -33,7 +33,7 @@ fn approval_of_an_empty_wave_is_given_in_the_next_and_recorded() {
     hub.policy = r#"{"waves": [{"selector": {"matchLabels": {"name": "x"}}, "approval": "required"}, {}]}"#.into();
     assert!(hub.commit(2, "two").assigns(["one"; 3]));
     assert!(hub.act(RolloutAction::Approve { wave: 1 }).assigns(["two"; 3]));
-    assert!(rollout_records(&hub.fleet, &hub.fleet.bundles()[WEB])[0].waves[0].approved.is_some());
+    assert!(hub.fleet.rollout_records(WEB, &hub.fleet.bundles()[WEB])[0].waves[0].approved.is_some());
 }
 
 #[test]

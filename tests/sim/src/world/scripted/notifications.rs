@@ -8,7 +8,6 @@ use hub_core::state::notifications::{Change, Notify, StatusState, Subject};
 use hub_desired::source::catalog::{API_VERSION, Cache, parse_within};
 use hub_desired::source::tree::{File, Mode, Snapshot};
 use hub_views::notifications::{Scan, Subscriptions, scan};
-use hub_views::status::HeadDefects;
 use proto_model::Digest;
 
 use super::views::{Replica, short_name};
@@ -66,8 +65,7 @@ impl World {
     fn unreported_changes(&self) -> Option<Vec<Change>> {
         let mut fleet = self.hub.committed.clone();
         let now_unix_millis = fleet.at_unix_millis();
-        let read_defects =
-            &|_: &Digest| Some(HeadDefects { defects: self.script.source.defects.clone(), ..HeadDefects::default() });
+        let read_defects = &|_: &Digest| Some(self.script.source.defects.clone());
         let next = |fleet: &hub_core::state::Fleet| {
             scan(&Scan { fleet, replica: &Replica(self), subscriptions: &SUBSCRIPTIONS, read_defects, now_unix_millis })
         };

@@ -13,8 +13,9 @@ use hub_desired::desired::{
     Renderings, SharedDeclarations, SourceRecipes, Tools,
 };
 use hub_desired::goal::Pair;
-use hub_desired::source::catalog::{self, Catalog, Defect, Guard};
+use hub_desired::source::catalog::{self, Catalog, Guard};
 use hub_desired::source::tree::{File, Mode, Snapshot, is_declaration};
+use hub_views::status::HeadDefects;
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
@@ -26,7 +27,7 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(in crate::world) struct Source {
     pub(super) head: Rc<Commit>,
-    pub(super) defects: Vec<Defect>,
+    pub(super) defects: HeadDefects,
     /// Indexed by commit number.
     pub(super) commits: Vec<Rc<ParsedCommit>>,
     parsed_files: catalog::Cache,
@@ -147,7 +148,9 @@ impl World {
             bundles: goals.bundles,
             unchanged: goals.unchanged,
         };
-        self.script.source.defects = goals.defects;
+        let HeadDefects { defects, earlier, .. } = std::mem::take(&mut self.script.source.defects);
+        let earlier = publish::earlier_heads(&self.hub.committed, SOURCE, &head.commit, &defects, earlier);
+        self.script.source.defects = HeadDefects { defects: goals.defects, earlier, ..HeadDefects::default() };
         commands.extend(publish::publish_updates(&self.hub.committed, head));
         if let Some(Command::Publish(publish)) = commands.last_mut() {
             let head = &self.script.source.head;

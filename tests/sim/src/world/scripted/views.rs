@@ -10,7 +10,7 @@ use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use hub_views::status::index::{Filter, ReplicaChanges, StatusIndex};
 use hub_views::status::{
-    self, CommitQuery, CommitState, Connection, Defect, HeadDefects, RollbackCheck, RolloutSummary, StatusSource,
+    self, CommitQuery, CommitState, Connection, Defect, RollbackCheck, RolloutSummary, StatusSource,
 };
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report, Variables};
@@ -125,8 +125,7 @@ impl World {
 
     fn wait(&self, commit: usize) -> WaitResult {
         let query = CommitQuery { commit: commit_id(commit), ..CommitQuery::default() };
-        let defects =
-            |_: &Digest| Some(HeadDefects { defects: self.script.source.defects.clone(), ..HeadDefects::default() });
+        let defects = |_: &Digest| Some(self.script.source.defects.clone());
         match status::commit_status(&self.hub.committed, &Replica(self), defects, &query) {
             Ok(found) => WaitResult {
                 commit,
@@ -188,7 +187,7 @@ impl StatusSource for Replica<'_> {
     }
 
     fn defects(&self, _: &Digest) -> BTreeMap<String, Defect> {
-        let errors = self.0.script.source.defects.iter().rev().filter(|defect| !defect.note);
+        let errors = self.0.script.source.defects.defects.iter().rev().filter(|defect| !defect.note);
         let by_bundle = errors.filter_map(|defect| {
             let shown = Defect { message: defect.message.clone(), reason: defect.reason, since_unix_millis: None };
             Some((defect.bundle.clone()?, shown))

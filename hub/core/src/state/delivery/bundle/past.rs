@@ -5,7 +5,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use proto_model::Digest;
 
-use crate::state::{ClusterId, GoalChanges, Grouped, PastTransfer, Release, RevertedChange, Revisions, RolloutRecord};
+use crate::state::{
+    ClusterId, CommitResults, GoalChanges, Grouped, PastTransfer, Release, RevertedChange, Revisions, RolloutRecord,
+};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Past {
@@ -23,6 +25,7 @@ pub struct Past {
     /// Newest last.
     pub(in crate::state::delivery) reverted_changes: Vector<RevertedChange>,
     pub(in crate::state::delivery) changes: Arc<GoalChanges>,
+    pub(in crate::state::delivery) results: Arc<CommitResults>,
     /// Oldest first.
     pub(in crate::state::delivery) transfers: Vector<PastTransfer>,
 }
@@ -58,6 +61,10 @@ impl Past {
 
     pub fn changes(&self) -> &Arc<GoalChanges> {
         &self.changes
+    }
+
+    pub fn results(&self) -> &CommitResults {
+        &self.results
     }
 
     pub fn transfers(&self) -> &Vector<PastTransfer> {

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::{Assignments, Bundle, Declaration, Deletions, Goals, GuardHold, Past, Proofs, Reports};
 use crate::state::rollout::{Attribution, Rollout};
 use crate::state::{
-    AppliedContent, ClusterId, Column, Frozen, GoalChanges, Grouped, Overrides, PairId, PastTransfer, QueuedGoal,
-    Relabels, Release, RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
+    AppliedContent, ClusterId, Column, CommitResults, Frozen, GoalChanges, Grouped, Overrides, PairId, PastTransfer,
+    QueuedGoal, Relabels, Release, RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
 /// The parts of [`Bundle`] describe the fields. Those that older levels lack are left out while they are empty.
@@ -130,6 +130,8 @@ pub struct StoredBundle {
     pub overrides: Arc<Overrides>,
     #[serde(default, skip_serializing_if = "Relabels::is_empty")]
     pub relabels: Relabels,
+    #[serde(default, skip_serializing_if = "CommitResults::is_empty")]
+    pub results: Arc<CommitResults>,
 }
 
 impl From<Bundle> for StoredBundle {
@@ -196,6 +198,7 @@ impl From<Bundle> for StoredBundle {
             keeps_stuck_pods: declaration.keeps_stuck_pods,
             overrides: declaration.overrides,
             relabels: goals.relabels,
+            results: past.results,
         }
     }
 }
@@ -233,6 +236,7 @@ impl From<StoredBundle> for Bundle {
                 behind_since: stored.behind_since,
                 reverted_changes: stored.reverted_changes,
                 changes: stored.changes,
+                results: stored.results,
                 transfers: stored.past_transfers,
             },
             assignments: Assignments {

@@ -10,6 +10,7 @@
 
 pub(super) mod actions;
 pub(super) mod backfill;
+pub(super) mod endings;
 pub(super) mod moves;
 pub(super) mod proofs;
 pub(super) mod publish;

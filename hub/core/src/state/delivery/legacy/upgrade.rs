@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
+use imbl::Vector;
 
 use crate::state::delivery::assignments::applied::record_applied;
 use crate::state::delivery::assignments::track_record::record_failures;
 use crate::state::delivery::legacy::backfill::update_exemptions;
+use crate::state::delivery::legacy::endings::seed_endings;
 use crate::state::delivery::releases::revisions::legacy::seed_revisions;
 use crate::state::delivery::rollouts::withdrawal::record_wanted_withdrawal;
 use crate::state::delivery::{Delivery, DeliveryHandler};
 use crate::state::rollout::State;
-use crate::state::{ApprovalScope, Bundle, Since};
+use crate::state::{ApprovalScope, Audit, Bundle, Since};
 
 /// Starts from the failures of the current rollout, and from the release that is withdrawn now.
 fn seed_track_record(delivery: &Delivery, bundle: &mut Bundle) {
@@ -33,7 +35,7 @@ fn seed_approval_scope(delivery: &Delivery, bundle: &mut Bundle) {
 
 impl DeliveryHandler<'_> {
     /// Adds the records of the levels after `previous`. Call it once the header has the new level.
-    pub(in crate::state) fn upgrade_bundles(&mut self, previous: u32) {
+    pub(in crate::state) fn upgrade_bundles(&mut self, previous: u32, audit: &Vector<Audit>) {
         let crosses = |feature: Feature| (previous + 1..=self.header.level()).contains(&feature.level());
         let adds_revisions = crosses(Feature::Revisions);
         let adds_relapses = crosses(Feature::Relapses);
@@ -58,6 +60,7 @@ impl DeliveryHandler<'_> {
             }
             if crosses(Feature::Decisions) {
                 exempt_from_finished_rollout(Arc::make_mut(&mut bundle));
+                seed_endings(self, audit, &name, Arc::make_mut(&mut bundle));
             }
             self.delivery.bundles.insert(name, bundle);
         }

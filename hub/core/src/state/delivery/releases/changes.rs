@@ -201,6 +201,22 @@ impl GoalChanges {
         index < change && fingerprint(index) != fingerprint(change)
     }
 
+    /// Those of `clusters` for which the goal at `commit` has a change that the goal at `earlier` lacks.
+    pub(super) fn lacking(
+        &self,
+        sources: &Sources,
+        earlier: &str,
+        commit: &str,
+        clusters: RoaringBitmap,
+    ) -> RoaringBitmap {
+        let (from, to) = (self.index_at(sources, earlier), self.index_at(sources, commit));
+        let changes = self.list.get(from + 1..=to).filter(|_| self.lacks(from, to)).unwrap_or_default();
+        changes.iter().fold(RoaringBitmap::new(), |all, change| match &change.only {
+            Some(only) => all | (&clusters & &only.0),
+            None => all | &clusters,
+        })
+    }
+
     fn between<'a>(
         &'a self,
         sources: &'a Sources,

@@ -7,6 +7,7 @@
 pub mod backfill;
 pub(in crate::state) mod changed_content;
 pub(in crate::state) mod changes;
+pub(in crate::state) mod commit_results;
 mod goals;
 pub(in crate::state) mod overrides;
 pub(super) mod peers;

@@ -18,6 +18,7 @@ use crate::state::command::{BundleHead, GoalPart, Publish};
 use crate::state::delivery::assignments::applied::record_charts;
 use crate::state::delivery::garbage::sweep;
 use crate::state::delivery::releases::changes::record_change;
+use crate::state::delivery::releases::commit_results::record_result;
 use crate::state::delivery::releases::overrides::record_overrides;
 use crate::state::delivery::releases::promotion::record::publish_stages;
 use crate::state::delivery::releases::relabels::follow_relabels;
@@ -77,6 +78,12 @@ pub(in crate::state::delivery) fn publish(
             continue;
         }
         record_behind(handler, &head.bundle, before.get(&head.bundle).map(|bundle| &**bundle), &publish.commit);
+    }
+    let heads = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+    let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
+    let only_adds = gone().next().is_none() && heads().all(|head| head.replaces.is_empty());
+    for name in heads().map(|head| &head.bundle).chain(gone()) {
+        record_result(handler, name, before.get(name).map(|bundle| &**bundle), only_adds);
     }
     Ok(())
 }

@@ -389,6 +389,7 @@ impl Rollout {
         match (action, &self.state) {
             (RolloutAction::Retry { cluster: None }, State::Aborted(_)) => {
                 self.state = State::Running;
+                self.is_superseded = false;
                 let unhealthy: RoaringBitmap = self.unhealthy.keys().copied().collect();
                 self.restart_deadlines(&(&self.failed.0 | &unhealthy), now_millis);
                 return Ok(results::retried_after_abort(name));
@@ -431,6 +432,7 @@ impl Rollout {
             }
             RolloutAction::Abort | RolloutAction::Supersede if self.is_in_progress() => {
                 self.state = State::Aborted(by);
+                self.is_superseded = *action == RolloutAction::Supersede;
                 results::aborted(name)
             }
             _ => return Err("the rollout has already ended".into()),

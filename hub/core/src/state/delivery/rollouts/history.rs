@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::state::command::Observed;
+use crate::state::delivery::releases::commit_results::record_finished;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, ClusterId, Delivery, StoredFailure};
@@ -69,6 +70,39 @@ pub struct RolloutRecord {
     /// Whether a force-push has removed the commit of an unfinished rollout. From level 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_force_pushed: bool,
+    /// As in [`Rollout`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_by: Option<Attribution>,
+    /// As in [`Rollout`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_superseded: bool,
+}
+
+/// How a rollout has ended. A rollback that follows it has a record of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending<'a> {
+    Completed,
+    Failed,
+    Aborted(&'a Attribution),
+    /// A newer release has replaced it, on request or by itself.
+    Superseded(Option<&'a Attribution>),
+    /// It never started, because its release is withdrawn.
+    Refused,
+}
+
+impl RolloutRecord {
+    /// `None` while it is in progress.
+    #[must_use]
+    pub fn ending(&self) -> Option<Ending<'_>> {
+        match &self.state {
+            State::Done => Some(Ending::Completed),
+            State::Failed(_) => Some(Ending::Failed),
+            State::Aborted(by) if self.is_superseded => Some(Ending::Superseded(Some(by))),
+            State::Aborted(_) if self.state.is_refused() => Some(Ending::Refused),
+            State::Aborted(by) => Some(Ending::Aborted(by)),
+            State::Running | State::Paused(_) => (self.ended_unix_millis > 0).then_some(Ending::Superseded(None)),
+        }
+    }
 }
 
 /// A failed cluster: its name, last status and cause.
@@ -149,7 +183,15 @@ impl DeliveryView<'_> {
             unrestored: if rollout.is_rollback { super::rollback::not_rolled_back(bundle).len() } else { 0 },
             reached: reached(rollout),
             is_force_pushed: false,
+            requested_by: rollout.requested_by.clone(),
+            is_superseded: rollout.is_superseded,
         }
+    }
+
+    /// The bundle's earlier rollouts and its current one, oldest first.
+    pub(in crate::state) fn rollout_records(&self, bundle: &Bundle) -> Vec<RolloutRecord> {
+        let current = bundle.rollout.iter().map(|one| self.rollout_record(bundle, one, one.ended_unix_millis));
+        bundle.past.rollouts.iter().cloned().chain(current).collect()
     }
 }
 
@@ -157,6 +199,7 @@ impl DeliveryView<'_> {
 pub(in crate::state::delivery) fn archive_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
     let Some(last) = bundle.rollout.clone().filter(|last| !last.entered.is_empty()) else { return };
     let ended = if last.ended_unix_millis > 0 { last.ended_unix_millis } else { handler.header.at_unix_millis() };
+    record_finished(handler, bundle, &last);
     bundle.past.rollouts.push_back(handler.view().rollout_record(bundle, &last, ended));
     while bundle.past.rollouts.len() > limits::RELEASES_KEPT {
         bundle.past.rollouts.pop_front();

@@ -132,6 +132,7 @@ pub(super) fn roll_back(
             // It is named after its target, although some clusters may go further back.
             rollback.release = release;
             rollback.updates = Bits(plan.updated);
+            rollback.requested_by = Some(by.clone());
         }
     }
     bundle.goals.pinned = Some((release, by));

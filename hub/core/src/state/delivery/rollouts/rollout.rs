@@ -151,6 +151,12 @@ pub struct Rollout {
     /// For a rollback, the clusters that get newer content than they have. From level 12.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub updates: Bits,
+    /// For a rollback, the operator who asked for it. From level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_by: Option<Attribution>,
+    /// Whether it is in the state `Aborted` only to make way for the queued release. From level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_superseded: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

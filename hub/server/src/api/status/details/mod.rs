@@ -115,6 +115,7 @@ impl DetailQueries {
         let page = Page::new(request.page_size, &request.page_token, &())?;
         self.read(caller, move |views, caller| {
             let (sources, next_page_token) = page.fill_by_name(views.sources(caller), |source| &source.name);
+            let sources = sources.into_iter().map(|source| views.with_fetch_age(source)).collect();
             Ok(wire::ListSourcesResponse { sources, next_page_token, applied_index: caller.state.index })
         })
         .await

@@ -3,7 +3,7 @@
 use hub_core::access::Coverage;
 use hub_core::planner::rollout::WaveState;
 use hub_core::state::rollout::{Attribution, State};
-use hub_core::state::{Bundle, FailedCluster, Fleet, Release, RolloutRecord};
+use hub_core::state::{Bundle, CommitOutcome, Ending, FailedCluster, Fleet, Release, RolloutRecord};
 use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::title;
 use hub_views::status::{self, RollbackCheck, RolloutState, RolloutSummary, RolloutView, UnrestoredCluster, WaveView};
@@ -60,7 +60,7 @@ pub(super) fn with_unrestored(
 
 /// Adds the bundle's rollouts.
 fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: RolloutDetails) -> RolloutDetails {
-    let records = status::rollout_records(fleet, bundle);
+    let records = fleet.rollout_records(&rollout.bundle, bundle);
     for (at, record) in records.iter().enumerate() {
         let before = at.checked_sub(1).and_then(|before| records.get(before));
         let is_repeated = before.is_some_and(|before| before.is_rollback && before.release == record.release);
@@ -73,12 +73,12 @@ fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: RolloutDetails) -> 
             continue;
         }
         let is_current = at + 1 == records.len();
-        let is_superseded = !is_current && record.state == State::Running;
+        let is_superseded = !is_current && matches!(record.ending(), Some(Ending::Superseded(_)));
         let mut past =
             past_rollout(record, if is_superseded { RolloutPhase::Superseded } else { phase(&record.state) });
         past.not_rolled_back = count(status::unrestored_count(bundle, &records, at));
         if past.stopped_by.is_none() {
-            past.requested_by = status::rolled_back_by(fleet, &rollout.bundle, &records, at).as_ref().map(attribution);
+            past.requested_by = record.requested_by.as_ref().map(attribution);
         }
         if is_current {
             rollout.record = Some(past);
@@ -135,7 +135,7 @@ pub(super) fn all_at_once(
     }
 }
 
-/// Adds the releases of a bundle without stored rollouts as its history. Their outcomes are not recorded.
+/// Adds the releases of a bundle without stored rollouts as its history.
 fn with_releases(bundle: &Bundle, rollout: RolloutDetails) -> RolloutDetails {
     let past_release = |release: &Release| PastRollout {
         release: release.release.to_string(),
@@ -149,9 +149,22 @@ fn with_releases(bundle: &Bundle, rollout: RolloutDetails) -> RolloutDetails {
         }],
         ..PastRollout::default()
     };
+    let with_outcome = |past: PastRollout| {
+        let result = bundle.past.results().list().iter().rfind(|result| result.commit == past.commit);
+        match result.map(|result| &result.outcome) {
+            Some(CommitOutcome::Succeeded) => PastRollout { phase: RolloutPhase::Done.into(), ..past },
+            Some(CommitOutcome::Failed { clusters, more }) => PastRollout {
+                phase: RolloutPhase::Failed.into(),
+                failed: clusters.iter().map(failed_cluster).collect(),
+                failed_omitted: count(*more),
+                ..past
+            },
+            Some(CommitOutcome::Absent | CommitOutcome::Unfinished) | None => past,
+        }
+    };
     let mut history: Vec<PastRollout> = bundle.past.releases().iter().map(past_release).collect();
     let record = history.pop().map(|current| PastRollout { phase: rollout.phase, ..current });
-    RolloutDetails { history, record, ..rollout }
+    RolloutDetails { history: history.into_iter().map(with_outcome).collect(), record, ..rollout }
 }
 
 pub(super) fn rollout(view: RolloutView) -> RolloutDetails {
@@ -242,8 +255,8 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
     }
 }
 
-fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
-    let failed = |one: &FailedCluster| wire::ClusterIssue {
+fn failed_cluster(one: &FailedCluster) -> wire::ClusterIssue {
+    wire::ClusterIssue {
         recovered: false,
         cluster: one.0.clone(),
         failed: true,
@@ -252,7 +265,10 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         pulling: false,
         held: false,
         failing: false,
-    };
+    }
+}
+
+fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
     let wave = |wave: &hub_core::state::WaveRecord| PastWave {
         title: wave.title.clone(),
         start_time: timestamp(wave.began_unix_millis),
@@ -271,7 +287,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         end_time: timestamp(past.ended_unix_millis),
         waves: past.waves.iter().map(wave).collect(),
         updated_clusters: count(past.moved),
-        failed: past.failed.iter().map(failed).collect(),
+        failed: past.failed.iter().map(failed_cluster).collect(),
         failed_omitted: count(past.failed_more),
         commit: past.commit.clone(),
         revision: past.revision.map(|id| id.to_string()).unwrap_or_default(),

@@ -154,6 +154,13 @@ impl Views {
         self.replicas.members().into_iter().map(view).collect()
     }
 
+    /// A watch has no ages, which would change with every message.
+    pub(super) fn with_fetch_age(&self, source: wire::SourceDetails) -> wire::SourceDetails {
+        let Some(fetch) = self.status.last_fetch(&source.name) else { return source };
+        let fetch_age_millis = Some(crate::runtime::unix_millis().saturating_sub(fetch.began_unix_millis));
+        wire::SourceDetails { fetched_commit: fetch.commit, fetch_age_millis, ..source }
+    }
+
     pub(in crate::api) fn sources(&self, caller: &Caller) -> Vec<wire::SourceDetails> {
         let fleet = caller.state.fleet();
         let sources = fleet.sources().iter().map(|(name, source)| {
@@ -170,6 +177,8 @@ impl Views {
                 rewind_commit: source.rewind.as_ref().map(|rewind| rewind.commit.clone()).unwrap_or_default(),
                 defects_omitted: count(found.more),
                 fetch_time: self.status.fetched_unix_millis(name).and_then(timestamp),
+                fetched_commit: self.status.last_fetch(name).map(|fetch| fetch.commit).unwrap_or_default(),
+                fetch_age_millis: None,
             }
         });
         // Also list declared sources that could not be added to the log, with their errors.
