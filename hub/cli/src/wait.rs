@@ -105,7 +105,10 @@ fn progress_line(status: &CommitStatus) -> String {
 fn result_line(status: &CommitStatus) -> String {
     let mut text = String::new();
     let state = status.state.replace('_', " ");
-    output::push_line(&mut text, &format!("commit {} {state}: {}", short(&status.commit), counts(status)));
+    // After a fix or a rollback, the ready deployments run another commit.
+    let is_over = status.state == "failed" && status.deployments_ready + status.offline >= status.deployments;
+    let counts = if is_over { String::new() } else { format!(": {}", counts(status)) };
+    output::push_line(&mut text, &format!("commit {} {state}{counts}", short(&status.commit)));
     text
 }
 

@@ -452,9 +452,11 @@ impl Simulation {
     /// Advances time to the next event, and returns false if there is none.
     fn advance_time(&mut self) -> bool {
         let next_report = self.due.first().map(|(at, ..)| *at);
-        let is_running = self.fleet.bundles().values().filter_map(|one| one.rollout.as_ref());
-        let is_running =
-            is_running.into_iter().any(|rollout| rollout.state == State::Running) || !self.freeze_waits().is_empty();
+        let mut rollouts = self.fleet.bundles().values().filter_map(|one| one.rollout.as_ref());
+        // No simulated cluster comes back online.
+        let is_running = rollouts.any(|rollout| {
+            rollout.state == State::Running && rollout.turns.awaited.0.is_disjoint(&self.connectivity.offline)
+        }) || !self.freeze_waits().is_empty();
         // Timers have no effect unless a rollout is running.
         let again =
             self.queue.poll_timers(&self.fleet, self.unix_millis(), self.now + 1).map(|left| self.now + left.max(1));

@@ -76,28 +76,7 @@ pub fn text(
     failed_commits: &[(String, Commit)],
     display: DisplayOptions,
 ) -> String {
-    let mut text = Tone::Heading.paint(&cluster.name, display.has_colour);
-    if cluster.backend() == Backend::Ansible {
-        text.push_str(", Ansible hosts");
-    }
-    text.push_str(match cluster.connection() {
-        _ if cluster.connected => ", connected",
-        Connection::Unknown => ", expected to reconnect",
-        _ => ", not connected",
-    });
-    if !cluster.connected && cluster.last_seen_time.is_some() {
-        let _ = write!(text, ", last seen {} ago", time::age(millis(cluster.last_seen_time), display.now_unix_millis));
-    }
-    text.push('\n');
-    if super::is_delivered(cluster) == Some(false) {
-        text.push_str("  the spoke has not received the latest change yet\n");
-    }
-    if let Some(hold) = &cluster.hold {
-        push_line(&mut text, &format!("  {}", hold.message));
-    }
-    if cluster.deployments.is_empty() {
-        text.push_str("  no bundle is assigned to this cluster; list bundles with `drover get bundles`\n");
-    }
+    let mut text = heading(cluster, display);
     let mut bundles: Vec<&DeploymentDetails> = cluster.deployments.iter().collect();
     bundles.sort_by_key(|bundle| bundle.severity());
     for bundle in bundles {
@@ -142,6 +121,33 @@ pub fn text(
             let note = "is not up to date, so its Helm values and generators may not have these values";
             push_line(&mut text, &format!("{} {note}", behind.bundle));
         }
+    }
+    text
+}
+
+/// The cluster, and what applies to all its bundles.
+fn heading(cluster: &ClusterDetails, display: DisplayOptions) -> String {
+    let mut text = Tone::Heading.paint(&cluster.name, display.has_colour);
+    if cluster.backend() == Backend::Ansible {
+        text.push_str(", Ansible hosts");
+    }
+    text.push_str(match cluster.connection() {
+        _ if cluster.connected => ", connected",
+        Connection::Unknown => ", expected to reconnect",
+        _ => ", not connected",
+    });
+    if !cluster.connected && cluster.last_seen_time.is_some() {
+        let _ = write!(text, ", last seen {} ago", time::age(millis(cluster.last_seen_time), display.now_unix_millis));
+    }
+    text.push('\n');
+    if super::is_delivered(cluster) == Some(false) {
+        text.push_str("  the spoke has not received the latest change yet\n");
+    }
+    if let Some(hold) = &cluster.hold {
+        push_line(&mut text, &format!("  {}", hold.message));
+    }
+    if cluster.deployments.is_empty() {
+        text.push_str("  no bundle is assigned to this cluster; list bundles with `drover get bundles`\n");
     }
     text
 }

@@ -41,11 +41,13 @@ pub(crate) async fn behind(
     if bundles.is_empty() {
         return Ok(Vec::new());
     }
-    let request = |page_token| ListRolloutsRequest {
-        bundles: bundles.iter().cloned().collect(),
-        page_token,
-        ..ListRolloutsRequest::default()
-    };
+    of_bundles(client, &Vec::from_iter(bundles)).await
+}
+
+/// The failures of these bundles, or of all if the list is empty. After a rollback, no deployment shows one.
+pub(crate) async fn of_bundles(client: &mut Client, bundles: &[String]) -> Result<Vec<Failure>, Error> {
+    let request =
+        |page_token| ListRolloutsRequest { bundles: bundles.to_vec(), page_token, ..ListRolloutsRequest::default() };
     let pages = client.status_pages(async |mut hub, token| hub.list_rollouts(request(token)).await).await?;
     Ok(of_rollouts(client, pages.into_iter().flat_map(|page| page.rollouts).collect()).await)
 }
@@ -113,6 +115,8 @@ pub fn text(failures: &[Failure], errors: &[ErrorCount]) -> String {
         }
         if !headline.command.is_empty() && !headline.text.contains(&headline.command) {
             push_line(&mut text, &format!("  push a fix, or run `{}`", headline.command));
+        } else if headline.command.is_empty() && commit.is_some() && !headline.text.contains("push a fix") {
+            push_line(&mut text, "  push a fix, or revert that commit");
         }
     }
     text + &summary::error_list(&others)

@@ -107,12 +107,17 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
     if arguments.watch {
         return watch(client, &arguments, &bundles).await;
     }
+    let lists_all_failures = filter.unhealthy && filter.clusters.is_empty() && filter.selector.is_empty();
     if let Some(message) = apply_filters(&mut status, &arguments, &bundles) {
         output::write_stderr(&message);
         if matches!(output.format, Format::Table | Format::Wide) {
             // A defect in Git leaves every deployment healthy, so `--unhealthy` must not hide it.
             if !arguments.no_headers {
                 output::write(&warnings(&status))?;
+            }
+            if lists_all_failures && !arguments.no_headers {
+                let failures = failures::of_bundles(&mut client, &bundles).await.unwrap_or_default();
+                summary::write_notes(&failures::text(&failures, &[]));
             }
             return Ok(ExitCode::SUCCESS);
         }
@@ -123,7 +128,10 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
     }
     // The table is complete without these.
     let deployments = status.clusters.iter().flat_map(|cluster| &cluster.deployments);
-    let failures = failures::behind(&mut client, deployments).await.unwrap_or_default();
+    let failures = match lists_all_failures {
+        true => failures::of_bundles(&mut client, &bundles).await.unwrap_or_default(),
+        false => failures::behind(&mut client, deployments).await.unwrap_or_default(),
+    };
     let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
     let settled = if may_summarize && !failures.is_empty() { remove_settled(&mut status) } else { 0 };
     output.show(&(), |display| tables(&status, &failures, display))?;

@@ -122,9 +122,12 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         && !rollout.waves.iter().any(|wave| choice.matches(wave))
     {
         let titles = some_names(&Vec::from_iter(rollout.waves.iter().map(|wave| format!("{:?}", wave.title))), 10);
-        return Err(
-            Error::Refused(format!("{} has no {}; its waves are {titles}", rollout.bundle, choice.label())).into()
-        );
+        return Err(Error::Refused(format!(
+            "{} has no {}; the waves with clusters are {titles}",
+            rollout.bundle,
+            choice.label()
+        ))
+        .into());
     }
     let is_selected = |wave: &&Wave| match &requested {
         Some(choice) => choice.matches(wave) && wave.status != "done",

@@ -120,7 +120,7 @@ fn history(overview: &Overview) -> Markup {
             |past: &PastRollout| if past.revision.is_empty() { past.release.clone() } else { past.revision.clone() };
         let is_restored = past.is_rollback && past.phase() == RolloutPhase::Done && past.not_rolled_back == 0;
         let mut all = rollout.history.iter().chain(&rollout.record);
-        let rollback = all.find(|next| next.is_rollback && !past.is_rollback && next.number == past.number + 1);
+        let rollback = all.find(|next| next.is_rollback && next.number == past.undone_by);
         let badge = match rollback {
             Some(rollback) if rollback.not_rolled_back == 0 => state::rollout(RolloutState::RolledBack),
             _ if is_restored => state::restored(),

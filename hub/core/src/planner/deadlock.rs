@@ -41,19 +41,26 @@ pub(crate) fn find<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<Deadlock<'a>>
 
 /// The clusters that a rollout waits for, if no deadline will end that wait and a queued goal could take over.
 fn stalled_clusters(fleet: &Fleet, bundle: &Bundle) -> Option<RoaringBitmap> {
-    let (rollout, queued) = (bundle.rollout.as_deref()?, bundle.goals.queued().as_ref()?);
+    let rollout = bundle.rollout.as_deref()?;
+    // A later stage has no queue. Its next candidate waits for the rollout in the same way.
+    let candidate = || {
+        let is_free = !bundle.is_held_back() && !rollout.is_awaiting_approval();
+        Some(&fleet.delivery().next_candidate(bundle).filter(|_| is_free)?.content.as_ref()?.goal)
+    };
+    let next = bundle.goals.queued().as_ref().map(|queued| &queued.goal).or_else(candidate)?;
     let is_idle = rollout.state == State::Running && rollout.in_flight() <= rollout.blocked.0.len();
     // A rejected goal would not start, and a rollback that is cut short for it would leave the failed content in place.
-    if !is_idle
-        || bundle.goals.stale()
-        || bundle.goals.pinned().is_some()
-        || fleet.delivery().is_rejected(bundle, &queued.goal)
+    if !is_idle || bundle.goals.stale() || bundle.goals.pinned().is_some() || fleet.delivery().is_rejected(bundle, next)
     {
         return None;
     }
     let members = (&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0;
     let pending: RoaringBitmap = members.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
     Some(pending | &rollout.blocked.0).filter(|clusters| !clusters.is_empty())
+}
+
+fn lacks_only_queued_goal(bundle: &Bundle, cluster: u32) -> bool {
+    bundle.has_goal(cluster) && bundle.goals.wanted().0.get(&cluster) != bundle.goal().get(&cluster)
 }
 
 /// Which bundles wait for which. Apart from the first step of a path it ignores in which cluster they do, so it can
@@ -84,12 +91,18 @@ impl<'a> WaitGraph<'a, '_> {
         None
     }
 
-    /// Bundles whose queued goal this one must move together with, or that own an object which it failed to apply.
+    /// Bundles whose queued goal this one must move together with or wait for, or that own an object which it failed to apply.
     fn awaited_queued_goals(&mut self, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<String> {
         let transfers = self.queued.awaited(self.fleet, self.facts, name, bundle).into_iter();
         let transfers = transfers.filter(|(_, there)| !there.is_disjoint(clusters)).map(|(other, _)| other);
         let failed = bundle.reports.apply_failed() & clusters;
+        let due = bundle.rollout.as_ref().map(|rollout| &rollout.members.0 & clusters).unwrap_or_default();
+        let at_sites = dependencies::site_waits(self.fleet, name, bundle).into_iter().filter(|(on, there)| {
+            let other = self.fleet.bundles().get(&on.bundle).filter(|other| other.goals.queued().is_some());
+            other.is_some_and(|other| (there & &due).iter().any(|cluster| lacks_only_queued_goal(other, cluster)))
+        });
         transfers
+            .chain(at_sites.map(|(on, _)| on.bundle))
             .chain(self.queued.releasing(self.fleet, self.facts, (name, bundle), &failed).map(str::to_owned))
             .collect()
     }

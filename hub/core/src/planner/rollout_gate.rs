@@ -66,7 +66,7 @@ pub(super) fn evaluate_plan(
         failing: &bundle.failing(),
         with_untried_values: &with_untried_values(fleet, facts, plan, rollout, &absent),
         absent_canaries: &clusters.waves.absent_canaries(rollout, members.waves(), members.take_choice(), &unenrolled),
-        has_later_stage: fleet.delivery().has_later_stage(plan.name, bundle),
+        has_later_stage: fleet.has_later_stage(plan.name, bundle),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
         window_closed: &closed,
         now_millis: inputs.now_millis,
@@ -75,10 +75,7 @@ pub(super) fn evaluate_plan(
         rollout::evaluate(rollout, &rollout_inputs);
     steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
-    let mut first_observed = (&observing & &members.off_goal) - &members.deployed;
-    if !bundle.proofs.proven().is_empty() {
-        first_observed.clear();
-    }
+    let first_observed = first_observed(plan, &observing);
     plan.requested = BTreeMap::from([
         (holds.goal_route(), start),
         (Route::Relabel, relabelled(plan)),
@@ -94,6 +91,14 @@ pub(super) fn evaluate_plan(
     plan.steps = if bundle.goals.stale() || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
+}
+
+/// The observing clusters that get a bundle's first release.
+fn first_observed(plan: &BundlePlan<'_>, observing: &RoaringBitmap) -> RoaringBitmap {
+    match plan.bundle.proofs.proven().is_empty() {
+        true => (observing & &plan.members.off_goal) - &plan.members.deployed,
+        false => RoaringBitmap::new(),
+    }
 }
 
 /// The clusters whose new labels hand the bundle's objects to another bundle.

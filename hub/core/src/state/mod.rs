@@ -68,7 +68,7 @@ pub use delivery::links::{Links, Named, is_same_source};
 pub use delivery::releases::backfill;
 pub use delivery::releases::changed_content::ChangedContent;
 pub use delivery::releases::changes::GoalChanges;
-pub use delivery::releases::commit_results::{CommitOutcome, CommitResult, CommitResults, Passed};
+pub use delivery::releases::commit_results::{CommitOutcome, CommitResult, CommitResults};
 pub use delivery::releases::overrides::Overrides;
 pub use delivery::releases::promotion::{Candidate, CandidateContent, Eligibility, LapsedProof, Outcome, Stage};
 pub use delivery::releases::relabels::Relabels;

@@ -133,16 +133,17 @@ fn fault_of_a_covered_kind_never_leaves_the_first_wave() {
 }
 
 #[test]
-fn approver_is_told_of_untested_kinds_with_and_without_cover() {
+fn an_offline_kind_holds_a_wave_with_cover_and_is_named_to_the_approver_without() {
     let site = |number: usize, site: &mut SimulatedCluster| {
         site.labels.insert("hardware".into(), if number > 3 { "arm" } else { "x86" }.into());
         site.is_offline = number > 3;
     };
-    for canary in [r#""take": 1, "cover": ["hardware"]"#, r#""selector": {"matchLabels": {"canary": "true"}}"#] {
-        let outcome = run(&format!(r#"{{"waves": [{{{canary}}}, {{"approval": "required"}}]}}"#), site);
-        assert!(
-            messages(&outcome).iter().any(|text| text.starts_with("not yet run on hardware=arm, 2 clusters (offline)")),
-            "{outcome:#?}"
-        );
-    }
+    let run = |canary: &str| run(&format!(r#"{{"waves": [{{{canary}}}, {{"approval": "required"}}]}}"#), site);
+    let covered = run(r#""take": 1, "cover": ["hardware"]"#);
+    assert_eq!((covered.stopped.as_deref(), covered.reached), (Some("wave 1 is waiting for offline clusters: c4"), 1));
+    let outcome = run(r#""selector": {"matchLabels": {"canary": "true"}}"#);
+    assert!(
+        messages(&outcome).iter().any(|text| text.starts_with("not yet run on hardware=arm, 2 clusters (offline)")),
+        "{outcome:#?}"
+    );
 }

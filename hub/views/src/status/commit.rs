@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::limits::HEADS_KEPT;
 use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::publish::EarlierHead;
 use hub_core::state::{CommitOutcome, Fleet, Source};
@@ -202,7 +203,7 @@ fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source
 fn describe_unknown(fleet: &Fleet, replica: &dyn StatusSource) -> String {
     let error = |name: &String| Some(format!("; source {name} reports: {}", replica.source_error(name)?));
     let error = fleet.sources().keys().find_map(error).unwrap_or_default();
-    format!("the hub has not seen this commit as the head of a source{error}")
+    format!("the hub has not seen this commit among the last {HEADS_KEPT} heads of a source{error}")
 }
 
 fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> Message {

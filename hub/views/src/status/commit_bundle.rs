@@ -3,7 +3,7 @@
 use hub_core::planner::WaveProgress;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, CommitOutcome, FailedCluster, Fleet, Passed, RolloutRecord};
+use hub_core::state::{Bundle, CommitOutcome, FailedCluster, Fleet, RolloutRecord};
 use roaring::RoaringBitmap;
 
 use super::cluster_view::describe_hold;
@@ -179,12 +179,12 @@ impl<'a> Scope<'a> {
             }
         }
         progress.all &= &self.selected;
-        if let Some(outcome) = position.outcome_in(bundle) {
-            let Passed { ever, standing } = self.fleet.passed(name, bundle, position.head());
-            progress.ready |= standing;
-            // A cluster that came later changes no finished result.
-            if *outcome == CommitOutcome::Succeeded && !ever.is_disjoint(&progress.all) {
-                progress.all &= ever;
+        if position.outcome_in(bundle).is_some() {
+            progress.ready |= self.fleet.passed(name, bundle, position.head());
+            let earlier = &progress.all - position.later_clusters_in(bundle);
+            // A caller can ask for only those that came later.
+            if !earlier.is_empty() {
+                progress.all = earlier;
             }
         }
         progress.ready &= &progress.all;

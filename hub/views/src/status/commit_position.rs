@@ -1,6 +1,7 @@
 //! Compares a commit with the other heads of its source.
 
 use hub_core::state::{Bundle, CommitOutcome, Fleet, Source};
+use roaring::RoaringBitmap;
 
 /// A commit's place among the accepted heads of a source.
 pub(super) struct Position<'a> {
@@ -32,6 +33,12 @@ impl Position<'_> {
         let mut results = bundle.past.results().list().iter().filter(|_| self.has_results);
         let first = results.find(|result| self.is_included_in(&result.last_head))?;
         (!self.is_before(&first.commit)).then_some(&first.outcome)
+    }
+
+    /// The clusters that a bundle has gained since the commit.
+    pub(super) fn later_clusters_in(&self, bundle: &Bundle) -> RoaringBitmap {
+        let since = bundle.past.results().list().iter().filter(|result| self.is_included_in(&result.last_head));
+        since.fold(RoaringBitmap::new(), |all, result| all | &result.later_clusters.0)
     }
 
     /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.

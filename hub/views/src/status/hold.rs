@@ -235,11 +235,7 @@ fn describe(
             let outgoing = || of_outgoing_transfer(fleet, replica, holds, target);
             let transfer =
                 is_handed_over(view, reason).then(|| holds.queued_transfer_hold(decision, number).or_else(outgoing));
-            // A problem with the cluster itself is more useful than its position in the rollout.
-            transfer
-                .flatten()
-                .or_else(|| of_state(target, view))
-                .or_else(|| holds.gate_hold(replica, target, reason, own_hold))
+            transfer.flatten().or_else(|| of_gate(replica, holds, target, view, reason))
         }
         Reason::Dependency | Reason::SharedCommit | Reason::SiteDependency | Reason::DependencyLeftBehind => {
             of_state(target, view).or_else(|| of_dependency(holds, decision, target))
@@ -254,6 +250,17 @@ fn describe(
         // Only the leader knows what it has loaded.
         Reason::MissingContent => None,
     }
+}
+
+/// A problem with the cluster itself is more useful than its position in the rollout.
+fn of_gate(
+    replica: &dyn StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+    reason: Reason,
+) -> Option<Hold> {
+    of_state(target, view).or_else(|| holds.gate_hold(replica, target, reason, own_hold))
 }
 
 /// A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the real cause.

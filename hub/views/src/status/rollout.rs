@@ -192,7 +192,7 @@ impl ViewBuilder<'_> {
             has_waiting_fix: false,
             with_untried_values: &RoaringBitmap::new(),
             absent_canaries: &hub_desired::waves::WaveMembers::new(),
-            has_later_stage: self.fleet.delivery().has_later_stage(self.name, bundle),
+            has_later_stage: self.fleet.has_later_stage(self.name, bundle),
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
         };

@@ -173,16 +173,7 @@ impl<'a> RolloutHolds<'a> {
                     " includes it again",
                 )),
             ),
-            Reason::Reverted => {
-                // A force-push may have dropped the commit from a stage's candidates.
-                let anyway = if bundle.can_approve_by_commit(&rollout.commit) {
-                    format!("to deploy it anyway, run `drover rollout approve {name} --commit {:.12}`", rollout.commit)
-                } else {
-                    format!("see `drover rollout describe {name}`")
-                };
-                let message = Message::new("the head has reverted this change, so the cluster keeps what it runs");
-                hold_with(HoldKind::Approval, None, message.detail(&anyway))
-            }
+            Reason::Reverted => reverted_hold(name, bundle, rollout),
             Reason::Withdrawn | Reason::Stopped | Reason::Paused => stopped_hold(
                 (name, bundle),
                 &with_readable_state(bundle, rollout),
@@ -657,6 +648,17 @@ pub(super) fn approval_command(name: &str, bundle: &Bundle, rollout: &Rollout) -
 
 pub(super) fn slot_message(slots: u64) -> String {
     format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
+}
+
+fn reverted_hold(name: &str, bundle: &Bundle, rollout: &Rollout) -> Hold {
+    // A force-push may have dropped the commit from a stage's candidates.
+    let anyway = if bundle.can_approve_by_commit(&rollout.commit) {
+        format!("to deploy it anyway, run `drover rollout approve {name} --commit {:.12}`", rollout.commit)
+    } else {
+        format!("see `drover rollout describe {name}`")
+    };
+    let message = Message::new("the head has reverted this change, so the cluster keeps what it runs");
+    hold_with(HoldKind::Approval, None, message.detail(&anyway))
 }
 
 /// The hold of a rollout that has failed, is paused or was aborted.

@@ -69,7 +69,9 @@ impl Availability {
 pub(super) struct Progress {
     /// Clusters that should have the bundle, have it, or are removing it.
     pub(super) all: RoaringBitmap,
-    /// Connected clusters that are passing with their assignment, whatever it is.
+    /// Clusters that last reported passing with their assignment, whatever it is.
+    reported: RoaringBitmap,
+    /// Those of them that are connected.
     pub(super) settled: RoaringBitmap,
     /// Settled clusters that are assigned what Git asks for.
     pub(super) ready: RoaringBitmap,
@@ -100,9 +102,13 @@ impl Progress {
             let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
             failed |= if bundle.goals.queued().is_some() { recorded & &at_goal } else { recorded };
         }
-        let ready_when_last_seen = (&reported & disconnected & &at_goal) - unsynced - &bundle.reports.reverted().0;
-        let settled = (reported - disconnected) - unsynced;
-        Self { ready: &settled & at_goal, ready_when_last_seen, failed: failed & &all, settled, all }
+        let mut ready_when_last_seen = (&reported & disconnected & &at_goal) - unsynced - &bundle.reports.reverted().0;
+        if let Some(rollout) = &bundle.rollout {
+            // These went offline before their soak had ended, and the release may be the cause.
+            ready_when_last_seen -= rollout.unhealthy.key_set();
+        }
+        let settled = (&reported - disconnected) - unsynced;
+        Self { ready: &settled & at_goal, ready_when_last_seen, failed: failed & &all, reported, settled, all }
     }
 
     /// The settled clusters that have the current rollout's release, which is not what Git asks for while that is queued.
@@ -116,9 +122,9 @@ impl Progress {
         }
     }
 
-    /// The settled clusters that a rollback has restored, or had nothing to undo in.
+    /// The clusters that a rollback has restored, or had nothing to undo in.
     pub(super) fn restored(&self, bundle: &Bundle) -> RoaringBitmap {
-        &self.settled - bundle.assignments.unrestored().key_set()
+        &self.reported - bundle.assignments.unrestored().key_set()
     }
 
     /// The clusters that lists and details count as failed.

@@ -206,6 +206,14 @@ pub(super) fn deciding_record(bundle: &Bundle, records: &[RolloutRecord], at: us
     undone.unwrap_or(at)
 }
 
+/// The number of the rollback that has undone `records[at]`.
+#[must_use]
+pub fn undone_by(bundle: &Bundle, records: &[RolloutRecord], at: usize) -> Option<u64> {
+    records.get(at).filter(|record| !record.is_rollback)?;
+    let [attempt, next] = records.get(deciding_record(bundle, records, at)..)?.first_chunk()?;
+    (next.is_rollback && next.number == attempt.number + 1).then_some(next.number)
+}
+
 pub(super) fn describe_failures(record: &RolloutRecord) -> Option<Message> {
     problem::of_clusters(record.failed.iter().map(status_of), record.failed.len() as u64 + record.failed_more, "was")
 }

@@ -399,8 +399,9 @@ pub(super) fn operator_wait(
         return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
     }
     if !rollout.turns.reverted.is_empty() && !rollout.ignores_revert() {
-        let message = Message::new("waiting for the revert of its change to pass the earlier stages");
-        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, message)));
+        let message =
+            Message::new("Git has reverted its change; it ends once the revert has passed the earlier stages");
+        return Some((RolloutState::Blocked, message));
     }
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
     let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));

@@ -95,6 +95,12 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
     }
 }
 
+fn masked_summary(fleet: &Fleet, visible: &Visible, summary: RolloutSummary) -> RolloutSummary {
+    let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
+    let failing = summary.failing.map(|failing| failing.masked(fleet, visible));
+    RolloutSummary { message: summary.message.masked(|text| visible.mask(fleet, text)), failing, notes, ..summary }
+}
+
 /// Limits a rollout's summary to the scope.
 #[must_use]
 pub fn rollout_summary(
@@ -104,16 +110,7 @@ pub fn rollout_summary(
 ) -> Option<RolloutSummary> {
     let covered = match coverage {
         Coverage::None => return None,
-        Coverage::Full => {
-            let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
-            let failing = summary.failing.map(|failing| failing.masked(fleet, visible));
-            return Some(RolloutSummary {
-                message: summary.message.masked(|text| visible.mask(fleet, text)),
-                failing,
-                notes,
-                ..summary
-            });
-        }
+        Coverage::Full => return Some(masked_summary(fleet, visible, summary)),
         Coverage::Part(covered) => covered,
     };
     let (bundle, availability) =

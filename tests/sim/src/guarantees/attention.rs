@@ -32,12 +32,17 @@ fn follows_decision(past: &Past, order: &Order) -> bool {
     })
 }
 
-/// Whether Git has asked all clusters of the command's bundle for other content since a time.
+/// Whether a person has asked all clusters of the command's bundle for other content since a time.
 fn has_new_content_since(past: &Past, order: &Order, at: u64) -> bool {
     let Some(before) = past.pushes.iter().rfind(|push| push.at <= at) else { return true };
     let app = order.bundle.app;
     let is_new = |push: &Push| push.tree.content(app).manifest != past.head.tree.content(app).manifest;
-    past.pushes.iter().take(before.number + 1).all(is_new)
+    // The hub's update of another image is nobody's answer to a withdrawn release.
+    let is_by_person = past.pushes.iter().skip(before.number + 1).any(|push| {
+        let parent = push.ancestors.last().map(|number| &past.pushes[*number]);
+        push.updated_image.is_none() && parent.is_none_or(|parent| parent.tree.content(app) != push.tree.content(app))
+    });
+    is_by_person && past.pushes.iter().take(before.number + 1).all(is_new)
 }
 
 /// Whether a good release may have failed for a cause in a cluster, which no commit has answered.

@@ -140,7 +140,7 @@ fn a_regional_change_needs_the_approval_of_a_wave_that_it_does_not_touch() {
 
 #[test]
 fn waves_and_stages_keep_their_order() {
-    Story::pending().steer(Verb::APPROVE, 1).deploy("store2", 1).breaks(&["order", "wave-proof"]);
+    Story::pending().steer(Verb::APPROVE, 1).deploy("store2", 1).breaks(&["order", "wave-proof", "soak-witness"]);
     let story = Story::new().edit(Edit::ReleaseAll).steer(Verb::APPROVE, 1);
     story.clone().deploy("store1", 1).breaks(&["order", "stage-proof"]);
     story.steer(Verb::Hotfix(1), 1).deploy("store1", 1).passes();

@@ -189,14 +189,13 @@ fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
                 // What cuts a site off has healthy workloads, and only production has `revertIfCutOff` to notice it.
                 let is_unnoticed = |run: &Run| run.revision != asked || !run.bundle.targets(Env::Prod);
                 let works = |run: &Run| run.is_healthy() || run.revision.cuts_off(cluster) && is_unnoticed(run);
-                // A later commit that breaks the cluster does not take the success of this one back.
-                let has_moved_on = |now: &Run| includes(past, now, wait.commit + 1) && !works(now);
+                // Once Git has moved on, neither a later commit's failure nor new hardware takes a success back.
+                let now = past.current(cluster, *app);
+                let has_moved_on = wait.commit < past.head.number
+                    && now.is_none_or(|now| includes(past, now, wait.commit + 1) && !works(now));
                 let had_it =
                     || past.runs_in(cluster, *app).any(|run| run.until >= push.at && works(run) && has_commit(run));
-                if !past
-                    .current(cluster, *app)
-                    .is_some_and(|run| works(run) && has_commit(run) || has_moved_on(run) && had_it())
-                {
+                if !(now.is_some_and(|run| works(run) && has_commit(run)) || has_moved_on && had_it()) {
                     return Err(format!(
                         "wait succeeds for c{:03}, but {cluster} lacks its {}",
                         wait.commit,

@@ -225,7 +225,23 @@ impl<V: PartialEq> Column<V> {
     /// [`Self::changed_keys`] as a bitmap.
     #[must_use]
     pub fn changed_set(&self, new: &Self) -> RoaringBitmap {
-        sorted_set(self.changed_keys(new))
+        let mut keys = Vec::new();
+        for blocks in align(self.blocks(), new.blocks(), |block| block.quotient) {
+            match blocks {
+                (Some(old), Some(new)) if old.is_shared_with(new) => {}
+                // The usual case needs no merge.
+                (Some(old), Some(new)) if old.present == new.present => {
+                    let entries = old.entries.iter().zip(new.entries.iter());
+                    keys.extend(entries.filter(|(old, new)| old.1 != new.1).map(|(old, _)| old.0));
+                }
+                (old, new) => {
+                    let [old, new] = [old, new].map(|block| block.map_or(&[][..], |block| &block.entries));
+                    let differing = align(old, new, |entry| entry.0).filter(|(old, new)| old != new);
+                    keys.extend(differing.filter_map(|(old, new)| Some(old.or(new)?.0)));
+                }
+            }
+        }
+        sorted_set(keys.into_iter())
     }
 }
 

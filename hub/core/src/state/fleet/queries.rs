@@ -20,8 +20,8 @@ use crate::state::delivery::read_endings;
 use crate::state::delivery::releases::commit_results;
 use crate::state::rollout::Rollout;
 use crate::state::{
-    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Passed, Refused, RollbackTarget,
-    RolloutRecord, Source, Suspension, Suspensions,
+    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Refused, RollbackTarget, RolloutRecord,
+    Source, Suspension, Suspensions,
 };
 
 impl Fleet {
@@ -135,6 +135,11 @@ impl Fleet {
         self.sources.commit_order(bundle, left, right)
     }
 
+    /// Whether another bundle is promoted from this one.
+    pub fn has_later_stage(&self, name: &str, bundle: &Bundle) -> bool {
+        bundle.goals.stage().is_some() && self.bundles().values().any(|other| other.goals.promoted_from() == Some(name))
+    }
+
     /// Whether the head has returned to a goal from before the one in force.
     #[must_use]
     pub fn is_goal_reverted(&self, bundle: &Bundle) -> bool {
@@ -180,7 +185,7 @@ impl Fleet {
 
     /// The clusters that had passed an earlier head of the bundle's source when a later one changed the bundle.
     #[must_use]
-    pub fn passed(&self, name: &str, bundle: &Bundle, head: &str) -> Passed {
+    pub fn passed(&self, name: &str, bundle: &Bundle, head: &str) -> RoaringBitmap {
         commit_results::passed(&self.sources, name, bundle, head)
     }
 

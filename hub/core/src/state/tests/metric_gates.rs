@@ -127,8 +127,8 @@ fn breach_fails_the_wave_whatever_its_budget() {
     assert!(matches!(rollout.state, State::Failed(_)) && gated.updated() == 1);
     let reason = r#"metric gate "errors" measured 0.25, above max 0.1 for {pod="p"}"#;
     assert_eq!(
-        rollout.failure_causes.values().collect::<Vec<_>>(),
-        [&proto_model::failure::Failure::MetricGate { reason: reason.to_string() }.into()]
+        Vec::from_iter(rollout.failure_causes.values().filter_map(|stored| Some(stored.cause()?.into_owned()))),
+        [proto_model::failure::Failure::MetricGate { reason: reason.to_string() }]
     );
 
     gated.act(RolloutAction::Retry { cluster: None });

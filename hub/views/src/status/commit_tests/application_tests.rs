@@ -271,14 +271,12 @@ fn dependent_goes_back_with_its_dependency_and_starts_again_with_the_fix() {
 #[test]
 fn failed_part_of_a_dependent_takes_the_dependency_back() {
     let mut hub = linked();
-    hub.commit_both(3).works(DB).report("a", WEB, Sync::Failed, Health::Healthy);
+    hub.commit_both(3).works(DB).report("a", WEB, Sync::Failed, Health::Unknown);
     assert!(hub.assigns(["one"; 3]) && hub.assigns_db(["db1"; 3]));
     hub.settle().shows(DB, RolloutState::RolledBack, "failing in main/web, which the same commit changed");
     let db = rollout_summaries(&hub.fleet, &hub.replica).into_iter().find(|one| one.bundle == DB).unwrap();
     assert_eq!([db.message.cause(), db.message.place()], ["bad image", "a"]);
-    assert!(
-        hub.commit(4, "three").shows(WEB, RolloutState::Running, "`drover rollout retry main/db`").assigns(["one"; 3])
-    );
+    assert!(hub.commit(4, "three").assigns_db(["db2", "db1", "db1"]));
 }
 
 #[test]

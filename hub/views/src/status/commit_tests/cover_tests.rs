@@ -37,8 +37,9 @@ fn kind_without_a_stand_in_waits_for_a_return_or_a_skip() {
         let mut hub = covered_fleet();
         hub.offline(&["a", "b"]).commit(2, "two").settle().advance(60);
         assert_eq!(canaries(&hub), [2]);
-        assert!(hub.status(2).message.contains("`drover rollout skip main/web --cluster b`"), "{:?}", hub.status(2));
-        assert_eq!(end(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap().state, State::Done);
+        hub.assert_state(RolloutState::Blocked, "`drover rollout skip main/web --cluster b`");
+        let rollout = end(&mut hub).fleet.bundles()[WEB].rollout.as_ref().unwrap();
+        assert_eq!(rollout.state, State::Done, "{rollout:?}");
     }
 }
 

@@ -70,7 +70,9 @@ fn case(reason: Reason) -> Case {
             case(|hub| release(hub.waves(r#", "approval": {"count": 2}"#, "", "")), WAITS, HoldKind::Approval)
         }
         Reason::Approval => case(|hub| release(hub.waves(APPROVAL, "", "")), WAITS, HoldKind::Approval),
-        Reason::Frozen => case(|hub| release(freeze_tests::freeze(hub, "name=a")), WAITS, HoldKind::Frozen),
+        Reason::Frozen => {
+            case(|hub| release(freeze_tests::freeze(hub, "name=a")), ["one", "two", "two"], HoldKind::Frozen)
+        }
         Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
         Reason::Offline => case(release_without_b, ["two", "one", "two"], HoldKind::Offline),
         Reason::FailedCatchUp => case(fail_while_catching_up, ["two", "two", "one"], HoldKind::Failed),
@@ -239,7 +241,7 @@ fn approve_while_the_canary_fails(hub: &mut Hub) -> &mut Hub {
 }
 
 fn abort_in_freeze(hub: &mut Hub) -> &mut Hub {
-    release(freeze_tests::freeze(hub, "name=a")).act(RolloutAction::Abort).advance(180)
+    release(freeze_tests::freeze(hub.waves(SOAK, "", ""), "name=a")).act(RolloutAction::Abort).advance(180)
 }
 
 fn approve_while_impaired(hub: &mut Hub) -> &mut Hub {

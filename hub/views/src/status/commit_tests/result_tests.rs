@@ -66,6 +66,26 @@ fn a_cluster_that_came_later_leaves_a_success_alone() {
 }
 
 #[test]
+fn a_cluster_that_joins_during_a_pin_leaves_a_superseded_commit_alone() {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    hub.waves("", "", "").commit(1, "one").settle().commit(2, "two").commit(3, "three").settle();
+    hub.commit(4, "four").settle().roll_back().settle().overrides.clear();
+    assert_eq!(hub.publish(5).status(2).state, Succeeded, "{:?}", hub.status(2));
+}
+
+#[test]
+fn a_rollback_undoes_the_release_that_the_clusters_ran() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").settle().commit(3, "three").settle();
+    assert!(hub.waves(APPROVAL, "", "").commit(4, "four").roll_back().settle().assigns(["two"; 3]));
+    let bundle = &hub.fleet.bundles()[WEB];
+    let records = hub.fleet.rollout_records(WEB, bundle);
+    let undone = Vec::from_iter((0..records.len()).map(|at| undone_by(bundle, &records, at)));
+    assert_eq!(undone, [None, Some(4), Some(4), None]);
+}
+
+#[test]
 fn a_record_passes_only_what_a_cluster_has_passed() {
     check(&[
         (|hub| hub.commit(2, "two").healthy("a").commit(3, "three"), InProgress, "b is Pending"),

@@ -250,10 +250,14 @@ fn suspended_cluster_that_keeps_the_bad_release_has_a_hold_and_is_not_ready() {
     hub.commit(2, "one/1.1").settle().suspend("a").roll_back().settle();
     let view = clusters(&hub.fleet, &hub.replica, &["a".into()], &[]).remove(0).bundles.remove(0);
     assert_eq!(view.hold.as_ref().map(|hold| hold.kind), Some(HoldKind::Suspended));
-    let status = hub.status(1);
-    assert!(status.state != Succeeded && status.message.contains("a (suspended)"), "{status:?}");
+    hub.assert_state(RolloutState::RollingBack, "a (suspended)");
+    assert!(
+        hub.status(2).state == Failed && hub.status(2).message.contains("being rolled back"),
+        "{:?}",
+        hub.status(2)
+    );
     hub.operate(OperatorAction::Resume { cluster: "a".into(), bundle: None }).settle();
-    assert_eq!(hub.status(1).state, Succeeded);
+    hub.assert_state(RolloutState::RolledBack, "");
 }
 
 #[test]

@@ -27,6 +27,7 @@ use crate::state::delivery::releases::publish::{
 };
 use crate::state::delivery::releases::rename::{is_new_name, with_past_of};
 use crate::state::delivery::restores::strays::welcome_back;
+use crate::state::delivery::rollouts::history::release_of;
 use crate::state::delivery::rollouts::linked_rollback::rename_in_past_transfers;
 use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::sources::staging::AcceptedPublish;
@@ -72,7 +73,7 @@ pub(in crate::state::delivery) fn fill(handler: &mut DeliveryHandler<'_>, name: 
     let before = bundle.goals.wanted().0.clone();
     let commit = bundle.past.last_commit().unwrap_or_default().to_owned();
     record_change(handler, name, &mut bundle, [&before, &goal], &commit, &std::collections::BTreeSet::new());
-    let release = handler.delivery.release_of(&Bundle::new().with_goal(goal.clone()));
+    let release = release_of(handler.delivery, &Bundle::new().with_goal(goal.clone()));
     bundle.past.release = release;
     Arc::make_mut(&mut bundle.past.revisions).set_newest_release(release);
     if let Some(newest) = bundle.past.releases.back_mut() {

@@ -25,6 +25,7 @@ use crate::state::delivery::releases::overrides::overrides_to_cover;
 use crate::state::delivery::releases::revisions::drop_unused_revisions;
 use crate::state::delivery::restores::evidence::follow_new_goal_after_recovery;
 use crate::state::delivery::rollouts::application::{application_for_next_rollout, awaits_other_bundle};
+use crate::state::delivery::rollouts::history::release_of;
 use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
 use crate::state::delivery::rollouts::passed_gates::awaits_passed_gate;
 use crate::state::delivery::rollouts::proven::record_unproven;
@@ -148,7 +149,7 @@ fn continue_rollout(
     rollout: &Rollout,
     commit: &str,
 ) {
-    let release = handler.delivery.release_of(bundle);
+    let release = release_of(handler.delivery, bundle);
     let revision = bundle.past.revisions.newest().map(|newest| newest.id);
     let mut next = Rollout { goal: handler.delivery.goal_digest(bundle), release, revision, ..rollout.clone() };
     next.skipped = still_skipped(handler, bundle, rollout);
@@ -283,7 +284,7 @@ pub(super) fn new_rollout(
         approval_scope: Since::new_if(handler.header.supports(Feature::Guarantees)),
         turns: Since::new_if(handler.header.supports(Feature::TrackRecords)),
         application: application_for_next_rollout(bundle),
-        ..Rollout::new(number, handler.delivery.goal_digest(bundle), handler.delivery.release_of(bundle), policy)
+        ..Rollout::new(number, handler.delivery.goal_digest(bundle), release_of(handler.delivery, bundle), policy)
     }
 }
 

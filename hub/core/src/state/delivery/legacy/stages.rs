@@ -16,7 +16,7 @@ use crate::state::delivery::releases::promotion::record::record_candidate;
 use crate::state::delivery::releases::promotion::retention::trim_candidates;
 use crate::state::delivery::releases::promotion::{Candidate, CandidateContent};
 use crate::state::delivery::releases::publish::list_goal_in_release;
-use crate::state::delivery::rollouts::history::record_release;
+use crate::state::delivery::rollouts::history::{record_release, release_of};
 use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
 use crate::state::rollout::{Attribution, State};
 use crate::state::{Bundle, Column, Goals, PairId, stored_text};
@@ -128,7 +128,7 @@ fn set_goal(
     if bundle.past.releases.is_empty() {
         bundle.deletions.guard = bundle.goals.guard.clone();
     }
-    let release = handler.delivery.release_of(&bundle);
+    let release = release_of(handler.delivery, &bundle);
     record_release(&mut bundle, release, commit, handler.header.at_unix_millis());
     list_goal_in_release(handler.delivery, &mut bundle);
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));

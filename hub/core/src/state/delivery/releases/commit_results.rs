@@ -13,6 +13,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use proto_model::Health;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,9 @@ pub struct CommitResult {
     /// The last head before the next change. The heads in between share the result.
     pub last_head: String,
     pub outcome: CommitOutcome,
+    /// The clusters that the next change has added. No commit until this one waits for them.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub later_clusters: Bits,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,14 +58,6 @@ pub enum CommitOutcome {
     Succeeded,
     /// Only without waves, where no rollout records a failure. `more` counts the clusters that are not listed.
     Failed { clusters: Vec<FailedCluster>, more: u64 },
-}
-
-/// The clusters that have passed a commit, or a later one.
-#[derive(Debug, Default)]
-pub struct Passed {
-    pub ever: RoaringBitmap,
-    /// Without those in which a rollback undoes it.
-    pub standing: RoaringBitmap,
 }
 
 impl CommitResults {
@@ -81,26 +77,35 @@ pub(super) fn record_result(handler: &mut DeliveryHandler<'_>, name: &str, befor
     let (Some(bundle), Some(source)) = (handler.delivery.bundles.get(name), handler.sources.source_of(name)) else {
         return;
     };
-    let Some(head) = source.heads.last().filter(|head| **head != bundle.past.results.newest) else { return };
+    let Some(head) = source.heads.last() else { return };
     if before.is_some_and(|before| before.goals.latest_goal() == bundle.goals.latest_goal()) {
         return;
     }
     let mut results = CommitResults::clone(&bundle.past.results);
     let replaced = std::mem::replace(&mut results.newest, head.clone());
     results.list.retain(|result| source.heads.contains(&result.last_head));
-    match (source.heads.iter().rev().nth(1).cloned(), before) {
-        (Some(last_head), None) if only_adds => {
-            results.list.push(CommitResult { commit: String::new(), last_head, outcome: CommitOutcome::Absent });
+    let last_head = source.heads.iter().rev().nth(1).filter(|_| replaced != *head).cloned();
+    // A restored hub does not know which commit its clusters run.
+    let known = before.filter(|before| !before.goals.stale);
+    let result =
+        |commit, last_head, outcome| CommitResult { commit, last_head, outcome, later_clusters: Bits::default() };
+    match (last_head, known) {
+        (Some(last_head), None) if only_adds && before.is_none() => {
+            results.list.push(result(String::new(), last_head, CommitOutcome::Absent));
         }
-        // A restored hub does not know which commit its clusters run.
-        (Some(last_head), Some(before)) if !before.goals.stale => {
-            let before_level = || before.past.changes.last_commit().or(before.past.last_commit()).map(str::to_owned);
-            let commit = if replaced.is_empty() { before_level().unwrap_or_default() } else { replaced };
+        (Some(last_head), Some(before)) => {
+            let below_level = || before.past.changes.last_commit().or(before.past.last_commit()).map(str::to_owned);
+            let commit = if replaced.is_empty() { below_level().unwrap_or_default() } else { replaced };
             let (passed, outcome) = outcome_at_change(handler, before, bundle);
             results.passed.insert(last_head.clone(), passed);
-            results.list.push(CommitResult { commit, last_head, outcome });
+            results.list.push(result(commit, last_head, outcome));
         }
         _ => {}
+    }
+    if let Some((last, before)) = results.list.last_mut().zip(known) {
+        let added = bundle.goals.latest_goal().key_set() - before.goals.latest_goal().key_set();
+        // A cluster that comes from another stage may still lack an earlier commit.
+        last.later_clusters.0 |= added - &before.goals.other_stages.0;
     }
     handler.delivery.edit(name, |bundle| bundle.past.results = Arc::new(results));
 }
@@ -163,14 +168,15 @@ pub(in crate::state::delivery) fn forget_passed(bundle: &mut Bundle, cluster: Cl
     }
 }
 
-pub(in crate::state) fn passed(sources: &Sources, name: &str, bundle: &Bundle, head: &str) -> Passed {
+/// The clusters that have passed a head or a later one, without those in which a rollback undoes it.
+pub(in crate::state) fn passed(sources: &Sources, name: &str, bundle: &Bundle, head: &str) -> RoaringBitmap {
     let ever = bundle.past.results.passed.clusters_where(|last| sources.commit_order(name, head, last).is_le());
-    let mut standing = &ever - lacking(sources, bundle, head);
+    let mut passed = ever - lacking(sources, bundle, head);
     if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback) {
         let returning = bundle.goal().changed_set(bundle.assigned());
-        standing -= bundle.past.changes.lacking(sources, &rollback.commit, head, returning);
+        passed -= bundle.past.changes.lacking(sources, &rollback.commit, head, returning);
     }
-    Passed { ever, standing }
+    passed
 }
 
 /// The clusters whose assignment lacks a change that a commit includes.

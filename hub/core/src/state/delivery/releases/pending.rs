@@ -15,6 +15,7 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::releases::changes::record_change;
 use crate::state::delivery::rollouts::actions::reject;
+use crate::state::delivery::rollouts::history::release_of;
 use crate::state::delivery::rollouts::withdrawal::{extend_withdrawal, will_be_rejected};
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, State};
@@ -134,7 +135,7 @@ fn fill_wanted_goal(handler: &mut DeliveryHandler<'_>, name: &str, bundle: &mut 
     if bundle.goals.promoted_from().is_none() {
         record_change(handler, name, bundle, [&before, &goal], &commit, &BTreeSet::new());
     }
-    let release = handler.delivery.release_of(&Bundle::new().with_goal(goal.clone()));
+    let release = release_of(handler.delivery, &Bundle::new().with_goal(goal.clone()));
     bundle.past.release = release;
     Arc::make_mut(&mut bundle.past.revisions).set_newest_release(release);
     if let Some(newest) = bundle.past.releases.back_mut() {

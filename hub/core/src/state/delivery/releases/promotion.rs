@@ -207,11 +207,6 @@ impl Delivery {
         std::iter::successors(bundle.goals.promoted_from(), next).take(limits::STAGES_MAX)
     }
 
-    /// Whether another bundle is promoted from this one.
-    pub fn has_later_stage(&self, name: &str, bundle: &Bundle) -> bool {
-        bundle.goals.stage.is_some() && self.bundles.values().any(|other| other.goals.promoted_from() == Some(name))
-    }
-
     /// The bundles that can be promoted or withdrawn when the selected ones change.
     pub(crate) fn stages_after(&self, is_selected: impl Fn(&str) -> bool) -> Vec<&str> {
         let later = self.bundles.iter().filter(|(_, bundle)| self.earlier_stages(bundle).any(&is_selected));

@@ -180,6 +180,8 @@ fn change_current_rollout(
     let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
     if let RolloutAction::Skip { cluster } = action
         && has_departed(handler, &rollout, cluster)
+        // A canary that has only lost its place to a stand-in is still due to get the release.
+        && handler.membership.clusters().get(cluster).is_none_or(|known| !rollout.deferred.contains(known.number))
     {
         skip_departed(&mut bundle);
         handler.delivery.bundles.insert(name.into(), Arc::new(bundle));

@@ -139,11 +139,9 @@ pub struct WaveRecord {
     pub approvers: Vec<Attribution>,
 }
 
-impl Delivery {
-    /// The release digest of the bundle's current goal.
-    pub(in crate::state::delivery) fn release_of(&self, bundle: &Bundle) -> Digest {
-        hub_desired::goal::release_digest(&self.pairs.variants(bundle.goals.in_force.values().copied()))
-    }
+/// The release digest of the bundle's current goal.
+pub(in crate::state::delivery) fn release_of(delivery: &Delivery, bundle: &Bundle) -> Digest {
+    hub_desired::goal::release_digest(&delivery.pairs.variants(bundle.goals.in_force.values().copied()))
 }
 
 impl DeliveryView<'_> {

@@ -74,8 +74,15 @@ pub(super) fn record_joint_failures(
     let earlier = earlier_parts(bundle, failed).filter(|_| harmed == *failed);
     parts = earlier.map(|earlier| earlier.into_iter().chain(parts).collect()).unwrap_or_default();
     for (other_name, other) in view.delivery.dependencies(bundle) {
-        if other.is_soaking() && (failed - &harmed).iter().any(|cluster| is_shared(other_name, other, cluster)) {
+        let Some(cluster) = (failed - &harmed).iter().find(|cluster| is_shared(other_name, other, *cluster)) else {
+            continue;
+        };
+        if other.is_soaking() {
             parts.insert(other_name.to_owned(), OtherPart::of(other));
+        } else if other.is_rolling_back() && !other.has_goal(cluster) {
+            // It has failed a moment earlier.
+            let commit = view.delivery.assigned_commit(other, cluster).unwrap_or_default().to_owned();
+            parts.insert(other_name.to_owned(), OtherPart { commit, has_failed: true });
         }
     }
     set_parts(bundle, parts);

@@ -117,10 +117,19 @@ impl DeliveryView<'_> {
         self.has_same_last_change(bundles, cluster) || self.tried_together(bundles, cluster).is_some()
     }
 
-    /// Whether such a commit is the last that changed `one`. A later release of its own does not answer for `other`.
+    /// Whether such a commit is the last that changed `one`, or has failed there. Another release on top does not answer for `other`.
     pub(in crate::state) fn answers_for(&self, [one, other]: [&Bundle; 2], cluster: ClusterId) -> bool {
+        let index = |commit: &str| one.past.changes.index_at(self.sources, commit);
+        let is_on_trial = |shared: usize| {
+            self.delivery.assigned_commit(one, cluster).is_some_and(|commit| index(commit) == shared)
+                || one
+                    .past
+                    .rollouts
+                    .iter()
+                    .any(|past| matches!(past.state, State::Failed(_)) && index(&past.commit) == shared)
+        };
         self.has_same_last_change([one, other], cluster)
-            || self.tried_together([one, other], cluster).is_some_and(|changes_on_top| changes_on_top == 0)
+            || self.tried_together([one, other], cluster).is_some_and(is_on_trial)
     }
 
     /// An assignment can arrive with a later commit than the one that changed it, as in a stage.
@@ -131,7 +140,7 @@ impl DeliveryView<'_> {
         one.is_some() && one == other
     }
 
-    /// The number of changes that `one` has on top of the newest commit that both try in a cluster; `None` without such a commit.
+    /// The newest commit that both try in a cluster, as its index in the changes of `one`.
     pub(in crate::state::delivery) fn tried_together(
         &self,
         [one, other]: [&Bundle; 2],
@@ -150,7 +159,7 @@ impl DeliveryView<'_> {
         let shared = one.past.changes.shared_with(&other.past.changes).filter(|shared| shared.reaches(cluster));
         let newest =
             shared.filter(|shared| is_new(one, own, shared.own) && is_new(other, others, shared.other)).last()?;
-        Some(own.1 - newest.own)
+        Some(newest.own)
     }
 
     /// The oldest commit that a cluster keeps in `bundle`, although `stopped` has gone back to before it or never got it.

@@ -20,7 +20,7 @@ use crate::state::delivery::restores::evidence::{follow_new_goal_after_recovery,
 use crate::state::delivery::rollouts::actions::reject;
 use crate::state::delivery::rollouts::application::{application_for_next_rollout, awaits_other_bundle};
 use crate::state::delivery::rollouts::approvals::{record_approvals, update_exemptions};
-use crate::state::delivery::rollouts::history::archive_rollout;
+use crate::state::delivery::rollouts::history::{archive_rollout, release_of};
 use crate::state::delivery::rollouts::metric_gate::update_metric_gates;
 use crate::state::delivery::rollouts::passed_gates::awaits_passed_gate;
 use crate::state::delivery::rollouts::policies::follow_added_approvals;
@@ -164,7 +164,7 @@ fn continue_rollout(
     rollout: &Rollout,
     commit: &str,
 ) {
-    let release = handler.delivery.release_of(bundle);
+    let release = release_of(handler.delivery, bundle);
     let revision = bundle.past.revisions.newest().map(|newest| newest.id);
     let mut next = Rollout { goal: handler.delivery.goal_digest(bundle), release, revision, ..rollout.clone() };
     next.skipped = still_skipped(handler, bundle, rollout);
@@ -306,7 +306,7 @@ pub(in crate::state::delivery) fn new_rollout(
         approval_scope: Since::new(ApprovalScope::default()),
         turns: Since::new(Turns::default()),
         application: application_for_next_rollout(bundle),
-        ..Rollout::new(number, handler.delivery.goal_digest(bundle), handler.delivery.release_of(bundle), policy)
+        ..Rollout::new(number, handler.delivery.goal_digest(bundle), release_of(handler.delivery, bundle), policy)
     }
 }
 

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::goal::Bits;
+use hub_desired::goal::{Bits, Pair};
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use serde::{Deserialize, Serialize};
 
@@ -205,6 +205,9 @@ pub(super) fn keep_withdrawn(
         record_withdrawal(delivery, bundle, &pairs);
     }
     let Some(mut withdrawal) = bundle.proofs.withdrawal.as_deref().cloned() else { return };
+    // The others only share the variant. A fix of the values may leave their pairs as they are.
+    let exact = Vec::from_iter(pairs.iter().filter(|pair| bundle.proofs.rejected_in.contains(*pair)).copied());
+    let pairs = if exact.is_empty() { pairs } else { exact };
     if !pairs.is_empty() {
         withdrawal.clusters = Bits(pairs.iter().map(|(cluster, _)| *cluster).collect());
     }
@@ -304,7 +307,27 @@ pub(in crate::state::delivery) fn follow_rendering(
     }
     let now = candidate.unwrap_or(&bundle.goals.in_force).clone();
     keep_withdrawn(handler.delivery, &mut bundle, [before, &now], commit);
+    reject_new_variants(handler.delivery, &mut bundle, [before, &now]);
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+}
+
+/// Carries rejections over to the new variants, also those with other values than Git has now. Git may return to them.
+fn reject_new_variants(delivery: &mut Delivery, bundle: &mut Bundle, [before, now]: [&Column<PairId>; 2]) {
+    for (cluster, rejected) in bundle.proofs.rejected_in.clone() {
+        let pairs = [Some(&rejected), before.get(&cluster), now.get(&cluster)];
+        let [Some(rejected), Some(old), Some(new)] =
+            pairs.map(|pair| delivery.pair_of(pair.copied()).filter(|pair| !pair.is_withheld()))
+        else {
+            continue;
+        };
+        if rejected.variant != old.variant || old.variables != new.variables {
+            continue;
+        }
+        bundle.proofs.reject_in(cluster, delivery.pairs.intern(Pair { variant: new.variant, ..rejected }));
+        if rejected == old && bundle.proofs.rejected.contains(&old.variant) {
+            bundle.proofs.rejected.insert(new.variant);
+        }
+    }
 }
 
 pub(in crate::state::delivery) fn extend_withdrawal_to_queue(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {

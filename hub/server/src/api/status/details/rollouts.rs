@@ -77,6 +77,7 @@ fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: RolloutDetails) -> 
         let mut past =
             past_rollout(record, if is_superseded { RolloutPhase::Superseded } else { phase(&record.state) });
         past.not_rolled_back = count(status::unrestored_count(bundle, &records, at));
+        past.undone_by = status::undone_by(bundle, &records, at).unwrap_or(0);
         if past.stopped_by.is_none() {
             past.requested_by = record.requested_by.as_ref().map(attribution);
         }
@@ -283,6 +284,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         phase: phase.into(),
         stopped_by: stopped_by(&past.state),
         requested_by: None,
+        undone_by: 0,
         refused: past.state.is_refused(),
         end_time: timestamp(past.ended_unix_millis),
         waves: past.waves.iter().map(wave).collect(),

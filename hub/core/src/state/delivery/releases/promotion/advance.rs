@@ -11,7 +11,7 @@ use crate::state::delivery::releases::promotion::lapse::stage_with_later_failure
 use crate::state::delivery::releases::promotion::proof::stage_with_progress;
 use crate::state::delivery::releases::publish::list_goal_in_release;
 use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::history::record_release;
+use crate::state::delivery::rollouts::history::{record_release, release_of};
 use crate::state::delivery::rollouts::supersede::{handle_new_goal, start_queued};
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, State};
@@ -214,7 +214,7 @@ fn set_goal(
     if bundle.past.releases.is_empty() {
         bundle.deletions.guard = bundle.goals.guard.clone();
     }
-    let release = handler.delivery.release_of(&bundle);
+    let release = release_of(handler.delivery, &bundle);
     record_release(&mut bundle, release, commit, handler.header.at_unix_millis());
     list_goal_in_release(handler.delivery, &mut bundle);
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));

@@ -134,8 +134,10 @@ pub(in crate::state::delivery) fn record_candidate(
                 last.commits.push(publish.commit.clone());
             }
         }
-        _ => {
-            stage.push(new);
+        last => {
+            // The last one may be dropped, as when it was made while the upstream was being rendered.
+            let is_rerendering = last.is_some_and(|last| last.is_rerendering && last.content == new.content);
+            stage.push(Candidate { is_rerendering, ..new });
         }
     }
     for candidate in &mut stage.candidates {
