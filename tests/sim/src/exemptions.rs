@@ -110,6 +110,8 @@ exemptions! {
     "`maxConcurrent`" {
         /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot
         BrokenClusterTakesNoSlot,
+        /// Once its rollout has ended, a cluster whose dependency is down takes no slot
+        DependencyDownTakesNoSlot,
         /// Clusters in which two bundles exchange objects take no slot
         TransferTakesNoSlot,
     }

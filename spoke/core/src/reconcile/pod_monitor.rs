@@ -89,7 +89,7 @@ pub(super) struct Diagnosis {
 /// How a read of the Pods ended.
 #[derive(Debug)]
 pub(super) enum ReadResult {
-    Found { finding: Option<Finding>, facts: PodFacts, pages: usize },
+    Found { finding: Option<Box<Finding>>, facts: PodFacts, pages: usize },
     Forbidden(String),
     Failed { retry_after_millis: Option<u64> },
 }
@@ -252,6 +252,7 @@ impl PodMonitor {
         let is_degraded = self.state.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.health == Health::Degraded);
         let delay = match result {
             ReadResult::Found { finding, facts, pages } => {
+                let finding = finding.map(|finding| *finding);
                 self.state.planned_run_secs =
                     self.state.planned_run_secs.into_iter().chain(facts.planned_run_secs).min();
                 self.state.facts = facts;

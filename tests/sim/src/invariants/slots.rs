@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use hub_core::planner::wave_groups;
 use hub_core::state::command::{BundleMoves, Command, Entry};
-use hub_core::state::rollout::Rollout;
+use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Amount;
@@ -50,6 +50,11 @@ impl Moves<'_> {
         let mut updating = rollout.unhealthy.key_set();
         updating -= &rollout.failed.0 | &rollout.skipped.0;
         updating -= fleet.interrupted(bundle, &rollout.blocked.0);
+        let is_finished = rollout.state == State::Done && !rollout.is_rollback;
+        if context.exemptions.applies(Exemption::DependencyDownTakesNoSlot, is_finished && !rollout.blocked.is_empty())
+        {
+            updating -= &rollout.blocked.0;
+        }
         if context.exemptions.applies(Exemption::BrokenClusterTakesNoSlot, rollout.is_rollback) {
             updating -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
             // The log shows a cluster as offline only if it was replaced and has not joined again.

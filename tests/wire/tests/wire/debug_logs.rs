@@ -27,7 +27,7 @@ fn release_with(filter: &str) -> Result<(Fleet, String)> {
     fleet.wait_settled(&first)?;
     fleet.repo.write("web/all.yaml", &[config_map("web", "two"), secret("db", "")].join("---\n"))?;
     let second = fleet.repo.commit("change, add and remove an object")?;
-    fleet.drover(&["wait", "--commit", &second])?;
+    fleet.drover(&["wait", "--commit", &second, "--timeout", "2m"])?;
     Ok((fleet, second))
 }
 

@@ -218,10 +218,10 @@ fn check_views_of_the_failure(user: &mut Newcomer) -> Result<()> {
 
 fn follow_the_other_suggestions(user: &mut Newcomer, stores: &[&str]) -> Result<()> {
     let failed = user.demo("hardware")?;
-    user.follow(&failed, "drover rollout retry")?;
-    user.await_status("failed")?;
     user.follow(&failed, "drover rollout resume")?;
     user.await_status("awaiting_approval")?;
+    let retried = user.follow(&failed, "drover rollout retry")?;
+    ensure!(retried.contains("set a new deadline for 4 clusters"), "{retried}");
     user.runs(&PI_STORES, BAD_IMAGE, 5)?;
     user.runs(&["dc-frankfurt"], GOOD_IMAGE, 0)?;
 

@@ -83,9 +83,11 @@ fn cause_is_stored_as_fields_only_once_all_replicas_can_read_them() {
         let records = hub.fleet.bundles()[WEB].past.rollouts();
         let failed = records.iter().find_map(|record| record.failed.first()).unwrap();
         assert_eq!(matches!(failed.2, StoredFailure::Fields(_)), has_fields);
-        let Failure::Reported { problem: Some(problem), .. } = failed.cause().into_owned() else {
-            panic!("{failed:?}")
+        let problem = match failed.cause().into_owned() {
+            Failure::Reported { problem, .. } => problem,
+            _ => None,
         };
+        let problem = problem.unwrap();
         assert_eq!(problem.object, "Deployment.apps shop/web");
         assert_eq!(Some(&problem.parts), crash("b", None).parts.as_deref());
     }

@@ -70,9 +70,7 @@ fn case(reason: Reason) -> Case {
             case(|hub| release(hub.waves(r#", "approval": {"count": 2}"#, "", "")), WAITS, HoldKind::Approval)
         }
         Reason::Approval => case(|hub| release(hub.waves(APPROVAL, "", "")), WAITS, HoldKind::Approval),
-        Reason::Frozen => {
-            case(|hub| release(freeze_tests::freeze(hub, "name=a")), ["one", "two", "two"], HoldKind::Frozen)
-        }
+        Reason::Frozen => case(release_in_freeze, ["one", "two", "two"], HoldKind::Frozen),
         Reason::Impaired => case(approve_while_impaired, WAITS, HoldKind::Impaired),
         Reason::Offline => case(release_without_b, ["two", "one", "two"], HoldKind::Offline),
         Reason::FailedCatchUp => case(fail_while_catching_up, ["two", "two", "one"], HoldKind::Failed),
@@ -238,6 +236,10 @@ fn before_approval(hub: &mut Hub, action: RolloutAction) -> &mut Hub {
 fn approve_while_the_canary_fails(hub: &mut Hub) -> &mut Hub {
     release(hub.waves("", APPROVAL, "")).judge("a", Verdict::Passing).judge("a", Verdict::Failing);
     hub.act(RolloutAction::Approve { wave: 1 })
+}
+
+fn release_in_freeze(hub: &mut Hub) -> &mut Hub {
+    release(freeze_tests::freeze(hub, "name=a"))
 }
 
 fn abort_in_freeze(hub: &mut Hub) -> &mut Hub {

@@ -264,7 +264,7 @@ impl Monitor<'_> {
         let is_certain = is_complete && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
         let (pages, facts) = (scan.pages, scan.facts.clone());
         let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
-        self.finish_pod_read(identity, read, ReadResult::Found { finding, facts, pages });
+        self.finish_pod_read(identity, read, ReadResult::Found { finding: finding.map(Box::new), facts, pages });
         if let Some(pod) = stuck.filter(|_| replaces_stuck_pods && is_certain) {
             self.delete_stuck_pod(identity, read, pod);
         }

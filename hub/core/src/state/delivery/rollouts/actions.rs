@@ -179,9 +179,7 @@ fn change_current_rollout(
     let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
     let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
     if let RolloutAction::Skip { cluster } = action
-        && has_departed(handler, &rollout, cluster)
-        // A canary that has only lost its place to a stand-in is still due to get the release.
-        && handler.membership.clusters().get(cluster).is_none_or(|known| !rollout.deferred.contains(known.number))
+        && has_left_for_good(handler, &rollout, cluster)
     {
         skip_departed(&mut bundle);
         handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
@@ -270,6 +268,12 @@ pub(in crate::state::delivery) fn has_departed(
         Some(known) if awaited.contains(known.number) => true,
         _ => !awaited.is_empty() && turns.removed_name == cluster,
     }
+}
+
+/// A canary that has only lost its place to a stand-in is still due to get the release.
+fn has_left_for_good(handler: &DeliveryHandler<'_>, rollout: &Rollout, cluster: &str) -> bool {
+    has_departed(handler, rollout, cluster)
+        && handler.membership.clusters().get(cluster).is_none_or(|known| !rollout.deferred.contains(known.number))
 }
 
 /// The clusters that an action applies to.
