@@ -4,7 +4,8 @@ use anyhow::{Result, ensure};
 use tests_tools::fleet::{Backend, Fleet, wait_for};
 use tests_wire::hub::{DECLARATIONS, config_map};
 
-const POLICY: &str = "  rollout: all\n---\napiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: all}\nspec: {waves: [{}]}\n";
+/// With a soak, the change is a rollout, of which the hub tells the spoke the commit.
+const POLICY: &str = "  rollout: all\n---\napiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: all}\nspec: {waves: [{soak: 1s}]}\n";
 const PASSWORD: &str = "correct-horse-battery";
 /// The same in base64.
 const ENCODED: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
