@@ -27,12 +27,28 @@ fn approving_a_reverted_commit_warns() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
     shop.await_approval("web-prod")?;
+    // The rollout lasts only until the revert has passed the earlier stage.
+    shop.run("suspend dev --for 1h --reason repairs")?;
     shop.release("1")?;
-    shop.reaches(&["dev"], "1")?;
+    shop.await_output("rollout list", "revert")?;
     shop.keeps(&STORES, "1")?;
     let answer = shop.output("rollout approve web-prod")?;
-    ensure!(answer.contains("revert"), "no warning: {answer}");
+    ensure!(answer.contains("approved") && answer.contains("revert"), "no warning: {answer}");
     Ok(())
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn revert_that_has_passed_the_earlier_stage_leaves_nothing_to_approve() -> Result<()> {
+    let shop = Shop::pipeline(MANUAL)?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    shop.release("1")?;
+    shop.reaches(&["dev"], "1")?;
+    shop.finish()?;
+    let answer = shop.output("rollout approve web-prod")?;
+    ensure!(answer.contains("no wave of main/web-prod is waiting for approval"), "{answer}");
+    shop.keeps(&STORES, "1")
 }
 
 #[test]
