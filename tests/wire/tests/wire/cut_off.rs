@@ -59,10 +59,13 @@ fn host_undoes_a_variable_that_cuts_it_off_until_a_retry_or_a_fix() -> Result<()
 
     let again = commit(&fleet, &out, "half-shut", Some("4s"))?;
     fleet.drover(&["wait", "--commit", &again, "--timeout=3m"]).err().context("the commit succeeded")?;
-    let mut replace = fleet.command("drover");
-    replace.args(["cluster", "replace", "store"]).env("DROVER_CONTEXT", fleet.context());
-    let output = tests_tools::process::output(replace)?;
-    let warning = String::from_utf8(output.stderr)?;
-    ensure!(output.status.success() && warning.contains("a release of main/firewall cut store off"), "{warning}");
+    wait_runs("open shut open shut open fixed half-shut fixed")?;
+
+    // A replacement gets the last good release, not the one that cut the site off.
+    fleet.kill_spoke("store");
+    fs::remove_dir_all(fleet.spoke_dir("store"))?;
+    fleet.drover(&["cluster", "replace", "store"])?;
+    fleet.join("store", Backend::Ansible(Vec::new()))?;
+    wait_runs("open shut open shut open fixed half-shut fixed fixed")?;
     Ok(())
 }

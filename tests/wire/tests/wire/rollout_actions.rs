@@ -160,6 +160,6 @@ fn check_history(hub: &Hub) -> Result<()> {
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
     let rollouts = history["rollouts"].as_array().context("no rollouts")?;
     let ended: Vec<&str> = rollouts.iter().filter_map(|item| item["state"].as_str()).collect();
-    ensure!(ended == ["running", "done", "done", "aborted", "done"], "{history:#}");
+    ensure!(ended == ["running", "done", "done", "superseded", "done"], "{history:#}");
     Ok(())
 }

@@ -165,10 +165,10 @@ fn versions_agree_with_the_clusters_halfway_through_a_rollout() -> Result<()> {
 
 fn check_cli(fleet: &Fleet, first: &str, second: &str) -> Result<()> {
     let expected = [
-        format!("main/web eu 3 web:1.4 shop-1.0.0 {first} 1 offline"),
+        format!("main/web eu 3 r.test/web:1.4 shop-1.0.0 {first} 1 offline"),
         format!("main/web eu 2 web:1.5 shop-2.0.0 {second} 1 offline"),
         format!("main/web eu 1 web:1.5 shop-2.0.0 {second} not fully applied"),
-        format!("main/web us 1 web:1.4 shop-1.0.0 {first}"),
+        format!("main/web us 1 us.test/web:1.4 shop-1.0.0 {first}"),
     ];
     // Whether `away` is unconfirmed depends on when the planner learned that it is offline.
     let found = rows(fleet, "--group-by region --image web")?;
