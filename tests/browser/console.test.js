@@ -106,16 +106,18 @@ async function approvesOnlyTheCommitOnScreen(page, viewer) {
   await see(page, ".stage", `Approved by user:ann@example.com: ${REASON}`);
 }
 
-/** @param {Page} page @param {string} first the commit to return to */
+/** @param {Page} page @param {string} first the commit for the clusters that the early attempt was never cleared for */
 async function rollsBack(page, first) {
   await link(page, "Roll back").click();
-  await see(page, "#facts", new RegExp(`To\\s*${first}`));
+  await see(page, "#facts", /To\s*\w{8} An early attempt/);
+  await see(page, "main", `lisbon, zanesville, so the rollback there goes to commit ${first}`);
   await see(page, "#details ins", "one");
   await confirm(page, "Roll back", "Orders dropped");
   await see(page, "#header .badge", "Rolled back");
   assert.equal(await page.locator("#header .actions a").first().textContent(), "Unpin");
   await link(page, "Clusters and history").click();
-  await see(page, "#commits tr", new RegExp(`All clusters.*${first} The first commit\\s*3 clusters`));
+  await see(page, "#commits", new RegExp(`${first} The first commit\\s*2 clusters`));
+  await see(page, "#commits", /An early attempt\s*1 cluster/);
   await checkPage(page);
   await link(page, "Unpin").click();
   await confirm(page, "Unpin", "Fixed");
