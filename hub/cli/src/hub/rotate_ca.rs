@@ -104,6 +104,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             // The hub rejects anything this long.
             overlap_seconds: u32::try_from(overlap_secs).unwrap_or(u32::MAX),
             force: arguments.force,
+            intermediate: None,
         };
         let response = client.access_call(async |mut hub| hub.rotate_ca(request.clone()).await).await?;
         rotation = response.rotation.unwrap_or_default().into();

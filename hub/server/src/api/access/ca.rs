@@ -78,7 +78,7 @@ impl CaRotations {
                 )
             })?;
         let action = match step {
-            Step::Unspecified => return Err(invalid_field("step", "step is required")),
+            Step::Unspecified | Step::StartIntermediate | Step::StartSelfSigned => return Err(invalid_field("step", "step is required")),
             Step::Start => {
                 let authority = self.identity.authority_at(fleet).await?;
                 let keys = self.identity.mac.sealing_key().and_then(|key| authority.successor(&key, SystemTime::now()));
