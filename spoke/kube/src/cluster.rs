@@ -97,7 +97,7 @@ impl KubeCluster {
         let (first, access) = (access.load()?, access.clone());
         let client = reloading_client(first, move || access.load().map_err(|error| error.to_string()));
         let client = client.map_err(|error| ConnectError::Client(Chain(&error).to_string()))?;
-        Ok(Self::with_client(client, folder))
+        Ok(Self::with_client(crate::startup::guarded(client), folder))
     }
 
     fn with_client(client: Client, folder: PathBuf) -> Self {

@@ -32,6 +32,7 @@ mod recorder;
 mod redact;
 mod secrets;
 mod service_account;
+mod startup;
 mod volume;
 mod watch;
 

@@ -31,6 +31,10 @@ pub const API_KEEPALIVES_MAX: u32 = 3;
 pub const API_CREDENTIALS_RELOAD_SECS_MIN: u64 = 5;
 /// How long before its expiry a client certificate for the API server is reloaded.
 pub const API_CREDENTIALS_EXPIRY_MARGIN_SECS: i64 = 60;
+/// How long an API server whose `/readyz` does not pass counts as starting, so that its denials are retried.
+pub const API_START_SECS_MAX: u64 = 60;
+/// A denial that comes this long after the last one may be from another start.
+pub const API_START_GAP_SECS_MAX: u64 = 900;
 /// Maximum backoff for a forbidden watch.
 pub const WATCH_FORBIDDEN_MILLIS_MAX: u64 = 600_000;
 /// Timeout for listing the contents of a Namespace or CRD.
@@ -45,3 +49,5 @@ pub const WATCH_RETRY_MILLIS_MAX: u64 = 30_000;
 pub const API_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 const _: () = assert!(OBJECT_BYTES_MAX < API_RESPONSE_BYTES_MAX);
+// The retries of one lasting denial stay in one series.
+const _: () = assert!(WATCH_FORBIDDEN_MILLIS_MAX < API_START_GAP_SECS_MAX * 1_000);
