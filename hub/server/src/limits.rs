@@ -105,8 +105,9 @@ pub const CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
 pub const CERTIFICATE_GRACE_SECS: u64 = 180 * 24 * 3600;
 /// Lifetime of the hub's CA.
 pub const AUTHORITY_CERTIFICATE_SECS: u64 = 20 * 365 * 24 * 3600;
-/// Lifetime of the hub's server certificate, which is renewed after two thirds of it.
+/// Lifetime of the hub's server certificate, and the age at which it is renewed.
 pub const SERVER_CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
+pub const SERVER_CERTIFICATE_RENEWAL_SECS: u64 = 24 * 3600;
 /// Interval between checks of whether the server certificate needs renewal.
 pub const CERTIFICATE_CHECK_SECS: u64 = 10;
 

@@ -73,7 +73,7 @@ impl Dialer {
 
     /// `configure` sets HTTP/2 options, such as pings and windows.
     pub async fn connect(self, configure: impl FnOnce(Endpoint) -> Endpoint) -> Result<Channel, Error> {
-        let (endpoint, address) = (configure(self.endpoint()?), self.address.clone());
+        let (endpoint, address) = (self.endpoint(configure)?, self.address.clone());
         Box::pin(endpoint.connect_with_connector(tower::service_fn(self.connector()))).await.map_err(|error| {
             let found = Error::find(&error).cloned();
             found.unwrap_or_else(|| Error::new(address, Step::Tls, root_cause(&error), CHECK_BACKEND))
@@ -82,12 +82,17 @@ impl Dialer {
 
     /// Connects at the first call, and again after a failure. A failed call's status has the [`Error`] as its message.
     pub fn connect_lazy(self, configure: impl FnOnce(Endpoint) -> Endpoint) -> Result<Channel, Error> {
-        Ok(configure(self.endpoint()?).connect_with_connector_lazy(tower::service_fn(self.connector())))
+        Ok(self.endpoint(configure)?.connect_with_connector_lazy(tower::service_fn(self.connector())))
     }
 
     /// The scheme is `http` because tonic would add its own TLS for `https`.
-    fn endpoint(&self) -> Result<Endpoint, Error> {
-        Endpoint::from_shared(format!("http://{}", self.authority()?)).map_err(|_| self.invalid_address())
+    fn endpoint(&self, configure: impl FnOnce(Endpoint) -> Endpoint) -> Result<Endpoint, Error> {
+        let endpoint = Endpoint::from_shared(format!("http://{}", self.authority()?));
+        let endpoint = configure(endpoint.map_err(|_| self.invalid_address())?);
+        Ok(match self.tls.keepalive {
+            Some(interval) => endpoint.http2_keep_alive_interval(interval),
+            None => endpoint,
+        })
     }
 
     fn is_websocket(&self) -> bool {
@@ -152,7 +157,10 @@ impl Dialer {
         self.is_accepted.store(true, Ordering::Relaxed);
         let limit = self.handshake_timeout;
         let transport: Transport = match self.is_websocket() {
-            true => Box::new(Box::pin(websocket::open(address, socket, self.websocket_ca.clone(), limit)).await?),
+            true => {
+                let (ca, time_source) = (self.websocket_ca.clone(), self.tls.time_source.clone());
+                Box::new(Box::pin(websocket::open(address, socket, ca, time_source, limit)).await?)
+            }
             false => Box::new(socket),
         };
         self.tls.handshake(address, transport, limit).await

@@ -7,6 +7,8 @@
 mod address;
 mod dialer;
 mod error;
+mod keepalive;
+mod known_time;
 mod proxy;
 mod race;
 mod tcp;
@@ -16,6 +18,8 @@ mod websocket;
 
 pub use dialer::Dialer;
 pub use error::{Error, Step};
+pub use keepalive::requested_keepalive;
+pub use known_time::{KnownTime, TimeSource};
 pub use proxy::{Proxy, ProxyServer};
 pub use race::{Race, race};
 pub use tls::{Identity, Tls, Trust};

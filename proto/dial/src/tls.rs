@@ -19,8 +19,9 @@ use tokio_rustls::client::TlsStream;
 
 use crate::address::Address;
 use crate::error::{Error, Step, timed_out};
+use crate::known_time::{KnownTimeVerifier, TimeSource};
 use crate::tunnel::Transport;
-use crate::{PRIORITY_PROTOCOL, SERVER_NAME};
+use crate::{PRIORITY_PROTOCOL, SERVER_NAME, keepalive};
 
 pub(crate) const CHECK_CLOCK: &str = "check the clocks of this machine and of the hub";
 const CHECK_SERVER: &str = "the server is not this hub; check the address, and that load balancers and proxies pass \
@@ -55,32 +56,53 @@ impl<'a> Identity<'a> {
 
 /// A client configuration. Clones share their session tickets.
 #[derive(Clone, Debug)]
-pub struct Tls(Arc<ClientConfig>);
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    verifier: Arc<HubVerifier>,
+    pub(crate) time_source: Option<Arc<dyn TimeSource>>,
+    pub(crate) keepalive: Option<Duration>,
+}
 
 impl Tls {
     pub fn new(trust: Trust<'_>, identity: Option<Identity<'_>>) -> Result<Self, rustls::Error> {
+        let verifier = Arc::new(HubVerifier::new(trust)?);
         let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(HubVerifier::new(trust)?));
+            .with_custom_certificate_verifier(verifier.clone());
         let mut config = match identity {
             None => builder.with_no_client_auth(),
             Some(Identity { chain_pem, key }) => builder.with_client_auth_cert(certificates(chain_pem)?, key)?,
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self(Arc::new(config)))
+        Ok(Self { config: Arc::new(config), verifier, time_source: None, keepalive: None })
     }
 
     /// For operators and replicas; see [`PRIORITY_PROTOCOL`].
     #[must_use]
     pub fn with_priority(mut self) -> Self {
-        Arc::make_mut(&mut self.0).alpn_protocols.push(PRIORITY_PROTOCOL.to_vec());
+        Arc::make_mut(&mut self.config).alpn_protocols.push(PRIORITY_PROTOCOL.to_vec());
         self
+    }
+
+    /// Both ends ping an idle connection at this interval. A hub grants that only to spokes.
+    #[must_use]
+    pub fn with_keepalive(mut self, interval: Duration) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols.push(keepalive::protocol(interval));
+        Self { keepalive: Some(interval), ..self }
+    }
+
+    /// Uses `source` where the machine's clock rejects a certificate, including the outer one of a WebSocket.
+    #[must_use]
+    pub fn with_time_source(mut self, source: Arc<dyn TimeSource>) -> Self {
+        let verifier = KnownTimeVerifier { inner: self.verifier.clone(), source: Arc::clone(&source) };
+        Arc::make_mut(&mut self.config).dangerous().set_certificate_verifier(Arc::new(verifier));
+        Self { time_source: Some(source), ..self }
     }
 
     #[must_use]
     pub fn connector(&self) -> TlsConnector {
-        TlsConnector::from(Arc::clone(&self.0))
+        TlsConnector::from(Arc::clone(&self.config))
     }
 
     pub(crate) async fn handshake(
@@ -132,14 +154,14 @@ pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, r
 
 /// Accepts a server certificate for [`SERVER_NAME`] from a trusted CA, whichever host was dialled.
 #[derive(Debug)]
-struct HubVerifier {
+pub(crate) struct HubVerifier {
     roots: RootCertStore,
     pinned: Option<Digest>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl HubVerifier {
-    fn new(trust: Trust<'_>) -> Result<Self, rustls::Error> {
+    pub(crate) fn new(trust: Trust<'_>) -> Result<Self, rustls::Error> {
         let (mut roots, mut pinned) = (RootCertStore::empty(), None);
         match trust {
             Trust::Roots(text) => certificates(text)?.into_iter().try_for_each(|root| roots.add(root))?,

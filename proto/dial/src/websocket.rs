@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, RootCertStore};
@@ -19,6 +20,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder};
 
 use crate::address::Address;
 use crate::error::{Error, Step, timed_out};
+use crate::known_time::{KnownTimeVerifier, TimeSource};
 use crate::tls::{CHECK_CLOCK, certificates};
 use crate::tunnel::{self, Tunnel};
 
@@ -43,11 +45,12 @@ pub(crate) async fn open(
     address: &Address,
     socket: TcpStream,
     ca: Option<String>,
+    time_source: Option<Arc<dyn TimeSource>>,
     limit: Duration,
 ) -> Result<Tunnel<TlsStream<TcpStream>>, Error> {
     let failed = |cause: String, hint| Error::new(address, Step::Tls, format!("outer connection: {cause}"), hint);
     // The CAs are read for each connection, so that a rotation needs no restart.
-    let connector = tokio::task::spawn_blocking(move || connector(ca.as_deref())).await;
+    let connector = tokio::task::spawn_blocking(move || connector(ca.as_deref(), time_source)).await;
     let connector =
         connector.unwrap_or_else(|error| Err(error.to_string())).map_err(|cause| failed(cause, CHECK_CA))?;
     let name = ServerName::try_from(address.host.clone()).map_err(|error| failed(error.to_string(), CHECK_NAME))?;
@@ -71,7 +74,7 @@ pub(crate) async fn open(
     }
 }
 
-fn connector(ca: Option<&str>) -> Result<TlsConnector, String> {
+fn connector(ca: Option<&str>, time_source: Option<Arc<dyn TimeSource>>) -> Result<TlsConnector, String> {
     let trusted = match ca {
         None => rustls_native_certs::load_native_certs().certs,
         Some(pem) if pem.contains("-----BEGIN") => {
@@ -86,9 +89,15 @@ fn connector(ca: Option<&str>) -> Result<TlsConnector, String> {
     if roots.add_parsable_certificates(trusted).0 == 0 {
         return Err("no CA certificate is installed".into());
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+    let verifier = verifier.map_err(|error| error.to_string())?;
+    let builder = ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    let mut config = builder.with_webpki_verifier(Arc::clone(&verifier)).with_no_client_auth();
+    if let Some(source) = time_source {
+        config.dangerous().set_certificate_verifier(Arc::new(KnownTimeVerifier { inner: verifier, source }));
+    }
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(TlsConnector::from(Arc::new(config)))
 }

@@ -30,6 +30,12 @@ pub const SYNC_WINDOW_BYTES: u32 = 64 * 1024;
 /// maximum is below the idle timeout of 30 seconds that some load balancers have.
 pub const SYNC_PING_SECS_MIN: u64 = 15;
 pub const SYNC_PING_SECS_MAX: u64 = 25;
+/// The range of a spoke's `--keepalive`, which replaces that interval at both ends. The maximum lets the hub notice a
+/// dead link before a rollout's default deadline.
+pub const SPOKE_KEEPALIVE_SECS_MIN: u64 = 30;
+pub const SPOKE_KEEPALIVE_SECS_MAX: u64 = 600;
+/// A spoke's clock that differs from the hub's by more is reported.
+pub const SPOKE_CLOCK_SKEW_SECS_MAX: u64 = 30;
 /// Time to wait for a ping response before the connection counts as lost.
 pub const SYNC_PING_TIMEOUT_SECS: u64 = 20;
 /// The slowest link that the timeouts allow for: 64 kbit/s.

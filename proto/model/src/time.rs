@@ -55,6 +55,21 @@ pub fn format_duration(secs: u64) -> String {
     shown.map(|(_, (count, unit))| format!("{count}{unit}")).collect::<Vec<_>>().join(" ")
 }
 
+/// How far a spoke's clock is ahead of the hub's, or behind if negative; 0 within the tolerance.
+#[must_use]
+pub fn clock_skew_secs(spoke_unix_secs: u64, hub_unix_secs: u64) -> i64 {
+    let is_skewed = spoke_unix_secs.abs_diff(hub_unix_secs) > crate::limits::SPOKE_CLOCK_SKEW_SECS_MAX;
+    if is_skewed { spoke_unix_secs.wrapping_sub(hub_unix_secs).cast_signed() } else { 0 }
+}
+
+/// Such as `clock is 5d ahead of the hub's`; `None` without a skew. Rounds to minutes, which hides the time in transit.
+#[must_use]
+pub fn describe_clock_skew(skew_secs: i64) -> Option<String> {
+    let direction = if skew_secs > 0 { "ahead of" } else { "behind" };
+    let amount = format_duration((skew_secs.unsigned_abs() + 30) / 60 * 60);
+    (skew_secs != 0).then(|| format!("clock is {amount} {direction} the hub's"))
+}
+
 /// Parses a positive duration such as `90s`, `2h` or `1h30m` into seconds. Units may come in any order.
 pub fn parse_duration(text: &str) -> Result<u64, String> {
     let secs = sum_terms(text).map(|(secs, _)| secs).filter(|secs| *secs > 0);

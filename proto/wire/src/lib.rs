@@ -39,6 +39,16 @@ pub const WANTS_STRAYS: &str = "drover-wants-strays";
 /// Like [`WANTS_PROFILE`], for `SpokeMessage.cluster_error`.
 pub const WANTS_CLUSTER_ERROR: &str = "drover-wants-cluster-error";
 
+/// Request and response metadata key of a sync stream: the sender's wall clock, in seconds since the Unix epoch.
+pub const CLOCK: &str = "drover-clock";
+
+/// The value of [`CLOCK`]. A time after the year 9999 counts as absent, so that sums with it cannot overflow.
+#[must_use]
+pub fn clock_secs(metadata: &tonic::metadata::MetadataMap) -> Option<u64> {
+    const YEAR_10000: u64 = 253_402_300_800;
+    metadata.get(CLOCK)?.to_str().ok()?.parse().ok().filter(|secs| *secs < YEAR_10000)
+}
+
 /// The value of [`CURRENT_CA`].
 #[must_use]
 pub fn current_ca(metadata: &tonic::metadata::MetadataMap) -> Option<proto_model::Digest> {

@@ -49,7 +49,7 @@ pub const RECONNECT_MILLIS_MIN: u64 = 200;
 /// Maximum reconnect backoff, before jitter.
 pub const RECONNECT_MILLIS_MAX: u64 = 15_000;
 
-/// Delay before an unanswered certificate renewal is requested again.
+/// Delay before an unanswered certificate renewal is requested again, and the least time between two renewals.
 pub const RENEWAL_RETRY_SECS: u64 = 600;
 /// Messages other than reports and recounts that a spoke queues for the hub.
 pub const SPOKE_OUTBOX_MAX: usize = 64;

@@ -101,6 +101,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         answers_plans: args.ask.includes_plans(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
+        keepalive_secs: args.keepalive,
         identity_secret,
         provisioning,
         shared_keys,

@@ -29,3 +29,13 @@ fn run_mode_reads_the_token() {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(errors.contains("cannot read the join token from absent"), "{errors}");
 }
+
+#[test]
+fn keepalive_outside_its_range_is_a_usage_error() {
+    for (value, is_valid) in [("29s", false), ("30s", true), ("10m", true), ("11m", false), ("300", false)] {
+        let output = spoke("--memory --dir state --cluster a", &[("DROVER_KEEPALIVE", value)]);
+        let errors = String::from_utf8(output.stderr).unwrap();
+        let expected = if is_valid { "is not enrolled" } else { "expected a duration from 30s to 10m" };
+        assert!(errors.contains(expected), "{value}: {errors}");
+    }
+}

@@ -143,6 +143,9 @@ fn heading(cluster: &ClusterDetails, display: DisplayOptions) -> String {
     if super::is_delivered(cluster) == Some(false) {
         text.push_str("  the spoke has not received the latest change yet\n");
     }
+    if let Some(skew) = proto_model::time::describe_clock_skew(cluster.clock_skew_secs) {
+        push_line(&mut text, &format!("  the spoke's {skew}; synchronize the clocks"));
+    }
     if let Some(hold) = &cluster.hold {
         push_line(&mut text, &format!("  {}", hold.message));
     }

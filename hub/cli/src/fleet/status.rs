@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use hub_desired::source::catalog::DefectReason;
-use proto_model::time::utc;
+use proto_model::time::{describe_clock_skew, utc};
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, Severity, SourceDetails};
 
@@ -133,14 +133,26 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
         false => failures::behind(&mut client, deployments).await.unwrap_or_default(),
     };
     let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
+    let skew_note = clock_skew_note(&status.clusters);
     let settled = if may_summarize && !failures.is_empty() { remove_settled(&mut status) } else { 0 };
     output.show(&(), |display| tables(&status, &failures, display))?;
     // Scripts read every line of stdout below the heading as a row.
     if settled > 0 {
         output::write_stderr(&format!("Add --all to list {} too.", output::count(settled, "settled deployment")));
     }
+    skew_note.iter().for_each(|note| output::write_stderr(note));
     summary::write_notes(&failures::text(&failures, &errors));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the cluster whose clock is furthest off, and counts the others.
+fn clock_skew_note(clusters: &[ClusterDetails]) -> Option<String> {
+    let worst = clusters.iter().max_by_key(|cluster| cluster.clock_skew_secs.unsigned_abs())?;
+    let note = format!("cluster {}: the spoke's {}", worst.name, describe_clock_skew(worst.clock_skew_secs)?);
+    Some(match clusters.iter().filter(|cluster| cluster.clock_skew_secs != 0).count() {
+        1 => note,
+        count => format!("{note}; {count} clocks are off in all, see clock_skew_secs in `drover get clusters -o json`"),
+    })
 }
 
 /// Removes the deployments that need no attention, and returns their number.

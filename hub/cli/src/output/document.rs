@@ -65,6 +65,9 @@ pub struct StatusCluster {
     pub cluster: String,
     /// Whether the cluster's spoke is connected.
     pub connected: bool,
+    /// How far the spoke's clock was ahead of the hub's when it last connected, or behind if negative; 0 if that is
+    /// unknown or at most 30 seconds.
+    pub clock_skew_secs: i64,
     /// Increases by one each time the cluster's assignments change.
     pub generation: u64,
     /// Bundles that run or should run in the cluster, sorted by name.
@@ -166,6 +169,9 @@ pub struct Cluster {
     pub seen: Option<String>,
     /// Version of the spoke; null if unknown.
     pub version: Option<String>,
+    /// How far the spoke's clock was ahead of the hub's when it last connected, or behind if negative; 0 if that is
+    /// unknown or at most 30 seconds.
+    pub clock_skew_secs: i64,
     /// Whether the cluster is declared in Git.
     pub declared: bool,
     /// Whether the cluster's certificate has been revoked.
@@ -425,6 +431,7 @@ impl From<&wire::ClusterDetails> for StatusCluster {
         Self {
             cluster: cluster.name.clone(),
             connected: cluster.connected,
+            clock_skew_secs: cluster.clock_skew_secs,
             generation: cluster.generation,
             bundles: cluster.deployments.iter().map(StatusBundle::from).collect(),
             backend: cluster.backend().name().to_owned(),
@@ -483,6 +490,7 @@ impl From<&wire::ClusterDetails> for Cluster {
             connected: cluster.connected,
             seen: rfc3339(millis(cluster.last_seen_time)),
             version: non_empty(&cluster.spoke_version),
+            clock_skew_secs: cluster.clock_skew_secs,
             declared: cluster.declared,
             revoked: cluster.revoked,
             labels: cluster.labels.clone(),

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use proto_model::limits;
+use proto_model::time::clock_skew_secs;
 use proto_wire::sync::{SpokeMessage, sync_server};
 use tonic::body::Body;
 use tonic::codec::BufferSettings;
@@ -19,6 +20,7 @@ use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstDecoder;
 
 use super::auth;
+use crate::runtime::unix_millis;
 use crate::spokes::SpokeServer;
 
 const CONNECT_PATH: &str = "/drover.sync.v1.Sync/Connect";
@@ -43,14 +45,17 @@ impl SyncService {
         }
         let request = Request::from_http(request);
         let (peer, origin) = (auth::require_cluster(&request)?, auth::origin(&request));
+        let now_secs = unix_millis() / 1_000;
+        let skew_secs = proto_wire::clock_secs(request.metadata()).map_or(0, |secs| clock_skew_secs(secs, now_secs));
         let decoder =
             ProstDecoder::<SpokeMessage>::new(BufferSettings::new(BUFFER_BYTES, limits::SYNC_CHUNK_BYTES_MAX));
         let inbound = Streaming::new_request(decoder, request.into_inner(), None, Some(limits::SYNC_MESSAGE_BYTES_MAX));
-        let mut response = hyper::Response::new(Body::new(self.0.accept(peer, origin, inbound)));
+        let mut response = hyper::Response::new(Body::new(self.0.accept(peer, origin, skew_secs, inbound)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         response.headers_mut().insert(proto_wire::WANTS_PROFILE, HeaderValue::from_static("1"));
         response.headers_mut().insert(proto_wire::WANTS_STRAYS, HeaderValue::from_static("1"));
         response.headers_mut().insert(proto_wire::WANTS_CLUSTER_ERROR, HeaderValue::from_static("1"));
+        response.headers_mut().insert(proto_wire::CLOCK, HeaderValue::from(now_secs));
         Ok(response)
     }
 }

@@ -214,6 +214,7 @@ fn encode_cluster(name: &str, update: &ClusterUpdate) -> ClusterMemory {
         nack: connection.nack.as_ref().map(|nack| nack.message.clone()),
         ignores_suspensions: connection.ignores_suspensions,
         cluster_error: connection.cluster_error.clone(),
+        clock_skew_secs: connection.clock_skew_secs,
         fields: fields.values().map(|fields| report_codec::encode_fields(fields)).collect(),
         reports: reports
             .values()
@@ -238,6 +239,7 @@ fn decode_cluster(one: &ClusterMemory) -> Result<ClusterUpdate, Status> {
             nack: one.nack.clone().map(Into::into),
             ignores_suspensions: one.ignores_suspensions,
             cluster_error: one.cluster_error.clone(),
+            clock_skew_secs: one.clock_skew_secs,
         },
         fields: one.fields.iter().map(report_codec::decode_fields).collect::<Result<_, Status>>()?,
         reports: reports.collect::<Result<_, Status>>()?,

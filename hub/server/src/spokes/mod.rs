@@ -114,6 +114,7 @@ impl SpokeServer {
         self: &Arc<Self>,
         peer: Arc<Peer>,
         origin: Origin,
+        clock_skew_secs: i64,
         inbound: Streaming<SpokeMessage>,
     ) -> Outgoing {
         let (out, outgoing) = outgoing::channel();
@@ -121,7 +122,7 @@ impl SpokeServer {
             self.attaches.reserve(origin, Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX))
         {
             let span = debug_span!("stream", cluster = %peer.name.common_name());
-            spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out).instrument(span));
+            spawn(stream::serve(Arc::clone(self), peer, wait, clock_skew_secs, inbound, out).instrument(span));
         } else {
             self.metrics.streams_refused.inc();
             // A new channel always has capacity for one message.

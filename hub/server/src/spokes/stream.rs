@@ -61,6 +61,7 @@ pub(super) async fn serve(
     server: Arc<SpokeServer>,
     peer: Arc<Peer>,
     wait: Duration,
+    clock_skew_secs: i64,
     inbound: Streaming<SpokeMessage>,
     out: Out,
 ) {
@@ -75,6 +76,7 @@ pub(super) async fn serve(
     let end = match attached.await {
         Ok(mut connection) => {
             info!(cluster, session = connection.id.number, "spoke connected");
+            record_clock_skew(&server, &cluster, clock_skew_secs);
             server.metrics.streams.inc();
             let end = connection.run(&mut inbound, &out).await;
             server.metrics.streams.dec();
@@ -111,6 +113,13 @@ pub(super) async fn serve(
     };
     // A spoke that does not read must not keep this task alive.
     let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last.map(Batch::of))).await;
+}
+
+fn record_clock_skew(server: &SpokeServer, cluster: &str, skew_secs: i64) {
+    if let Some(skew) = proto_model::time::describe_clock_skew(skew_secs) {
+        warn!(cluster, "the spoke's {skew}");
+        server.status.update_connection(cluster, |connection| connection.clock_skew_secs = skew_secs);
+    }
 }
 
 async fn wait_turn<'a>(

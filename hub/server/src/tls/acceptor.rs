@@ -17,8 +17,8 @@ use hub_listener::{BodyBudget, BodyError, Listener, Pool, Slot};
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use proto_dial::PRIORITY_PROTOCOL;
 use proto_dial::tunnel::Transport;
+use proto_dial::{PRIORITY_PROTOCOL, requested_keepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ pub struct Limits {
     pub grace: Duration,
     /// Open connections, including those still in the handshake.
     pub connections: usize,
-    /// The longest time that an idle connection goes without a ping.
+    /// The longest time that an idle connection goes without a ping, unless a spoke asks for its own interval.
     pub keepalive: Duration,
 }
 
@@ -103,10 +103,17 @@ enum Socket {
     WebSocket(TcpStream, Option<TlsAcceptor>),
 }
 
+struct Established {
+    stream: Box<TlsStream<Transport>>,
+    /// Its slot among the anonymous connections, if the client has no certificate.
+    anonymous: Option<Slot>,
+    /// The ping interval that the client asks for.
+    keepalive: Option<Duration>,
+}
+
 /// The streams are boxed, because the connection's task would reserve their size for each function that they pass through.
 enum Handshake {
-    /// With its slot among the anonymous connections if the client has no certificate.
-    Established(Box<TlsStream<Transport>>, Option<Slot>),
+    Established(Established),
     Deferred(Box<StartHandshake<Transport>>),
     HealthCheck,
 }
@@ -212,10 +219,11 @@ impl Acceptor {
             if !has_priority && self.backlog.defers(slot.origin(), Instant::now()) {
                 return Ok(Handshake::Deferred(Box::new(start)));
             }
+            let keepalive = start.client_hello().alpn().into_iter().flatten().find_map(requested_keepalive);
             let stream = start.into_stream(Arc::clone(&trust.config)).await?;
             let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
             let anonymous = if is_anonymous { Some(self.anonymous.admit(slot.origin()).await) } else { None };
-            Ok::<_, io::Error>(Handshake::Established(Box::new(stream), anonymous))
+            Ok::<_, io::Error>(Handshake::Established(Established { stream: Box::new(stream), anonymous, keepalive }))
         };
         // The time in the queue does not count against the timeout.
         slot.wait_for_turn().await;
@@ -224,15 +232,9 @@ impl Acceptor {
     }
 
     /// `None` if there is no connection to serve.
-    async fn establish(
-        &self,
-        socket: Socket,
-        address: SocketAddr,
-        trust: &Trust,
-        slot: Slot,
-    ) -> Option<(Box<TlsStream<Transport>>, Option<Slot>)> {
+    async fn establish(&self, socket: Socket, address: SocketAddr, trust: &Trust, slot: Slot) -> Option<Established> {
         match self.handshake(socket, trust, slot).await {
-            Ok(Handshake::Established(stream, anonymous)) => return Some((stream, anonymous)),
+            Ok(Handshake::Established(established)) => return Some(established),
             Ok(Handshake::HealthCheck) => {}
             Ok(Handshake::Deferred(_unanswered)) => {
                 self.metrics.connections_refused.inc();
@@ -250,7 +252,8 @@ impl Acceptor {
         let mut changes = self.trust.clone();
         let trust = changes.borrow_and_update().clone();
         // Boxed, so that an established connection does not keep the memory of its handshake.
-        let Some((stream, anonymous)) = Box::pin(self.establish(socket, address, &trust, slot)).await else { return };
+        let Some(established) = Box::pin(self.establish(socket, address, &trust, slot)).await else { return };
+        let Established { stream, anonymous, keepalive } = established;
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let peer = leaf.as_ref().and_then(|leaf| {
             let peer = Peer::of(std::slice::from_ref(leaf), trust.authority.hub_id())?;
@@ -281,7 +284,8 @@ impl Acceptor {
         // Dropping the set closes the connection.
         let mut serving = JoinSet::new();
         let runtime = if is_spoke { &self.spoke_runtime } else { &self.runtime };
-        serving.spawn_on(serve_http(stream, service, self.limits, [stop, closing]), runtime);
+        let ping = keepalive.filter(|_| is_spoke).unwrap_or_else(|| ping_interval(self.limits.keepalive));
+        serving.spawn_on(serve_http(stream, service, self.limits.handshake, ping, [stop, closing]), runtime);
         tokio::select! {
             ended = serving.join_next() => if let Some(Ok(Err(error))) = ended {
                 debug!(%address, %error, "connection ended");
@@ -320,7 +324,8 @@ async fn evicted(slot: Option<Slot>) {
 async fn serve_http(
     stream: Box<TlsStream<Transport>>,
     service: WithRemote,
-    Limits { handshake: request_timeout, keepalive, .. }: Limits,
+    request_timeout: Duration,
+    ping: Duration,
     mut stop: [watch::Receiver<bool>; 2],
 ) -> Result<(), hyper::Error> {
     let has_request = Arc::clone(&service.has_request);
@@ -341,7 +346,7 @@ async fn serve_http(
         })
         .max_header_list_size(limits::HEADER_BYTES_MAX)
         .max_send_buf_size(send_buffer)
-        .keep_alive_interval(ping_interval(keepalive))
+        .keep_alive_interval(ping)
         .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS));
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);

@@ -13,6 +13,9 @@ use tracing::{error, info};
 use crate::identity::{Authority, Error};
 use crate::limits;
 
+/// Most of the lifetime is always left, so that a spoke whose clock is days ahead accepts the certificate.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(limits::SERVER_CERTIFICATE_RENEWAL_SECS);
+
 /// The server certificate. It exists only in memory.
 #[derive(Debug)]
 pub struct Certificate {
@@ -46,8 +49,7 @@ impl Certificate {
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
             let now = SystemTime::now();
             // A longer wait means that the certificate is from a clock that was ahead, and is not valid yet.
-            if renew_at.duration_since(now).is_ok_and(|wait| wait.as_secs() <= limits::SERVER_CERTIFICATE_SECS * 3 / 4)
-            {
+            if renew_at.duration_since(now).is_ok_and(|wait| wait <= RENEWAL_INTERVAL) {
                 continue;
             }
             match self.renew(&authority, &hosts, now) {
@@ -93,5 +95,18 @@ pub fn config(authority: &Authority, certificate: Arc<Certificate>) -> Result<Ar
 }
 
 fn renew_at(now: SystemTime, not_after: SystemTime) -> SystemTime {
-    now + not_after.duration_since(now).unwrap_or_default() * 2 / 3
+    now + RENEWAL_INTERVAL.min(not_after.duration_since(now).unwrap_or_default() * 2 / 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn six_days_are_left_at_renewal_and_a_short_lifetime_is_renewed_in_time() {
+        let hour = |hours: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(hours * 3_600);
+        let not_after = hour(0) + Duration::from_secs(limits::SERVER_CERTIFICATE_SECS);
+        assert_eq!(renew_at(hour(0), not_after) + Duration::from_secs(6 * 86_400), not_after);
+        assert_eq!(renew_at(hour(0), hour(3)), hour(2));
+    }
 }

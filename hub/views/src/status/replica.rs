@@ -82,6 +82,8 @@ pub struct Connection {
     pub ignores_suspensions: bool,
     /// Why the spoke could not renew its Lease, which makes it disconnect; empty if it has reported nothing.
     pub cluster_error: String,
+    /// How far the spoke's clock was ahead when it connected; 0 if that is unknown or within the tolerance.
+    pub clock_skew_secs: i64,
 }
 
 /// A spoke's rejection of a delta.
@@ -105,6 +107,7 @@ impl Connection {
         (self.connected, &self.version, &self.nack, self.ignores_suspensions)
             == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
             && self.cluster_error == other.cluster_error
+            && self.clock_skew_secs == other.clock_skew_secs
             && (self.connected || self.seen_unix_millis == other.seen_unix_millis)
     }
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use proto_install::options::{ClusterApi, parse_image, parse_name};
+use proto_model::limits;
 use proto_model::token::JoinToken;
 use spoke_core::agent::DiffPolicy;
 use spoke_core::status::local::time::parse_duration;
@@ -197,6 +198,10 @@ pub(crate) struct RunArgs {
     /// disabled
     #[arg(long, value_name = "ADDRESS", value_parser = parse_listen_address)]
     pub(crate) metrics: Option<ListenAddress>,
+    /// For a metered link, the longest time between two pings of the idle connection, such as 5m. The hub uses it too,
+    /// and notices a dead link that much later. Default: 15 to 25 seconds
+    #[arg(long, env = "DROVER_KEEPALIVE", value_name = "DURATION", value_parser = parse_keepalive)]
+    pub(crate) keepalive: Option<u64>,
     /// Format of the log, which is written to stderr
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log: LogFormat,
@@ -247,6 +252,12 @@ fn parse_listen_address(text: &str) -> Result<ListenAddress, &'static str> {
         None => text.parse().ok().map(|address| vec![address]),
     };
     addresses.map(ListenAddress).ok_or("expected IP:PORT or :PORT, such as 127.0.0.1:9090 or :9090")
+}
+
+fn parse_keepalive(text: &str) -> Result<u64, String> {
+    let (min, max) = (limits::SPOKE_KEEPALIVE_SECS_MIN, limits::SPOKE_KEEPALIVE_SECS_MAX);
+    let secs = parse_duration(text).ok().filter(|secs| (min..=max).contains(secs));
+    secs.ok_or_else(|| format!("expected a duration from {min}s to {}m, such as `5m`", max / 60))
 }
 
 /// Which live queries from the hub the spoke answers.

@@ -42,7 +42,7 @@ pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, hub: &mut C
         cluster: identity.cluster().to_owned(),
         csr: identity.signing_request().map_err(DirError::from)?.into(),
     };
-    let mut client = client(hub, tls::joining(token.ca)?).await?;
+    let mut client = client(hub, tls::joining(token.ca, identity.clock())?).await?;
     let response = answer(Box::pin(client.join(request))).await?;
     let response = validate(identity, &response)?;
     if !certificates(&response.roots).iter().any(|root| Digest::of(root) == token.ca) {
@@ -72,7 +72,7 @@ pub(crate) async fn renew(identity: &mut Identity, hub: &mut Candidates) -> Resu
         certificate: current.next.as_ref().unwrap_or(&current.certificates).clone().into(),
         csr: identity.signing_request().map_err(DirError::from)?.into(),
     };
-    let mut client = client(hub, tls::enrolled(&current.roots, None)?).await?;
+    let mut client = client(hub, tls::enrolled(&current.roots, None, identity.clock())?).await?;
     let response = answer(Box::pin(client.renew(request))).await?;
     let response = validate(identity, &response)?;
     if response.hub_id != current.hub_id {
@@ -81,6 +81,7 @@ pub(crate) async fn renew(identity: &mut Identity, hub: &mut Candidates) -> Resu
     let Enrollment { certificates, roots, incarnation, .. } = response;
     let roots = roots::updated(&current.roots, &roots, &certificates);
     identity.save(Enrollment { certificates, roots, incarnation, next: None, ..current })?;
+    identity.clock().record_renewal();
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use proto_dial::Tls;
 use proto_model::delta::Refusal;
@@ -26,7 +26,7 @@ use crate::hub::probe::Route;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream, with_address};
 use crate::hub::tls;
 use crate::identity::roots;
-use crate::identity::store::{Identity, Validity};
+use crate::identity::store::{Enrollment, Identity, Validity};
 
 impl From<EnrollError> for ConnectError {
     fn from(error: EnrollError) -> Self {
@@ -66,6 +66,8 @@ pub(crate) struct Reconnector {
     profile: watch::Sender<Profile>,
     /// Shared by all streams, because it holds the start of an interrupted part.
     reader: Reader,
+    /// Replaces the usual ping interval.
+    keepalive: Option<Duration>,
 }
 
 impl Reconnector {
@@ -95,7 +97,14 @@ impl Reconnector {
             channel: watch::Sender::default(),
             profile: watch::Sender::default(),
             reader: Reader::default(),
+            keepalive: None,
         }
+    }
+
+    /// Shortens the interval by up to 5%, so that a fleet is not pinged all at once.
+    pub(crate) fn with_keepalive(self, longest_secs: Option<u64>) -> Self {
+        let keepalive = longest_secs.map(|secs| Duration::from_secs(secs - rand::random_range(0..=secs / 20)));
+        Self { keepalive, ..self }
     }
 
     /// The connection of the current stream, for other calls that need the client certificate.
@@ -193,11 +202,10 @@ impl Reconnector {
             info!(address = hub.current, "joined the hub");
             return Ok(());
         }
-        let enrollment = self.identity.enrollment();
-        let newest = enrollment.map(|enrollment| enrollment.next.as_ref().unwrap_or(&enrollment.certificates));
-        let is_expired =
-            newest.and_then(|chain| Validity::of(chain)).is_none_or(|validity| validity.has_expired(SystemTime::now()));
-        if is_expired || self.must_renew {
+        let clock = self.identity.clock();
+        let newest = self.identity.enrollment().and_then(Enrollment::newest_validity);
+        let is_expired = newest.is_none_or(|validity| validity.has_expired(clock.now()));
+        if (is_expired && clock.may_renew()) || self.must_renew {
             self.must_renew = false;
             if let Err(error) = enroll::renew(&mut self.identity, hub).await.map_err(ConnectError::from) {
                 self.must_join = error.is_permanent && self.has_new_token();
@@ -257,8 +265,11 @@ impl Reconnector {
             return Ok((tls.clone(), validity));
         }
         let client_auth = Some((chain.as_str(), self.identity.key_der()));
-        let tls = tls::enrolled(&enrollment.roots, client_auth)
+        let mut tls = tls::enrolled(&enrollment.roots, client_auth, self.identity.clock())
             .map_err(|error| ConnectError::new(format!("cannot use the stored certificates: {error}")))?;
+        if let Some(interval) = self.keepalive {
+            tls = tls.with_keepalive(interval);
+        }
         self.tls = Some((chain.clone(), tls.clone()));
         Ok((tls, validity))
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
 use proto_model::profile::Profile;
+use proto_model::time::describe_clock_skew;
 use proto_wire::WireError;
 use proto_wire::sync::HubMessage;
 use proto_wire::sync::sync_client::SyncClient;
@@ -13,8 +14,9 @@ use proto_wire::to_spoke::{FromHub, Reader};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::codec::Streaming;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use crate::hub::channel::{Candidates, chain, is_expired};
@@ -22,6 +24,7 @@ use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll;
 use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::{Outbox, Outgoing};
+use crate::identity::hub_clock::unix_secs;
 use crate::identity::roots;
 use crate::identity::store::{Identity, Validity};
 use crate::limits;
@@ -119,12 +122,8 @@ impl SyncStream<'_> {
         let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
         let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
         let wants_profile = response.metadata().contains_key(proto_wire::WANTS_PROFILE);
-        if response.metadata().contains_key(proto_wire::WANTS_STRAYS) {
-            self.outbox.allow_strays();
-        }
-        if response.metadata().contains_key(proto_wire::WANTS_CLUSTER_ERROR) {
-            self.outbox.allow_cluster_errors();
-        }
+        self.allow_optional_messages(response.metadata());
+        let reported_skew_secs = self.compare_clocks(response.metadata());
         self.profile.mark_changed();
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };
@@ -137,6 +136,9 @@ impl SyncStream<'_> {
                 // Check every minute: one timer over days would not count the time that the machine is suspended.
                 () = sleep_until(tick), if is_established => {
                     tick = Instant::now() + Duration::from_secs(60);
+                    if self.has_clock_changed(reported_skew_secs) {
+                        return Ok(StreamEnd::Closed("reconnecting to report that the clock was set".into()));
+                    }
                     self.renew(&mut renewal);
                     self.identity.flush_or_warn().await;
                     self.reporter.connected();
@@ -172,6 +174,31 @@ impl SyncStream<'_> {
                 }
             }
         }
+    }
+
+    fn allow_optional_messages(&self, response: &MetadataMap) {
+        if response.contains_key(proto_wire::WANTS_STRAYS) {
+            self.outbox.allow_strays();
+        }
+        if response.contains_key(proto_wire::WANTS_CLUSTER_ERROR) {
+            self.outbox.allow_cluster_errors();
+        }
+    }
+
+    /// Takes the hub's time, and returns the skew. `None` if the hub does not compare clocks.
+    fn compare_clocks(&self, response: &MetadataMap) -> Option<i64> {
+        self.identity.clock().hear(proto_wire::clock_secs(response)?);
+        let skew_secs = self.identity.clock().skew_secs(SystemTime::now());
+        if let Some(skew) = describe_clock_skew(skew_secs) {
+            warn!("this machine's {skew}; synchronize the clocks");
+        }
+        Some(skew_secs)
+    }
+
+    /// The two ends exchange their times only when a stream opens.
+    fn has_clock_changed(&self, reported_skew_secs: Option<i64>) -> bool {
+        let skew_secs = self.identity.clock().skew_secs(SystemTime::now());
+        reported_skew_secs.is_some_and(|reported| reported.abs_diff(skew_secs) > limits::SPOKE_CLOCK_SKEW_SECS_MAX)
     }
 
     /// Rate-limited, because each event makes the agent take a step.
@@ -230,7 +257,8 @@ impl SyncStream<'_> {
     }
 
     fn renew(&self, renewal: &mut Renewal) {
-        if renewal.take_due(SystemTime::now()) {
+        let clock = self.identity.clock();
+        if clock.may_renew() && renewal.take_due(clock.now()) {
             match self.identity.signing_request() {
                 Ok(request) => self.outbox.push(ToHub::Renew(request.into())),
                 Err(error) => {
@@ -242,13 +270,14 @@ impl SyncStream<'_> {
 
     fn store_certificate(&mut self, pem: &[u8]) -> Result<StreamEnd, ConnectError> {
         let chain = String::from_utf8(pem.to_vec()).unwrap_or_default();
-        let validity = Validity::of(&chain).filter(|one| !one.has_expired(SystemTime::now()));
+        let validity = Validity::of(&chain).filter(|one| !one.has_expired(self.identity.clock().now()));
         if validity.is_none() || !self.identity.owns(&chain) {
             return Err(ConnectError::new(
                 "the hub sent a certificate that is invalid, expired or not for this spoke's key",
             ));
         }
         self.identity.save_renewed(chain).map_err(|error| ConnectError::new(error.to_string()))?;
+        self.identity.clock().record_renewal();
         info!("renewed the client certificate");
         Ok(StreamEnd::Renewed)
     }
@@ -256,7 +285,9 @@ impl SyncStream<'_> {
 
 async fn open(channel: Channel, outbox: &Arc<Outbox>) -> Result<Response<Streaming<HubMessage>>, ConnectError> {
     let mut client = SyncClient::new(channel).max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
-    let opened = client.connect(Outgoing(Arc::clone(outbox))).await;
+    let mut request = Request::new(Outgoing(Arc::clone(outbox)));
+    request.metadata_mut().insert(proto_wire::CLOCK, unix_secs(SystemTime::now()).into());
+    let opened = client.connect(request).await;
     opened.map_err(|status| ConnectError::caused_by(&status, status_reason(&status)))
 }
 

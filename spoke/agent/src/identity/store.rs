@@ -1,5 +1,6 @@
 //! Stores the spoke's identity: its private key, its certificates and the hub that issued them.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto_model::join::{ENROLLMENT_FILE, KEY_FILE};
@@ -10,9 +11,11 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
+use crate::identity::hub_clock::HubClock;
 use crate::identity::roots::is_same_hub;
 use crate::identity::secret::SecretError;
 use crate::identity::state_dir::{DirError, StateDir};
+use crate::runtime::clock::Clock;
 
 const HOLDER_FILE: &str = "holder";
 
@@ -36,6 +39,13 @@ pub(crate) struct Enrollment {
     pub(crate) token_id: String,
 }
 
+impl Enrollment {
+    /// The validity of the renewed chain if there is one, and otherwise of the current one.
+    pub(crate) fn newest_validity(&self) -> Option<Validity> {
+        Validity::of(self.next.as_ref().unwrap_or(&self.certificates))
+    }
+}
+
 /// The spoke's key and, once it has joined, its enrollment.
 #[derive(Debug)]
 pub(crate) struct Identity {
@@ -43,6 +53,7 @@ pub(crate) struct Identity {
     cluster: String,
     key: KeyPair,
     enrollment: Option<Enrollment>,
+    clock: Arc<HubClock>,
 }
 
 impl Identity {
@@ -67,7 +78,9 @@ impl Identity {
             ),
             None => None,
         };
-        let mut identity = Self { dir, cluster: cluster.to_owned(), key, enrollment };
+        let clock = Arc::new(HubClock::new(Clock::new()));
+        let mut identity = Self { dir, cluster: cluster.to_owned(), key, enrollment, clock };
+        identity.update_time_floor();
         identity.apply_token(token)?;
         Ok(identity)
     }
@@ -112,7 +125,17 @@ impl Identity {
             .map_err(|error| self.dir.corrupt(ENROLLMENT_FILE, error.to_string()))?;
         self.dir.write(ENROLLMENT_FILE, &bytes)?;
         self.enrollment = Some(enrollment);
+        self.update_time_floor();
         Ok(())
+    }
+
+    pub(crate) fn clock(&self) -> &Arc<HubClock> {
+        &self.clock
+    }
+
+    fn update_time_floor(&self) {
+        let validity = self.enrollment.as_ref().and_then(Enrollment::newest_validity);
+        self.clock.set_floor(validity.map(|validity| validity.not_before));
     }
 
     /// Stores the current addresses of the hub's replicas.
@@ -184,10 +207,11 @@ impl Identity {
     /// It is never in the Secret: two Pods share that during a rolling update, and only one may hold the Lease.
     pub(crate) fn holder(&self) -> Result<String, DirError> {
         if let Some(bytes) = self.dir.read_local(HOLDER_FILE)? {
-            return String::from_utf8(bytes)
-                .ok()
-                .filter(|text| name::check_label("holder", text, 80).is_ok())
-                .ok_or_else(|| self.dir.corrupt(HOLDER_FILE, "not a valid lease holder name"));
+            match String::from_utf8(bytes) {
+                Ok(holder) if name::check_label("holder", &holder, 80).is_ok() => return Ok(holder),
+                // The name is random, so a new one only costs the wait for the old one's Lease.
+                _ => tracing::warn!("{} is damaged; replacing it", self.dir.path().join(HOLDER_FILE).display()),
+            }
         }
         let holder = format!("{}-{:016x}", self.cluster, rand::random::<u64>());
         self.dir.write_local(HOLDER_FILE, holder.as_bytes())?;
@@ -290,6 +314,20 @@ mod tests {
         assert!(again.enrollment().is_none());
         drop(again);
         assert!(matches!(open(root.path(), "edge-1", None), Err(DirError::NoToken(_))));
+    }
+
+    #[test]
+    fn damaged_holder_is_replaced_once_and_the_key_stays() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = open(root.path(), "edge-1", Some(&token(Digest::of(b"ca")))).unwrap();
+        let key = std::fs::read(root.path().join(KEY_FILE)).unwrap();
+        for damaged in [&b""[..], b"\0\0\0", b"\xff", b"Not a name"] {
+            std::fs::write(root.path().join(HOLDER_FILE), damaged).unwrap();
+            let holder = identity.holder().unwrap();
+            assert!(holder.starts_with("edge-1-"), "{holder}");
+            assert_eq!(identity.holder().unwrap(), holder);
+        }
+        assert_eq!(std::fs::read(root.path().join(KEY_FILE)).unwrap(), key);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Starts and stops a spoke: wires the event loop to its components and spawns the background tasks.
 
 pub(crate) mod age_keys;
-mod clock;
+pub(crate) mod clock;
 mod comparison;
 mod dry_run;
 pub(crate) mod event_loop;
@@ -66,6 +66,8 @@ pub struct Config {
     /// Only needed to join the hub.
     pub token: Option<JoinToken>,
     pub lease_secs: u32,
+    /// The longest time between two pings of an idle connection, at both ends. `None` for the usual interval.
+    pub keepalive_secs: Option<u64>,
     /// Which live queries from the hub are answered.
     pub ask: DiffPolicy,
     /// Whether unmerged objects are dry-run.
@@ -123,6 +125,7 @@ impl Config {
             cluster,
             token,
             lease_secs: limits::LEASE_SECS,
+            keepalive_secs: None,
             ask: DiffPolicy::default(),
             answers_plans: false,
             metrics: Vec::new(),
@@ -173,6 +176,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     let report_task =
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
+    let reconnector = reconnector.with_keepalive(config.keepalive_secs);
     let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
     let profile_task =
         managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, variables, reconnector.profile())));

@@ -36,6 +36,7 @@ pub(super) fn cluster(view: ClusterView, now_millis: u64) -> wire::ClusterDetail
         hold: view.hold.as_ref().map(hold),
         last_seen_time: timestamp(connection.seen_unix_millis),
         spoke_version: connection.version,
+        clock_skew_secs: connection.clock_skew_secs,
         declared: view.declared,
         revoked: view.revoked,
         incarnation: view.incarnation,
