@@ -169,7 +169,7 @@ pub enum ReadError {
     )]
     HistoryTooLong { old: String, new: String, max: usize },
     /// An object is missing or corrupt.
-    #[error("commit {commit} cannot be read: {reason}; remove the mirror's directory to fetch it again")]
+    #[error("commit {commit} cannot be read: {reason}; the next fetch rebuilds the mirror if it is damaged")]
     Corrupt { commit: String, reason: String },
 }
 

@@ -20,7 +20,7 @@ use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 use crate::github_app::{AppTokens, GitHubApp, Permission};
 use crate::rate_limit::RateLimits;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
-use crate::{limits, local, ssh};
+use crate::{limits, local, mirror, ssh};
 
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
@@ -187,8 +187,13 @@ impl Fetcher {
         // A child whose reservation cannot grow starts again with its whole limit.
         for bytes in [0, memory_bytes_max] {
             let Ok(memory) = timeout(self.deadline, self.reserve(bytes)).await else { break };
-            if let Some(response) = Box::pin(self.run_within(memory, &request, location)).await? {
-                return Ok(response);
+            match Box::pin(self.run_within(memory, &request, location)).await {
+                Ok(Some(response)) => return Ok(response),
+                Ok(None) => {}
+                Err(error) => {
+                    suspect_mirror(&request, &error).await;
+                    return Err(error);
+                }
             }
         }
         Err(failed(source, "renderings and other fetches left it no memory in time; raise the hub's memory limit"))
@@ -247,6 +252,15 @@ impl Fetcher {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         command.spawn().map(ProcessGroup).map_err(|error| failed(source, &format!("cannot start it: {error}")))
+    }
+}
+
+/// A damaged pack can crash the child, and an image update reports unreadable objects as a failed fetch.
+async fn suspect_mirror(request: &Request, error: &FetchError) {
+    let is_update = request.update.is_some();
+    if matches!((error, is_update), (FetchError::Child { .. }, _) | (FetchError::Failed { .. }, true)) {
+        let dir = request.source.dir.clone();
+        let _ = spawn_blocking(move || mirror::suspect(&dir, "")).await;
     }
 }
 

@@ -123,18 +123,27 @@ pub(crate) fn ancestry(repository: &gix::Repository, old: ObjectId, new: ObjectI
     Ok(if is_truncated { Ancestry::Unknown } else { Ancestry::No })
 }
 
-/// Opens the mirror and runs `work` on the blocking pool.
+/// Opens the mirror and runs `work` on the blocking pool. After a failed read, the next fetch checks the mirror.
 pub(crate) async fn on_mirror<T: Send + 'static>(
     dir: std::path::PathBuf,
     work: impl FnOnce(&gix::Repository) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
     let at = dir.clone();
     let done = spawn_blocking(move || {
-        let mut repository =
-            mirror::open_any(&dir).map_err(|error| ReadError::Mirror { dir, reason: explain(&error) })?;
-        // Commits and trees are read twice.
-        repository.object_cache_size_if_unset(4 * 1024 * 1024);
-        work(&repository)
+        let read = || {
+            let mut repository = mirror::open_any(&dir)
+                .map_err(|error| ReadError::Mirror { dir: dir.clone(), reason: explain(&error) })?;
+            // Commits and trees are read twice.
+            repository.object_cache_size_if_unset(4 * 1024 * 1024);
+            work(&repository)
+        };
+        let result = mirror::guarded(read).unwrap_or_else(|reason| Err(ReadError::Mirror { dir: dir.clone(), reason }));
+        match &result {
+            Err(ReadError::Corrupt { commit, .. } | ReadError::NoCommit { commit }) => mirror::suspect(&dir, commit),
+            Err(ReadError::Mirror { .. }) => mirror::suspect(&dir, ""),
+            _ => {}
+        }
+        result
     });
     done.await.unwrap_or_else(|error| Err(ReadError::Mirror { dir: at, reason: error.to_string() }))
 }

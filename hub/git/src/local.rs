@@ -8,6 +8,9 @@ use crate::source::Reference;
 /// Returns the commit that the ref points to, if it is already the mirror's head. Any error yields `None`, so that the
 /// child runs and reports it.
 pub(crate) fn unchanged(repository: &Path, reference: &Reference, dir: &Path) -> Option<String> {
+    if mirror::is_suspect(dir) {
+        return None;
+    }
     let mirrored = mirror::head_commit(&mirror::open(dir).ok()?)?;
     let head = match reference {
         Reference::Commit(id) => *id,

@@ -2,7 +2,9 @@
 //!
 //! Only the fetch child writes to it, one child at a time, and each cleans up after a killed predecessor. Every fetch
 //! adds a pack and none is removed. A mirror with too many packs or bytes is therefore replaced by a fresh clone, which
-//! keeps the accepted head.
+//! keeps the accepted head. So is a damaged one.
+
+mod damage;
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
@@ -20,6 +22,8 @@ use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
 use crate::watchdog::PartialResult;
 use crate::{child, copy, limits};
+
+pub(crate) use damage::{guarded, is_suspect, suspect};
 
 const NAME: &str = "mirror.git";
 /// The replacement mirror while it is being fetched.
@@ -77,15 +81,24 @@ fn head_object(repository: &gix::Repository) -> Option<ObjectId> {
 /// Fetches a source into its mirror. Runs in the child.
 pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetched, FetchError> {
     sandboxed(request, &[], |job, git| {
-        let (fetched, target) = job.fetch(git, &request.limits)?;
-        partial.set(&fetched);
-        job.fetch_ancestry(git, &target, &fetched.commit)?;
-        Ok(fetched)
+        let attempt = || {
+            let (fetched, target) = job.fetch(git, &request.limits)?;
+            partial.set(&fetched);
+            job.fetch_ancestry(git, &target, &fetched.commit)?;
+            Ok(fetched)
+        };
+        match attempt() {
+            Err(error @ FetchError::Mirror { .. }) => {
+                suspect(&request.source.dir, "");
+                if job.repair(git)? { attempt() } else { Err(error) }
+            }
+            result => result,
+        }
     })
 }
 
-/// Loads the credentials, enters the sandbox and calls `work` with the mirror's path. `writable` adds to the folders
-/// that the sandbox can write to.
+/// Loads the credentials, enters the sandbox, repairs the mirror and calls `work` with its path. `writable` adds to the
+/// folders that the sandbox can write to.
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has the sandbox"))]
 pub(crate) fn sandboxed<T>(
     request: &Request,
@@ -113,7 +126,9 @@ pub(crate) fn sandboxed<T>(
     // Untrusted data is parsed from here on.
     #[cfg(target_os = "linux")]
     crate::sandbox::enter(&source.dir, writable, &location, request.private.as_deref());
-    work(&FetchJob { source, reference, remote, keys }, &git)
+    let job = FetchJob { source, reference, remote, keys };
+    job.repair(&git)?;
+    work(&job, &git)
 }
 
 /// One fetch of a source.
@@ -188,10 +203,15 @@ impl FetchJob<'_> {
         }
     }
 
-    /// Replaces the mirror with a newly fetched one. After an error the old mirror stays in place.
+    /// Replaces the mirror with a newly fetched one.
     fn rebuild(&self, git: &Path, target: &Target, depth: Shallow) -> Result<(), FetchError> {
+        self.replace(git, |fresh| self.fill_replacement(git, fresh, target, depth))
+    }
+
+    /// Replaces the mirror with the one that `fill` creates. After an error the old mirror stays in place.
+    fn replace(&self, git: &Path, fill: impl FnOnce(&Path) -> Result<(), FetchError>) -> Result<(), FetchError> {
         let (fresh, old) = (self.source.dir.join(FRESH), self.source.dir.join(OLD));
-        let result = self.fill_replacement(git, &fresh, target, depth).and_then(|()| {
+        let result = fill(&fresh).and_then(|()| {
             let swap = fs::rename(git, &old).and_then(|()| fs::rename(&fresh, git));
             swap.map_err(|error| unusable(git, error))
         });
@@ -284,11 +304,7 @@ impl FetchJob<'_> {
         let io_error = |error: io::Error| unusable(git, error);
         if git.exists() {
             remove_leftovers(git).map_err(io_error)?;
-            if let Ok(repository) = self.open(git) {
-                return Ok(repository);
-            }
-            // Foreign or half-created. Everything in it can be fetched again.
-            remove(git)?;
+            return self.open(git);
         }
         fs::create_dir_all(git).map_err(io_error)?;
         let options = gix::open::Options::isolated();

@@ -2,6 +2,7 @@
 
 mod access;
 mod common;
+mod damage;
 mod faults;
 mod hosts;
 mod images;
