@@ -3,4 +3,5 @@
 pub mod budget;
 pub mod file;
 pub mod heap;
+pub mod init;
 pub mod process;

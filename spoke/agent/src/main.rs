@@ -30,6 +30,9 @@ fn main() -> ExitCode {
     {
         return supervisor::run(arguments);
     }
+    if let Some(code) = proto_os::init::reap_orphans() {
+        return code;
+    }
     let args = Args::from_process();
     let result = match (args.command, args.run) {
         (Some(command), _) => cli::run(command),
