@@ -11,10 +11,12 @@ use hub_desired::source::catalog::DurationSpec;
 use crate::identity::Role;
 use crate::limits;
 
+mod ca;
 mod peers;
 mod web;
 mod websocket;
 
+pub use ca::CaFiles;
 pub use peers::{Bootstrap, Peers};
 pub use web::Web;
 pub use websocket::WebSocket;
@@ -102,6 +104,8 @@ pub struct Init {
     /// Where to write the first administrator's context file [default: admin.context.json in --dir].
     #[arg(long, value_name = "FILE")]
     pub context: Option<PathBuf>,
+    #[command(flatten)]
+    pub ca: CaFiles,
 }
 
 #[derive(Debug, Args)]

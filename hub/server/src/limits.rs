@@ -103,7 +103,7 @@ pub const DEPARTURES_PER_ENTRY_MAX: usize = 200;
 pub const CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
 /// How long after expiry a certificate can still be renewed.
 pub const CERTIFICATE_GRACE_SECS: u64 = 180 * 24 * 3600;
-/// Lifetime of the hub's CA.
+/// Lifetime of a self-signed CA.
 pub const AUTHORITY_CERTIFICATE_SECS: u64 = 20 * 365 * 24 * 3600;
 /// Lifetime of the hub's server certificate, and the age at which it is renewed.
 pub const SERVER_CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
@@ -135,6 +135,9 @@ pub const LOG_ERROR_BYTES_MAX: usize = 2 * 1024;
 /// Bundles that one `GetCaller` request can ask about.
 pub const CALLER_BUNDLES_MAX: usize = 1_000;
 
+/// The CA is reported as expiring this long before, which leaves a month to get an intermediate and one for the overlap.
+/// Keep this in sync with the alert `DroverCaExpiring`.
+pub const CA_EXPIRY_WARNING_SECS: u64 = 60 * DAY_SECS;
 /// Default time for which the old CA stays trusted. Keep this in sync with the help of `drover hub rotate-ca`.
 pub const CA_OVERLAP_SECS: u64 = 30 * DAY_SECS;
 pub const CA_OVERLAP_SECS_MAX: u64 = 365 * DAY_SECS;

@@ -23,6 +23,9 @@ fn main() -> ExitCode {
     if let Some(code) = hub_git::child_main().or_else(hub_render::child_main) {
         return code;
     }
+    if let Some(code) = proto_os::init::reap_orphans() {
+        return code;
+    }
     heap::configure();
     let cli = Cli::parse_from(with_default_command(std::env::args_os()));
     log_to_stderr(cli.log_format);
@@ -52,8 +55,9 @@ fn main() -> ExitCode {
 async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Init(args) => {
-            let dir = DataDir::new(&args.dir);
-            let created = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
+            let (dir, context, intermediate) = (DataDir::new(&args.dir), args.context.as_deref(), args.ca.read()?);
+            let created =
+                identity::init(&dir, &args.advertise, context, intermediate.as_ref(), SystemTime::now()).await?;
             print_line(&serde_json::json!({"hub_id": created.hub_id, "context": created.context}));
             Ok(())
         }
@@ -67,7 +71,6 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Bootstrap(args) => {
             let hub_id = tokio::select! {
                 hub_id = hub_server::bootstrap::run(&args) => hub_id?,
-                // As PID 1 of an init container, the process would otherwise ignore the signal.
                 () = stop_requested()? => anyhow::bail!("stopped before the replica was initialized"),
             };
             print_line(&serde_json::json!({"hub_id": hub_id}));

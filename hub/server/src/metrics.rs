@@ -57,6 +57,7 @@ pub struct Metrics {
     pub voters: Gauge,
     pub recovering: Gauge,
     pub diverged: Gauge,
+    pub ca_expiry: Gauge,
     pub ca_overlap_end: Gauge,
     pub clusters_on_old_ca: Gauge,
 }
@@ -103,6 +104,7 @@ impl Default for Metrics {
             voters: metric(r, "voters", "Voting replicas"),
             recovering: metric(r, "recovering", "1 if a restored or recovered hub is waiting for `drover hub resume`"),
             diverged: metric(r, "diverged", "1 if another replica's state differs from this one's"),
+            ca_expiry: metric(r, "ca_expiry_timestamp_seconds", "When the current CA expires"),
             ca_overlap_end: metric(r, "ca_overlap_end_timestamp_seconds", "When the old CA stops being trusted, or 0"),
             clusters_on_old_ca: metric(r, "clusters_on_old_ca", "Clusters that have not moved to the current CA"),
             registry,

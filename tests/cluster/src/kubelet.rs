@@ -165,6 +165,16 @@ impl Kubelet {
         Ok(command)
     }
 
+    /// The children of process 1 in a Pod's current container that have exited and are not reaped.
+    pub fn zombies(&self, pod: &str) -> Result<usize> {
+        let pod = self.pods.get(pod).with_context(|| format!("{pod} does not run"))?;
+        let first = *sys::children(pod.process.pid())?.first().context("the container has no process")?;
+        let is_zombie = |pid: &u32| {
+            fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("State:\tZ"))
+        };
+        Ok(sys::children(first)?.into_iter().filter(is_zombie).count())
+    }
+
     fn address(&self, pod: &str) -> String {
         format!("{}.{}", self.network, self.addresses.get(pod).copied().unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! Runs OpenSSH's server on loopback, as a host for Ansible.
+//! Runs OpenSSH's server on loopback, as a host for Ansible or a Git server.
 //!
 //! bubblewrap gives it a user of its own, whose home is a temporary folder, so it needs neither root nor an account. Sessions
 //! see the test's files and write them as the test's user.
@@ -56,6 +56,18 @@ impl Sshd {
             Ok(fs::read_to_string(process.log())?.contains("Server listening"))
         })?;
         Ok(Self { _process: process, dir, port })
+    }
+
+    /// The URL of a Git repository on this machine.
+    #[must_use]
+    pub fn git_url(&self, repository: &Path) -> String {
+        format!("ssh://{USER}@127.0.0.1:{}{}", self.port, repository.display())
+    }
+
+    /// The files of a source's credentials, by name.
+    pub fn credentials(&self) -> Result<Json> {
+        let read = |name| fs::read_to_string(self.dir.path().join(name));
+        Ok(json!({"ssh-key": read("client")?, "known_hosts": read("known_hosts")?}))
     }
 
     /// The inventory variables that reach this server. JSON is valid in a YAML inventory.

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 use super::bootstrap::{CreatedHub, Location};
+use super::intermediate::CaFiles;
 use crate::context;
 use crate::output::{self, Output, document};
 use crate::programs::Program;
@@ -15,14 +16,15 @@ pub struct Arguments {
     #[command(flatten)]
     location: Location,
     #[command(flatten)]
+    ca: CaFiles,
+    #[command(flatten)]
     output: Output,
 }
 
 pub fn run(arguments: &Arguments, context: Option<PathBuf>) -> Result<ExitCode> {
     let context = context.map_or_else(context::default_path, Ok)?;
-    let Some(CreatedHub { response, dir, context }) = arguments.location.create("init", &[], Some(&context))? else {
-        return Ok(ExitCode::FAILURE);
-    };
+    let created = arguments.location.create("init", &arguments.ca.arguments(), Some(&context))?;
+    let Some(CreatedHub { response, dir, context }) = created else { return Ok(ExitCode::FAILURE) };
     let created =
         document::HubInitialized { hub_id: response["hub_id"].as_str().unwrap_or_default().to_owned(), context };
     arguments.output.show(&created, |_| {

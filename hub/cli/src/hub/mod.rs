@@ -3,6 +3,7 @@
 pub mod backup;
 mod bootstrap;
 pub mod init;
+mod intermediate;
 pub mod replicas;
 pub mod resume;
 pub mod rotate_ca;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::ArgGroup;
 use hub_core::limits;
 use proto_model::time::utc;
@@ -13,6 +13,7 @@ use proto_wire::{Timestamp, unix_millis};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::intermediate::CaFiles;
 use crate::client::{Client, request_id};
 use crate::error::Error;
 use crate::output::time::{now_unix_millis, parse_duration, relative, rfc3339};
@@ -20,10 +21,16 @@ use crate::output::{self, Output, push_line};
 
 #[derive(clap::Args)]
 #[command(group = ArgGroup::new("step").args(["overlap", "status", "extend", "finish"]))]
+#[command(group = ArgGroup::new("next").args(["ca_cert", "self_signed"]).conflicts_with_all(["status", "extend", "finish"]))]
 pub struct Arguments {
     /// How long the old CA stays trusted; at most 365d [default: 30d]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     overlap: Option<Duration>,
+    #[command(flatten)]
+    ca: CaFiles,
+    /// Replace an intermediate CA with a self-signed one
+    #[arg(long, conflicts_with = "ca_key")]
+    self_signed: bool,
     /// Only show the rotation, and who has not moved to the new CA
     #[arg(long)]
     status: bool,
@@ -52,6 +59,12 @@ pub struct CaRotation {
     pub ca: String,
     /// SHA-256 of that certificate, in hexadecimal.
     pub fingerprint: String,
+    /// The name of the CA that issued it, if it is an intermediate.
+    pub issuer: Option<String>,
+    /// When it expires.
+    pub expires: Option<String>,
+    /// Whether it expires so soon that it should be replaced now.
+    pub expiring: bool,
     /// When the latest rotation started.
     pub started: Option<String>,
     /// When its overlap ends, or ended.
@@ -64,6 +77,8 @@ pub struct CaRotation {
     pub old_replicas: Vec<String>,
     #[serde(skip)]
     ends_unix_millis: u64,
+    #[serde(skip)]
+    expires_unix_millis: u64,
 }
 
 impl From<wire::CaRotation> for CaRotation {
@@ -78,6 +93,10 @@ impl From<wire::CaRotation> for CaRotation {
             started: rfc3339(millis(rotation.start_time)),
             ends: rfc3339(millis(rotation.end_time)),
             ends_unix_millis: millis(rotation.end_time),
+            issuer: Some(rotation.issuer).filter(|issuer| !issuer.is_empty()),
+            expires: rfc3339(millis(rotation.expire_time)),
+            expires_unix_millis: millis(rotation.expire_time),
+            expiring: rotation.expiring,
             ca: rotation.ca,
             fingerprint: rotation.fingerprint,
             old_clusters: rotation.old_clusters,
@@ -91,9 +110,17 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     // Reading first also moves this context to the new CA, before --finish could lock it out.
     let mut rotation = get(&mut client).await?;
     if !arguments.status {
+        let intermediate = arguments.ca.read()?;
+        ensure!(
+            intermediate.is_none() || rotation.expires.is_some(),
+            "this hub is too old to use an intermediate CA; upgrade all its replicas first"
+        );
         let step = match (arguments.finish, arguments.extend) {
             (true, _) => Step::Finish,
             (false, Some(_)) => Step::Extend,
+            (false, None) if intermediate.is_some() => Step::StartIntermediate,
+            // An older hub does not know this step, and has no intermediate.
+            (false, None) if arguments.self_signed && rotation.issuer.is_some() => Step::StartSelfSigned,
             (false, None) => Step::Start,
         };
         let overlap_secs = arguments.overlap.or(arguments.extend).map_or(0, |overlap| overlap.as_secs());
@@ -104,14 +131,14 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             // The hub rejects anything this long.
             overlap_seconds: u32::try_from(overlap_secs).unwrap_or(u32::MAX),
             force: arguments.force,
-            intermediate: None,
+            intermediate,
         };
         let response = client.access_call(async |mut hub| hub.rotate_ca(request.clone()).await).await?;
         rotation = response.rotation.unwrap_or_default().into();
         if let Ok(current) = rotation.fingerprint.parse() {
             client.follow_rotation(current).await;
         }
-        if step == Step::Start {
+        if !matches!(step, Step::Extend | Step::Finish) {
             output::write_stderr("Take a new backup: one from before now cannot serve the spokes that have moved.");
         }
     }
@@ -124,11 +151,12 @@ async fn get(client: &mut Client) -> Result<CaRotation, Error> {
     Ok(response.rotation.unwrap_or_default().into())
 }
 
-/// The lines for `drover hub status`. Empty unless a rotation needs attention, and if the hub is too old or the caller
+/// The lines for `drover hub status`. Empty unless the CA or a rotation needs attention, and if the hub is too old or the caller
 /// may not read the whole fleet.
 pub(super) async fn summary(client: &mut Client) -> String {
-    let needs_attention =
-        |one: &CaRotation| one.state == "overlap" || !one.old_clusters.is_empty() || !one.old_replicas.is_empty();
+    let needs_attention = |ca: &CaRotation| {
+        ca.expiring || ca.state == "overlap" || !ca.old_clusters.is_empty() || !ca.old_replicas.is_empty()
+    };
     let rotation = get(client).await.ok().filter(needs_attention);
     rotation.map(|rotation| format!("\n{}", rotation.text(false, now_unix_millis()))).unwrap_or_default()
 }
@@ -144,6 +172,17 @@ impl CaRotation {
         let mut text = String::new();
         push_line(&mut text, &format!("CA rotation: {state}"));
         push_line(&mut text, &format!("Current CA:  sha256:{}", self.fingerprint));
+        let expiry =
+            format!("{} ({})", utc(self.expires_unix_millis), relative(self.expires_unix_millis, now_unix_millis));
+        if let Some(issuer) = &self.issuer {
+            push_line(&mut text, &format!("Issued by:   {issuer}"));
+            push_line(&mut text, &format!("Expires:     {expiry}"));
+        }
+        if self.expiring {
+            let flags = if self.issuer.is_some() { " --ca-cert FILE --ca-key FILE" } else { "" };
+            push_line(&mut text, &format!("warning: the CA expires on {expiry}, and then nobody can connect"));
+            push_line(&mut text, &format!("  Replace it with `drover hub rotate-ca{flags}`."));
+        }
         let groups =
             [("cluster", &self.old_clusters), ("replica", &self.old_replicas), ("operator", &self.old_operators)];
         for ((noun, names), step) in groups.into_iter().zip(steps).filter(|((_, names), _)| !names.is_empty()) {
@@ -178,6 +217,18 @@ const FINISHED_STEPS: [&str; 3] = [
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_an_intermediate_that_is_about_to_expire() {
+        let text = |expiring| {
+            let (issuer, expire_time) = ("CN=Acme Root".to_owned(), proto_wire::timestamp(61_000));
+            CaRotation::from(wire::CaRotation { issuer, expire_time, expiring, ..Default::default() })
+                .text(false, 1_000)
+        };
+        assert!(text(false).ends_with("Issued by:   CN=Acme Root\nExpires:     1970-01-01T00:01:01Z (in 1m)\n"));
+        assert!(text(true).contains("warning: the CA expires on 1970-01-01T00:01:01Z (in 1m)"));
+        assert!(text(true).contains("rotate-ca --ca-cert FILE --ca-key FILE"));
+    }
 
     #[test]
     fn lists_the_first_clusters_with_the_next_step() {

@@ -47,6 +47,8 @@ pub struct Bootstrap {
     /// Never create a new hub. If no replica has data, wait for `drover-hub restore` to fill the directory.
     #[arg(long)]
     pub no_create: bool,
+    #[command(flatten)]
+    pub ca: super::CaFiles,
 }
 
 fn hub_address(text: &str) -> Result<String, String> {

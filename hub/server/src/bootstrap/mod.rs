@@ -67,7 +67,8 @@ async fn initialize(dir: &DataDir, args: &args::Bootstrap, secret: &SharedSecret
         let answers = join_all(others.iter().map(|peer| secret.invite(peer, request.clone()))).await;
         let reason = match next_step(args.index == 0, args.no_create, answers) {
             Step::Create => {
-                let hub = identity::init(dir, &args.advertise, None, SystemTime::now()).await?;
+                let intermediate = args.ca.read()?;
+                let hub = identity::init(dir, &args.advertise, None, intermediate.as_ref(), SystemTime::now()).await?;
                 info!(hub_id = hub.hub_id, context = %hub.context.display(), "created a new hub");
                 break;
             }

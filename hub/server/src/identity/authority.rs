@@ -1,6 +1,8 @@
 //! The hub's certificate authority. Issues P-256 certificates for spokes, operators, replicas and the server.
 
+mod intermediate;
 mod rotation;
+mod signer;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -8,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use hub_core::state::command::CaKeys;
 use proto_model::Digest;
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::sign::CertifiedKey;
@@ -21,12 +23,14 @@ use zeroize::Zeroizing;
 use super::spiffe::Name;
 use super::{Error, Peer};
 use crate::limits;
+use signer::{Signer, certificate_pem};
 
+pub use intermediate::{Intermediate, Unfit};
 pub use proto_dial::SERVER_NAME;
 
 pub struct Authority {
     hub_id: String,
-    issuer: Issuer<'static, KeyPair>,
+    signer: Signer,
     key_pem: Zeroizing<String>,
     roots_pem: String,
     /// All trusted CAs; the first one signs.
@@ -41,6 +45,7 @@ pub struct Authority {
 #[derive(Clone, Debug)]
 pub struct ServerCertificate {
     pub key: Arc<CertifiedKey>,
+    /// The end of its regular lifetime. It ends earlier if the CA does, which no renewal changes.
     pub not_after: SystemTime,
 }
 
@@ -53,15 +58,50 @@ impl Authority {
         Ok((Self::load(hub_id, certificate.pem(), &key_pem)?, key_pem))
     }
 
-    /// `roots_pem` may contain several certificates; the first one signs.
-    pub fn load(hub_id: &str, roots_pem: String, key_pem: &str) -> Result<Self, Error> {
-        let roots = CertificateDer::pem_slice_iter(roots_pem.as_bytes())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| Error::BadPem("the CA certificates", error.to_string()))?;
-        let first = roots.first().ok_or_else(|| Error::BadPem("the CA certificates", "no certificate found".into()))?;
-        let issuer = Issuer::from_ca_cert_der(first, KeyPair::from_pem(key_pem)?)?;
-        let (hub_id, key_pem) = (hub_id.to_owned(), Zeroizing::new(key_pem.to_owned()));
-        Ok(Self { hub_id, issuer, key_pem, roots_pem, roots, serial: 0, previous: None, sealed: None })
+    /// Only the first certificate in `pem` is trusted. Any others are its issuers.
+    pub fn load(hub_id: &str, pem: String, key_pem: &str) -> Result<Self, Error> {
+        let root = CertificateDer::from_pem_slice(pem.as_bytes())
+            .map_err(|error| Error::BadPem("the CA's certificate", error.to_string()))?;
+        Ok(Self {
+            hub_id: hub_id.to_owned(),
+            signer: Signer::new(&root, KeyPair::from_pem(key_pem)?)?,
+            key_pem: Zeroizing::new(key_pem.to_owned()),
+            roots_pem: certificate_pem(&root),
+            roots: vec![root],
+            serial: 0,
+            previous: None,
+            sealed: None,
+        })
+    }
+
+    /// The name of the CA that issued this one. `None` if it is self-signed.
+    pub fn parent(&self) -> Option<&str> {
+        self.signer.parent.as_deref()
+    }
+
+    /// No certificate of this CA is valid for longer.
+    pub fn expiry(&self) -> SystemTime {
+        self.signer.not_after.into()
+    }
+
+    pub fn is_expiring(&self, now: SystemTime) -> bool {
+        self.expiry() <= now + Duration::from_secs(limits::CA_EXPIRY_WARNING_SECS)
+    }
+
+    pub fn check_expiry(&self, now: SystemTime) -> Result<(), Error> {
+        if now < self.expiry() { Ok(()) } else { Err(Error::Expired(self.expiry())) }
+    }
+
+    /// Logs it if the CA has expired or soon will.
+    pub fn log_expiry(&self, now: SystemTime) {
+        if let Err(error) = self.check_expiry(now) {
+            tracing::error!("{error}");
+        } else if self.is_expiring(now) {
+            tracing::warn!(
+                "the hub's CA expires on {}, and then nobody can connect; replace it with `drover hub rotate-ca`",
+                super::utc(self.expiry())
+            );
+        }
     }
 
     pub fn hub_id(&self) -> &str {
@@ -88,7 +128,7 @@ impl Authority {
 
     /// Signs a client's key. Everything in the request except the key is ignored.
     pub fn sign(&self, request: &Request, name: &Name, now: SystemTime) -> Result<String, Error> {
-        Ok(self.client_params(name, now)?.signed_by(&request.params.public_key, &self.issuer)?.pem())
+        Ok(certificate_pem(&self.signer.sign(self.client_params(name, now)?, &request.params.public_key, None)?))
     }
 
     /// Like [`Self::sign`], with a chosen end of validity.
@@ -101,32 +141,43 @@ impl Authority {
     ) -> Result<String, Error> {
         let mut params = self.client_params(name, now)?;
         params.not_after = OffsetDateTime::from(end);
-        Ok(params.signed_by(&request.params.public_key, &self.issuer)?.pem())
+        Ok(certificate_pem(&self.signer.sign(params, &request.params.public_key, None)?))
     }
 
     /// Generates a client key and certificate. Returns the certificate and the key, in PEM.
     pub fn issue(&self, name: &Name, now: SystemTime) -> Result<(String, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let certificate = self.client_params(name, now)?.signed_by(&key, &self.issuer)?;
+        let certificate = self.signer.sign(self.client_params(name, now)?, &key, None)?;
         // The leader must reach a replica that does not know the new CA yet, to send it the log.
         let previous = self.previous.as_ref().filter(|_| matches!(name, Name::Replica(_)));
-        let chain = certificate.pem() + previous.map_or("", |previous| &previous.cross_pem);
+        let chain = certificate_pem(&certificate) + previous.map_or("", |previous| &previous.cross_pem);
         Ok((chain, Zeroizing::new(key.serialize_pem())))
     }
 
-    /// Issues a server certificate for `hosts` (DNS names or IP addresses) and [`SERVER_NAME`].
+    /// Issues a server certificate for `hosts` (DNS names or IP addresses) and [`SERVER_NAME`]. It leaves out the hosts
+    /// that an intermediate's name constraints exclude, because one such name would make it invalid for all.
     pub fn server(&self, hosts: &[String], now: SystemTime) -> Result<ServerCertificate, Error> {
+        let mut permitted = Vec::new();
+        for host in std::iter::once("localhost").chain(hosts.iter().map(String::as_str)) {
+            if self.permits(host, now)? {
+                permitted.push(host);
+            }
+        }
+        let not_after = now + Duration::from_secs(limits::SERVER_CERTIFICATE_SECS);
+        Ok(ServerCertificate { key: self.server_for(&permitted, now)?, not_after })
+    }
+
+    fn server_for(&self, hosts: &[&str], now: SystemTime) -> Result<Arc<CertifiedKey>, Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(SERVER_NAME, now, limits::SERVER_CERTIFICATE_SECS);
         // Valid since the CA is, so that a spoke whose clock is behind can connect and receive its time settings.
         let roots = self.roots.iter().filter_map(|root| x509_parser::parse_x509_certificate(root).ok());
         params.not_before =
             roots.map(|(_, root)| root.validity().not_before.to_datetime()).fold(params.not_before, Ord::min);
-        let names = [SERVER_NAME.to_owned(), "localhost".to_owned()];
-        for host in names.iter().chain(hosts) {
+        for &host in [SERVER_NAME].iter().chain(hosts) {
             let name = match host.parse() {
                 Ok(address) => SanType::IpAddress(address),
-                Err(_) => SanType::DnsName(host.as_str().try_into().map_err(|_| Error::BadHost(host.clone()))?),
+                Err(_) => SanType::DnsName(host.try_into().map_err(|_| Error::BadHost(host.to_owned()))?),
             };
             if !params.subject_alt_names.contains(&name) {
                 params.subject_alt_names.push(name);
@@ -134,12 +185,7 @@ impl Authority {
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok(ServerCertificate {
-            key: certified(&certificate, self.issuers(), &key)?,
-            not_after: now + Duration::from_secs(limits::SERVER_CERTIFICATE_SECS),
-        })
+        certified(self.signer.sign(params, &key, None)?, self.issuers(), &key)
     }
 
     /// Parses a certificate and checks that this CA signed it. Does not check expiry.
@@ -153,9 +199,17 @@ impl Authority {
     }
 
     /// The certificates that follow the server's in its chain.
-    fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
-        let old = self.previous.iter().flat_map(|old| std::iter::once(&old.cross).chain(old.authority.roots.first()));
-        old.chain(self.roots.first())
+    fn issuers(&self) -> Vec<CertificateDer<'static>> {
+        let own = self.roots.iter().take(1);
+        let Some(previous) = &self.previous else { return own.cloned().collect() };
+        let old = std::iter::once(&previous.cross).chain(&previous.authority.roots);
+        // OpenSSL follows only the first issuer that fits. Between two intermediates that should lead to the company's
+        // root, because the old one's path length usually forbids the cross-certificate.
+        if self.parent().is_some() && previous.authority.parent().is_some() {
+            own.chain(old).cloned().collect()
+        } else {
+            old.chain(own).cloned().collect()
+        }
     }
 
     fn client_params(&self, name: &Name, now: SystemTime) -> Result<CertificateParams, Error> {
@@ -174,7 +228,6 @@ impl Authority {
             vec![SanType::URI(uri.as_str().try_into().map_err(|_| Error::BadName(common_name.clone()))?)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
         Ok(params)
     }
 }
@@ -225,14 +278,14 @@ fn ca_params(common_name: &str, now: SystemTime) -> CertificateParams {
 }
 
 // The chain includes the CA certificate, because a joining spoke knows only its digest.
-fn certified<'a>(
-    certificate: &Certificate,
-    issuers: impl Iterator<Item = &'a CertificateDer<'static>>,
+fn certified(
+    certificate: CertificateDer<'static>,
+    issuers: Vec<CertificateDer<'static>>,
     key: &KeyPair,
 ) -> Result<Arc<CertifiedKey>, Error> {
     let der = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let signer = any_supported_type(&der).map_err(|error| Error::Tls(error.to_string()))?;
-    let chain = std::iter::once(certificate.der().clone()).chain(issuers.cloned()).collect();
+    let chain = std::iter::once(certificate).chain(issuers).collect();
     Ok(Arc::new(CertifiedKey::new(chain, signer)))
 }
 

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use hub_store::SealingKey;
 use proto_os::file::{sync_dir, write_durably};
 
+use super::authority::Intermediate;
 use super::{
     AUTHORITY_KEY, Authority, Context, DIR_VERSION, Error, FIRST_DIR_VERSION, HubFile, Identity, Keys, MAC_KEY, Name,
     Role, damaged, file, hosts, mac, random, random_hex,
@@ -19,22 +20,32 @@ pub struct Init {
     pub context: PathBuf,
 }
 
-/// Creates a new hub: id, keys, CA, an empty log and the first administrator's context. Everything is durable on
-/// return; an interrupted run leaves the init marker behind.
-pub async fn init(dir: &DataDir, advertise: &[String], context: Option<&Path>, now: SystemTime) -> Result<Init, Error> {
-    begin(dir, advertise)?;
-    let hub_id = random_hex(16)?;
-    let sealing = SealingKey::create(&dir.sealing_key())?;
-    let (authority, key) = Authority::create(&hub_id, now)?;
+/// Creates a new hub: id, keys, CA, an empty log and the first administrator's context. The CA is `intermediate`, or else
+/// self-signed. Everything is durable on return; an interrupted run leaves the init marker behind.
+pub async fn init(
+    dir: &DataDir,
+    advertise: &[String],
+    context: Option<&Path>,
+    intermediate: Option<&Intermediate>,
+    now: SystemTime,
+) -> Result<Init, Error> {
+    let (hub_id, hosts) = (random_hex(16)?, hosts(advertise)?);
+    let authority = match intermediate {
+        Some(intermediate) => Authority::from_intermediate(&hub_id, intermediate, &hosts, now)?,
+        None => Authority::create(&hub_id, now)?.0,
+    };
     // Reject an invalid host now instead of at the first start.
-    authority.server(&hosts(advertise)?, now)?;
+    authority.server(&hosts, now)?;
+    begin(dir, advertise)?;
+    let sealing = SealingKey::create(&dir.sealing_key())?;
     crate::storage::state_machine::create_log(dir).await?;
 
     let context = context.map_or_else(|| dir.context(), Path::to_path_buf);
     let admin = Name::Operator { role: Role::Admin, name: "admin".into() };
     write_context(&authority, &hub_id, &admin, addresses(dir, advertise)?, &context, now)?;
-    let keys = Keys { authority: key.as_bytes().to_vec().into(), mac: random(mac::KEY_BYTES)? };
+    let keys = Keys { authority: authority.key_pem().as_bytes().to_vec().into(), mac: random(mac::KEY_BYTES)? };
     finish(dir, &hub_id, advertise, authority.roots_pem().as_bytes(), &keys, &sealing)?;
+    authority.log_expiry(now);
     Ok(Init { hub_id, context })
 }
 
@@ -108,6 +119,7 @@ pub fn operator(dir: &DataDir, name: &str, role: Role, context: &Path, now: Syst
     let sealing = SealingKey::load(&dir.sealing_key())?;
     let identity = Identity::load(dir, &sealing)?;
     let (hub, authority) = (&identity.hub, identity.authority());
+    authority.check_expiry(now)?;
     let name = Name::Operator { role, name: name.to_owned() };
     let addresses = addresses(dir, &hub.advertise)?;
     write_context(&authority, &hub.hub_id, &name, addresses, context, now)
@@ -178,7 +190,7 @@ mod tests {
         let dir = DataDir::new(temp.path().join("hub"));
         assert!(matches!(HubFile::load(&dir), Err(Error::NotInitialised(_))));
         let now = SystemTime::now();
-        let created = init(&dir, &advertise(), None, now).await.unwrap();
+        let created = init(&dir, &advertise(), None, None, now).await.unwrap();
         assert_eq!(created.hub_id.len(), 32);
 
         let sealing = SealingKey::load(&dir.sealing_key()).unwrap();
@@ -188,7 +200,7 @@ mod tests {
         let context: Context = serde_json::from_slice(&std::fs::read(&created.context).unwrap()).unwrap();
         assert_eq!(context.ca, identity.authority().roots_pem());
 
-        let again = init(&dir, &advertise(), None, now).await;
+        let again = init(&dir, &advertise(), None, None, now).await;
         assert!(matches!(again, Err(Error::AlreadyInitialised(_))));
     }
 
@@ -196,12 +208,12 @@ mod tests {
     async fn detects_interrupted_init() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::new(temp.path());
-        init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
+        init(&dir, &advertise(), None, None, SystemTime::now()).await.unwrap();
         // Simulate a power failure before the last step of `init`.
         std::fs::remove_file(dir.hub_file()).unwrap();
         write_durably(&dir.init_marker(), b"").unwrap();
         assert!(matches!(HubFile::load(&dir), Err(Error::Incomplete(_))));
-        let again = init(&dir, &advertise(), None, SystemTime::now()).await;
+        let again = init(&dir, &advertise(), None, None, SystemTime::now()).await;
         assert!(matches!(again, Err(Error::Incomplete(_))));
     }
 
@@ -210,7 +222,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::new(temp.path());
         let open = ["127.0.0.1:0".to_owned()];
-        let created = init(&dir, &open, None, SystemTime::now()).await.unwrap();
+        let created = init(&dir, &open, None, None, SystemTime::now()).await.unwrap();
         let port = std::fs::read_to_string(dir.port()).unwrap();
         let read = |path: &Path| -> Context { serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap() };
         assert_eq!(read(&created.context).addresses, [format!("127.0.0.1:{port}")]);
@@ -224,7 +236,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::new(temp.path().join("hub"));
         for invalid in ["hub", "hub:x", ":1", "hub:99999"] {
-            let created = init(&dir, &[invalid.to_owned()], None, SystemTime::now()).await;
+            let created = init(&dir, &[invalid.to_owned()], None, None, SystemTime::now()).await;
             assert!(matches!(created, Err(Error::BadHost(_))), "{invalid}");
             assert_eq!(dir.state().unwrap(), State::Empty);
         }
@@ -234,7 +246,7 @@ mod tests {
     async fn rejects_directory_of_newer_version() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::new(temp.path());
-        init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
+        init(&dir, &advertise(), None, None, SystemTime::now()).await.unwrap();
         std::fs::write(dir.hub_file(), br#"{"version": 3, "later": true}"#).unwrap();
         assert!(matches!(HubFile::load(&dir), Err(Error::TooNew { found: 3, .. })));
     }

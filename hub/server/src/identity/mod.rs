@@ -10,7 +10,7 @@ pub mod spiffe;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use hub_core::state::Fleet;
@@ -73,6 +73,14 @@ pub enum Error {
     BadHost(String),
     #[error("invalid name `{0}`: use letters, digits, `-`, `.` and `_`")]
     BadName(String),
+    #[error("cannot use the intermediate CA: {0}")]
+    Unfit(#[from] authority::Unfit),
+    #[error(
+        "the hub's CA expired on {}, so nobody can connect; have its certificate renewed for the same key, store that as \
+         ca.pem in each replica's directory, and restart the replicas",
+        utc(*.0)
+    )]
+    Expired(SystemTime),
     #[error("certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     #[error("TLS: {0}")]
@@ -121,7 +129,7 @@ impl Identity {
         let mac_key = read_sealed(dir.mac_key(), sealing, MAC_KEY)?;
         let mac = Mac::new(&mac_key);
         let authority = match rotated::load(dir)? {
-            Some(keys) => Authority::unseal(&hub.hub_id, &keys, &mac.sealing_key()?)
+            Some(keys) => rotated::open(dir, &hub.hub_id, keys, &mac.sealing_key()?)
                 .map_err(|error| damaged(dir.rotated_authority(), error.to_string()))?,
             None => {
                 let roots = text(dir.authority_certificate())?;
@@ -242,6 +250,15 @@ pub fn random(bytes: usize) -> Result<Zeroizing<Vec<u8>>, Error> {
     let mut out = Zeroizing::new(vec![0; bytes]);
     aws_lc_rs::rand::fill(&mut out).map_err(|_| Error::Random)?;
     Ok(out)
+}
+
+pub(crate) fn utc(time: SystemTime) -> String {
+    proto_model::time::utc(unix_secs(time).saturating_mul(1_000))
+}
+
+/// Certificates have no finer times.
+pub(crate) fn unix_secs(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 fn text(path: PathBuf) -> Result<String, Error> {

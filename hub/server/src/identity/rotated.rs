@@ -5,9 +5,10 @@ use std::fs;
 use std::io::ErrorKind;
 
 use hub_core::state::command::CaKeys;
+use hub_store::SealingKey;
 use proto_os::file::write_durably;
 
-use super::{DIR_VERSION, Error, HubFile, damaged, file};
+use super::{Authority, DIR_VERSION, Error, HubFile, damaged, file};
 use crate::storage::DataDir;
 
 /// `None` before the first rotation.
@@ -20,6 +21,16 @@ pub(super) fn load(dir: &DataDir) -> Result<Option<CaKeys>, Error> {
     }
 }
 
+/// Takes the CA's certificate from `ca.pem` if an operator has put a renewed one there. That is the only way to revive an
+/// expired CA, because nobody can connect to change the log.
+pub(super) fn open(dir: &DataDir, hub_id: &str, mut keys: CaKeys, sealing: &SealingKey) -> Result<Authority, Error> {
+    let authority = Authority::unseal(hub_id, &keys, sealing)?;
+    let stored = fs::read_to_string(dir.authority_certificate()).unwrap_or_default();
+    let Some(renewed) = authority.renewal_in(stored) else { return Ok(authority) };
+    keys.current.certificate = renewed;
+    Authority::unseal(hub_id, &keys, sealing)
+}
+
 /// Replaces the CA of an initialized directory. Safe to repeat after a crash. Blocks.
 pub(crate) fn store(dir: &DataDir, keys: &CaKeys) -> Result<(), Error> {
     let hub = HubFile::load(dir)?;
@@ -29,7 +40,7 @@ pub(crate) fn store(dir: &DataDir, keys: &CaKeys) -> Result<(), Error> {
         write_durably(&dir.hub_file(), &text).map_err(|source| file(&dir.hub_file(), source))?;
     }
     write(dir, keys)?;
-    // The hub no longer reads this file, but API clients are given it.
+    // API clients are given this file.
     let certificate = dir.authority_certificate();
     write_durably(&certificate, keys.current.certificate.as_bytes()).map_err(|source| file(&certificate, source))?;
     match fs::remove_file(dir.authority_key()) {

@@ -1,8 +1,8 @@
 //! Carries out a CA rotation on every replica: switches to the CA in the log, stores it and reports that. The leader
-//! also ends the overlap when its time is up.
+//! also ends the overlap when its time is up. Every replica reports a CA that is about to expire.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use hub_core::state::Fleet;
 use hub_core::state::command::{CaEvent, CaKeys, CaStage, Command};
@@ -11,7 +11,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::{debug, error, info, warn};
 
 use super::LeaderHandle;
-use crate::identity::{Identity, rotated};
+use crate::identity::{Identity, rotated, unix_secs};
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
 use crate::runtime::panicked;
@@ -20,6 +20,8 @@ use crate::storage::DataDir;
 const POLL: Duration = Duration::from_millis(250);
 /// Delay after a failed write to the data directory.
 const STORE_RETRY: Duration = Duration::from_secs(5);
+/// How often an approaching expiry is logged.
+const EXPIRY_REMINDER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct CaRotator {
     pub(crate) identity: Arc<Identity>,
@@ -35,6 +37,17 @@ impl CaRotator {
         tokio::select! {
             () = self.follow_log() => {}
             () = self.keep_up() => {}
+            () = self.report_expiry() => {}
+        }
+    }
+
+    async fn report_expiry(&self) {
+        let mut authorities = self.identity.authorities();
+        loop {
+            let authority = Arc::clone(&authorities.borrow_and_update());
+            self.metrics.ca_expiry.set(i64::try_from(unix_secs(authority.expiry())).unwrap_or(i64::MAX));
+            authority.log_expiry(SystemTime::now());
+            let _ = tokio::time::timeout(EXPIRY_REMINDER, authorities.changed()).await;
         }
     }
 

@@ -49,7 +49,7 @@ impl World {
         git(&temp.path().join("repo"), &["init", "-q", "-b", "main"]);
         let dir = DataDir::new(temp.path().join("hub"));
         let open = ["127.0.0.1:0".to_owned()];
-        let created = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
+        let created = identity::init(&dir, &open, None, None, std::time::SystemTime::now()).await.unwrap();
         let context: Context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
         let port = tokio::net::TcpSocket::new_v4().unwrap();
         port.set_reuseaddr(true).unwrap();

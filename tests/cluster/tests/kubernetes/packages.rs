@@ -1,7 +1,7 @@
 //! Tests the output of `make dist`: the archive, and the images with the packaged charts. `make test-dist` runs them.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,6 +15,7 @@ use tests_cluster::kubelet::Kubelet;
 use tests_tools::fleet::{self, Repo};
 use tests_tools::gitea::{Gitea, ssh_key};
 use tests_tools::process::Process;
+use tests_tools::sshd::Sshd;
 use tests_tools::{Cluster, Options};
 
 use crate::hub_chart::{helm, restricted_namespace};
@@ -220,4 +221,47 @@ fn the_images_run_the_charts_and_survive_restarts() -> Result<()> {
         let status = fleet::run(drover(&["hub", "status", "-o", "json"])).unwrap_or_default();
         Ok(status.matches("\"role\"").count() == 3 && !status.contains("learner"))
     })
+}
+
+/// The successful fetches of the replica at `address`, from its metrics.
+fn fetches(address: &str) -> Result<u64> {
+    let mut stream = TcpStream::connect((address, 9090))?;
+    write!(stream, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
+    let metrics = io::read_to_string(stream)?;
+    Ok(metrics.lines().find_map(|line| line.strip_prefix("drover_hub_fetches_total ")).context("no metric")?.parse()?)
+}
+
+#[test]
+#[ignore = "needs the packages of `make test-dist`"]
+fn polling_over_ssh_leaves_no_zombies_in_the_hubs_pod() -> Result<()> {
+    let (cluster, sshd, dir) = (Cluster::start(Options::full("zombies"))?, Sshd::start()?, tempfile::tempdir()?);
+    let mut kubelet = Kubelet::new(&cluster)?;
+    kubelet.load(&format!("drover-hub:{VERSION}"), &package("drover-hub", "oci.tar")?)?;
+    let repo = Repo::new(dir.path().join("fleet"))?;
+    repo.write("rollout.drover.yaml", fleet::AT_ONCE)?;
+    repo.commit("first")?;
+
+    restricted_namespace(&cluster, "hub")?;
+    let data = sshd.credentials()?;
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "git"}, "stringData": data});
+    cluster.kubectl_text(["create", "-n=hub", "-f", "-"], &secret.to_string())?;
+    let values = json!({
+        "replicas": 1,
+        "image": {"repository": "drover-hub"},
+        "advertise": [format!("{}:7443", kubelet.spare_address())],
+        "source": {"url": sshd.git_url(repo.dir()), "credentials": "git"},
+        "credentials": {"git": "git"},
+        "web": {"host": "drover.example.com"},
+        "listenAddress": "$(POD_IP)",
+        "extraArgs": ["--poll=1s"],
+    });
+    let chart = dist()?.join(format!("drover-hub-{VERSION}.tgz")).display().to_string();
+    helm(&cluster, &["install", "drover-hub", &chart, "-n=hub", &format!("--set-json={values}")])?;
+
+    kubelet.run_until("a ready replica", |kubelet| Ok(kubelet.ready(HUBS).len() == 1))?;
+    kubelet.run_until("ten fetches", |kubelet| {
+        kubelet.ready(HUBS).first().map_or(Ok(false), |address| Ok(fetches(address)? >= 10))
+    })?;
+    // Any process is a zombie for a moment, but one that nobody reaps stays.
+    kubelet.run_until("a Pod without zombies", |kubelet| Ok(kubelet.zombies("drover-hub-0")? == 0))
 }

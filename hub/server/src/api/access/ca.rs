@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use hub_core::state::Fleet;
-use hub_core::state::command::{CaAction, MovedOperator, OperatorAction, OperatorRequest};
+use hub_core::state::command::{CaAction, CaKeys, MovedOperator, OperatorAction, OperatorRequest};
 use hub_desired::feature::Feature;
 use proto_wire::access::rotate_ca_request::Step;
 use proto_wire::{access as wire, timestamp};
@@ -14,7 +14,8 @@ use super::lifetime;
 use crate::api::auth::{Caller, credential_id};
 use crate::api::control::validate;
 use crate::api::invalid::invalid_field;
-use crate::identity::{Identity, Name, Role, authority};
+use crate::identity::authority::{self, Intermediate};
+use crate::identity::{self, Authority, Identity, Name, Role, unix_secs};
 use crate::leader::LeaderHandle;
 use crate::limits;
 use crate::replicas::{ReplicaId, Replicas};
@@ -33,6 +34,9 @@ impl CaRotations {
         let rotation = wire::CaRotation {
             ca: authority.roots_pem().to_owned(),
             fingerprint: authority.digest().to_string(),
+            expire_time: timestamp(unix_secs(authority.expiry()) * 1_000),
+            expiring: authority.is_expiring(SystemTime::now()),
+            issuer: authority.parent().unwrap_or_default().to_owned(),
             ..wire::CaRotation::default()
         };
         let Some(ca) = fleet.ca() else { return Ok(rotation) };
@@ -66,26 +70,27 @@ impl CaRotations {
         request: wire::RotateCaRequest,
     ) -> Result<wire::RotateCaResponse, Status> {
         let (step, fleet) = (request.step(), caller.state.fleet());
-        let wire::RotateCaRequest { request_id, reason, overlap_seconds, force, .. } = request;
+        let wire::RotateCaRequest { request_id, reason, overlap_seconds, force, intermediate, .. } = request;
         validate(&request_id, &reason)?;
         fleet.require(Feature::CaRotation).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
-        let overlap_secs =
-            lifetime(overlap_seconds, limits::CA_OVERLAP_SECS, limits::CA_OVERLAP_SECS_MAX).map_err(|_| {
-                let max = proto_model::time::format_duration(limits::CA_OVERLAP_SECS_MAX);
-                invalid_field(
-                    "overlap_seconds",
-                    format!("the overlap is longer than the limit of {max}; choose a shorter one"),
-                )
-            })?;
+        if intermediate.is_some() != (step == Step::StartIntermediate) {
+            return Err(invalid_field("intermediate", "intermediate and STEP_START_INTERMEDIATE require each other"));
+        }
+        if intermediate.is_some() {
+            // An older replica would issue certificates that outlive it.
+            let required = fleet.require(Feature::IntermediateCas);
+            required.map_err(|refused| Status::failed_precondition(refused.to_string()))?;
+        }
+        let authority = self.identity.authority_at(fleet).await?;
+        let old_expiry = authority.previous_expiry().unwrap_or_else(|| authority.expiry());
+        let overlap_secs = || overlap_secs(overlap_seconds, old_expiry, SystemTime::now());
         let action = match step {
-            Step::Unspecified | Step::StartIntermediate | Step::StartSelfSigned => return Err(invalid_field("step", "step is required")),
-            Step::Start => {
-                let authority = self.identity.authority_at(fleet).await?;
-                let keys = self.identity.mac.sealing_key().and_then(|key| authority.successor(&key, SystemTime::now()));
-                let keys = keys.map_err(|error| Status::internal(format!("cannot create a CA: {error}")))?;
-                CaAction::Start { keys: Box::new(keys), overlap_secs }
+            Step::Unspecified => return Err(invalid_field("step", "step is required")),
+            Step::Start | Step::StartIntermediate | Step::StartSelfSigned => {
+                let keys = Box::new(self.next_keys(&authority, step, intermediate)?);
+                CaAction::Start { keys, overlap_secs: overlap_secs()? }
             }
-            Step::Extend => CaAction::Extend { overlap_secs },
+            Step::Extend => CaAction::Extend { overlap_secs: overlap_secs()? },
             Step::Finish => {
                 self.check_finish(own_serial, force).await?;
                 CaAction::Finish { force }
@@ -103,6 +108,38 @@ impl CaRotations {
         self.replicas.log().state_at(done.index).await?;
         let state = self.settled().await;
         Ok(wire::RotateCaResponse { message: done.message, rotation: Some(self.describe(state.fleet()).await?) })
+    }
+
+    fn next_keys(
+        &self,
+        current: &Authority,
+        step: Step,
+        intermediate: Option<wire::IntermediateCa>,
+    ) -> Result<CaKeys, Status> {
+        // The log answers a retry of the request that started this rotation, and refuses any other.
+        if let Some(running) = current.sealed().filter(|keys| keys.previous.is_some()) {
+            return Ok(running.clone());
+        }
+        if let (Step::Start, Some(parent)) = (step, current.parent()) {
+            return Err(Status::failed_precondition(format!(
+                "the hub's CA is an intermediate of `{parent}`; give the next one with --ca-cert and --ca-key, or leave \
+                 that CA with --self-signed"
+            )));
+        }
+        let create = || {
+            let (sealing, now) = (self.identity.mac.sealing_key()?, SystemTime::now());
+            let Some(wire::IntermediateCa { certificate, key }) = intermediate else {
+                return current.successor(&sealing, now);
+            };
+            let intermediate = Intermediate { certificates: certificate.into(), key: key.into() };
+            let hosts = identity::hosts(&self.identity.hub.advertise)?;
+            let next = Authority::from_intermediate(current.hub_id(), &intermediate, &hosts, now)?;
+            current.succeeded_by(&next, &sealing, now)
+        };
+        create().map_err(|error| match error {
+            identity::Error::Unfit(_) => invalid_field("intermediate", error.to_string()),
+            _ => Status::internal(format!("cannot create a CA: {error}")),
+        })
     }
 
     /// The state, once all replicas have reported the new CA or have had the time to.
@@ -165,12 +202,19 @@ impl CaRotations {
                 "the signing request must be for the key of the caller's certificate",
             ));
         }
+        // A certificate that the old CA's expiry cut short gets its regular lifetime back. A recorded one has it in its record.
+        let old_expiry = authority.previous_expiry().map(|expiry| unix_secs(expiry) * 1_000);
+        let expires_unix_millis = if old_expiry == Some(principal.expires_unix_millis) {
+            principal.issued_unix_millis + limits::OPERATOR_CERTIFICATE_SECS * 1_000
+        } else {
+            principal.expires_unix_millis
+        };
         let moved = MovedOperator {
             id: id.clone(),
             subject: principal.subject.clone(),
             role: principal.role,
             issued_unix_millis: principal.issued_unix_millis,
-            expires_unix_millis: principal.expires_unix_millis,
+            expires_unix_millis,
         };
         // The same for every copy of a context, so that repeating the call does not fill the audit log.
         let request = format!("ca-{}-{id}", authority.stage().serial);
@@ -191,5 +235,38 @@ impl CaRotations {
         let certificate = authority.sign_until(&signing_request, &name, start, end);
         response.certificate = certificate.map_err(|error| Status::internal(error.to_string()))?;
         Ok(response)
+    }
+}
+
+/// The old CA's certificates end with it, so an overlap cannot last longer.
+fn overlap_secs(requested: u32, old_expiry: SystemTime, now: SystemTime) -> Result<u64, Status> {
+    let left_secs = old_expiry.duration_since(now).unwrap_or_default().as_secs();
+    let secs =
+        lifetime(requested, limits::CA_OVERLAP_SECS.min(left_secs), limits::CA_OVERLAP_SECS_MAX).map_err(|_| {
+            let max = proto_model::time::format_duration(limits::CA_OVERLAP_SECS_MAX);
+            invalid_field(
+                "overlap_seconds",
+                format!("the overlap is longer than the limit of {max}; choose a shorter one"),
+            )
+        })?;
+    if secs > left_secs {
+        let expiry = identity::utc(old_expiry);
+        let reason =
+            format!("the old CA expires on {expiry}, and the overlap cannot last longer; choose a shorter one");
+        return Err(invalid_field("overlap_seconds", reason));
+    }
+    Ok(secs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_overlap_ends_no_later_than_the_old_ca() {
+        let now = SystemTime::now();
+        let overlap = |requested, left_secs| overlap_secs(requested, now + Duration::from_secs(left_secs), now).ok();
+        assert_eq!(overlap(0, limits::CA_OVERLAP_SECS_MAX), Some(limits::CA_OVERLAP_SECS));
+        assert_eq!((overlap(0, 100), overlap(100, 100), overlap(101, 100)), (Some(100), Some(100), None));
     }
 }

@@ -7,12 +7,13 @@ use std::time::SystemTime;
 
 use hub_core::state::command::{CaKeys, CaStage, PreviousCa, SealedCa};
 use hub_store::SealingKey;
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;
 
-use super::{Authority, Error, Request, ca_params};
+use super::signer::certificate_pem;
+use super::{Authority, Error, Request, Unfit, ca_params};
 use crate::identity::{AUTHORITY_KEY, Mac, Name};
 
 /// The CA that is being replaced.
@@ -23,20 +24,43 @@ pub(super) struct Previous {
 }
 
 impl Authority {
-    /// Generates the next CA. It takes effect once the result is in the log.
+    /// Generates a self-signed successor; see [`Self::succeeded_by`].
     pub fn successor(&self, sealing: &SealingKey, now: SystemTime) -> Result<CaKeys, Error> {
-        let (serial, key) = (self.serial + 1, KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?);
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         // Clients tell the CAs apart by their names.
-        let mut params = ca_params(&format!("Drover hub {} CA {}", self.hub_id, serial + 1), now);
+        let mut params = ca_params(&format!("Drover hub {} CA {}", self.hub_id, self.serial + 2), now);
         // A site whose clock is behind must accept the new CA wherever it accepted the old one.
-        if let Some(Ok((_, root))) = self.roots.first().map(|root| x509_parser::parse_x509_certificate(root)) {
-            params.not_before = params.not_before.min(root.validity().not_before.to_datetime());
+        params.not_before = params.not_before.min(self.signer.not_before);
+        let next = Self::load(&self.hub_id, params.self_signed(&key)?.pem(), &Zeroizing::new(key.serialize_pem()))?;
+        self.succeeded_by(&next, sealing, now)
+    }
+
+    /// The keys of a rotation to `next`. It takes effect once they are in the log.
+    pub fn succeeded_by(&self, next: &Self, sealing: &SealingKey, now: SystemTime) -> Result<CaKeys, Error> {
+        // The key is what tells the certificates of the two CAs apart.
+        if next.signer.key.der_bytes() == self.signer.key.der_bytes() {
+            return Err(Unfit::SameKey.into());
         }
-        let current = seal(sealing, &params.self_signed(&key)?.pem(), &Zeroizing::new(key.serialize_pem()))?;
-        params.use_authority_key_identifier_extension = true;
-        let cross_certificate = params.signed_by(&key, &self.issuer)?.pem();
+        let mut params = ca_params("", now);
+        params.not_before = self.signer.not_before.min(next.signer.not_before);
+        params.not_after = next.signer.not_after;
+        params.key_identifier_method = next.signer.key_id.clone();
+        let cross_certificate =
+            certificate_pem(&self.signer.sign(params, &next.signer.key, Some(&next.signer.name))?);
         let previous = PreviousCa { ca: seal(sealing, &self.roots_pem, &self.key_pem)?, cross_certificate };
-        Ok(CaKeys { serial, current, previous: Some(previous) })
+        let current = seal(sealing, &next.roots_pem, &next.key_pem)?;
+        Ok(CaKeys { serial: self.serial + 1, current, previous: Some(previous) })
+    }
+
+    /// When the CA that is being replaced expires. `None` outside an overlap.
+    pub fn previous_expiry(&self) -> Option<SystemTime> {
+        self.previous.as_ref().map(|previous| previous.authority.expiry())
+    }
+
+    /// The first certificate in `pem`, if it is for this CA's name and key and lasts longer.
+    pub(in crate::identity) fn renewal_in(&self, pem: String) -> Option<String> {
+        let renewed = Self::load(&self.hub_id, pem, &self.key_pem).ok()?;
+        (renewed.signer.name == self.signer.name && renewed.expiry() > self.expiry()).then_some(renewed.roots_pem)
     }
 
     pub fn unseal(hub_id: &str, keys: &CaKeys, sealing: &SealingKey) -> Result<Self, Error> {
@@ -73,12 +97,7 @@ impl Authority {
         if let Some(old) = self.previous.as_ref().and_then(|previous| previous.authority.issuer_of(certificate)) {
             return Some(old);
         }
-        let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
-        let is_signed = self.roots.iter().any(|root| {
-            x509_parser::parse_x509_certificate(root)
-                .is_ok_and(|(_, root)| certificate.verify_signature(Some(root.public_key())).is_ok())
-        });
-        is_signed.then_some(self.serial)
+        self.signer.has_signed(certificate).then_some(self.serial)
     }
 
     /// Like [`Self::sign`], with the trusted CA of this serial; `None` if there is none.
