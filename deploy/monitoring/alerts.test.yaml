@@ -471,6 +471,22 @@ tests:
 
 - interval: 1m
   input_series:
+  - {series: 'drover_hub_ca_expiry_timestamp_seconds{job="drover-hub", instance="a"}', values: 5270400x40 5097600x50 31536000x20}
+  alert_rule_test:
+  - {alertname: DroverCaExpiring, eval_time: 39m, exp_alerts: []}
+  - alertname: DroverCaExpiring
+    eval_time: 80m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, severity: warning}
+      exp_annotations:
+        summary: The hub's CA expires within 60 days
+        description: >-
+          After that, no spoke or operator can connect. Get a new intermediate, and run
+          `drover hub rotate-ca --ca-cert FILE --ca-key FILE`.
+  - {alertname: DroverCaExpiring, eval_time: 100m, exp_alerts: []}
+
+- interval: 1m
+  input_series:
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="a"}', values: 0x5 1x1 0x20}
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="b"}', values: 1x30}
   alert_rule_test:

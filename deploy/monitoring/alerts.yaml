@@ -268,6 +268,16 @@ groups:
       summary: Receiver {{ $labels.receiver }} does not accept notifications
       description: Deployments are not affected. Search the leader's log for the receiver's name to find the cause.
 
+  - alert: DroverCaExpiring
+    expr: min by (job) (drover_hub_ca_expiry_timestamp_seconds > 0) - time() < 60 * 86400
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The hub's CA expires within 60 days
+      description: >-
+        After that, no spoke or operator can connect. Get a new intermediate, and run
+        `drover hub rotate-ca --ca-cert FILE --ca-key FILE`.
+
   - alert: DroverCaOverlapEnding
     expr: >-
       max by (job) (drover_hub_clusters_on_old_ca
