@@ -16,6 +16,7 @@ pub mod receiver;
 pub mod registry;
 pub mod remote_site;
 pub mod replicas;
+pub mod runbook;
 pub mod spoke;
 pub mod spoke_pool;
 pub mod status_client;

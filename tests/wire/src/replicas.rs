@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
@@ -154,10 +155,9 @@ impl Replicas {
     /// Starts or restarts a replica.
     pub fn start_replica(&mut self, number: usize) -> Result<()> {
         if number == 1 {
+            self.others.remove(&1);
             return self.fleet.start_hub();
         }
-        self.starts += 1;
-        let log = self.fleet.dir().join(format!("replica-{number}-{}.log", self.starts));
         let mut command = self.fleet.command("drover-hub");
         command
             .args(["run", "--listen", "127.0.0.1:0", "--ref", "main", "--print-ready", "--dir"])
@@ -166,6 +166,13 @@ impl Replicas {
         if let Some(injector) = &mut self.injector {
             command.envs(injector.environment(number, self.fleet.dir())?);
         }
+        self.start_process(number, command)
+    }
+
+    /// Runs `command` as this replica.
+    pub fn start_process(&mut self, number: usize, command: Command) -> Result<()> {
+        self.starts += 1;
+        let log = self.fleet.dir().join(format!("replica-{number}-{}.log", self.starts));
         self.others.insert(number, Process::start(&format!("replica-{number}"), command, &log)?);
         Ok(())
     }
@@ -216,9 +223,8 @@ impl Replicas {
     pub fn kill(&mut self, number: usize) {
         if number == 1 {
             self.fleet.kill_hub();
-        } else {
-            self.others.remove(&number);
         }
+        self.others.remove(&number);
     }
 
     /// Stops a replica with SIGTERM and waits until it has exited.
@@ -247,7 +253,7 @@ impl Replicas {
     }
 
     pub fn pid(&self, number: usize) -> Result<u32> {
-        let pid = if number == 1 { self.fleet.hub_pid() } else { self.others.get(&number).map(Process::pid) };
+        let pid = self.others.get(&number).map(Process::pid).or(self.fleet.hub_pid().filter(|_| number == 1));
         pid.with_context(|| format!("replica {number} is not running"))
     }
 
@@ -278,7 +284,7 @@ impl Replicas {
     /// The log of a running replica since its last start.
     #[must_use]
     pub fn log(&self, number: usize) -> String {
-        if number == 1 {
+        if number == 1 && !self.others.contains_key(&1) {
             return self.fleet.hub_log();
         }
         self.others.get(&number).and_then(|process| std::fs::read_to_string(process.log()).ok()).unwrap_or_default()
