@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use crate::majority::is_majority;
 use crate::message::{PeerRequest, Reply};
 use crate::network::{Lane, Links, Network, SendError};
 use crate::options::Timing;
@@ -55,8 +56,7 @@ impl VoterState {
 
     /// During a membership change, both the old and the new voters need a majority.
     fn is_quorum(&self, ids: &BTreeSet<u64>) -> bool {
-        let is_majority = |voters: &BTreeSet<u64>| 2 * voters.intersection(ids).count() > voters.len();
-        self.membership.membership().get_joint_config().iter().all(is_majority)
+        self.membership.membership().get_joint_config().iter().all(|voters| is_majority(ids, voters))
     }
 }
 

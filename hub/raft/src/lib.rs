@@ -21,6 +21,7 @@ mod format;
 pub mod limits;
 mod log;
 mod machine;
+mod majority;
 mod members;
 mod message;
 mod network;

@@ -1,6 +1,7 @@
 //! Raft membership: lists, adds, promotes and removes replicas, one change at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
@@ -29,6 +30,14 @@ pub enum ChangeError {
     Busy,
     #[error("cannot remove the hub's last voting replica")]
     LastVoter,
+    /// Names the voters that do not answer.
+    #[error(
+        "this change would leave the hub without a majority, because {}; start it and check its address, or if it \
+         is lost, first run `drover hub remove {:016x}`",
+        unreachable(.0),
+        .0.first().copied().unwrap_or_default()
+    )]
+    NoMajority(Vec<u64>),
     /// Ids of removed replicas are never reused.
     #[error("replica {0:016x} was removed from the hub; join with an empty directory and a new token")]
     Removed(u64),
@@ -37,6 +46,11 @@ pub enum ChangeError {
     /// Whether the change took effect is known only after a restart.
     #[error("this replica has stopped: {0}")]
     Stopped(String),
+}
+
+fn unreachable(ids: &[u64]) -> String {
+    let each = ids.iter().map(|id| format!("replica {id:016x} does not answer"));
+    Vec::from_iter(each).join(" and ")
 }
 
 impl<M: Machine> Raft<M> {
@@ -106,7 +120,13 @@ impl<M: Machine> Raft<M> {
         self.change(ChangeMembers::RemoveVoters(ids)).await
     }
 
+    /// Every change of members goes through here, and must leave a majority that answers.
     async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), ChangeError> {
+        let _changing = self.majority().begin()?;
+        // The metrics may not show the previous change yet.
+        let current = self.openraft().with_raft_state(|state| Arc::clone(state.membership_state.effective())).await;
+        let current = current.map_err(|fatal| ChangeError::Stopped(reason(&fatal)))?;
+        self.majority().check(current.membership(), &change).await?;
         // `false`: a removed voter does not stay as a learner.
         let changed = self.openraft().change_membership(change, false).await;
         let Err(error) = changed else { return Ok(()) };

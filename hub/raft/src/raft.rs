@@ -16,6 +16,7 @@ use crate::election::{Campaign, Voter};
 use crate::error::{DiskError, OpenError, ProposeError};
 use crate::log::Log;
 use crate::machine::{Applied, Machine};
+use crate::majority::MajorityCheck;
 use crate::message::{PeerRequest, Reply};
 use crate::network::{Links, Network};
 use crate::options::Options;
@@ -55,6 +56,7 @@ pub struct Raft<M: Machine> {
 
 struct Inner<M: Machine> {
     voter: Voter,
+    majority: MajorityCheck,
     /// Set by [`Raft::hand_over`]. The election task holds the only receiver, and also ends when this is dropped.
     is_leaving: watch::Sender<bool>,
     /// Dropping this aborts the task, which would keep openraft running.
@@ -114,6 +116,7 @@ impl<M: Machine> Raft<M> {
         heartbeats.spawn(voter.clone().send_heartbeats());
         let inner = Inner {
             voter,
+            majority: MajorityCheck::new(id, links.clone()),
             is_leaving,
             _heartbeats: heartbeats,
             applied,
@@ -226,6 +229,10 @@ impl<M: Machine> Raft<M> {
     /// Stops this replica for an external reason, which [`Raft::stopped`] then reports.
     pub fn stop(&self, reason: &'static str) {
         self.inner.stop_reason.send_replace(Some(reason));
+    }
+
+    pub(crate) fn majority(&self) -> &MajorityCheck {
+        &self.inner.majority
     }
 
     pub(crate) fn openraft(&self) -> &openraft::Raft<Types> {

@@ -17,6 +17,9 @@ use crate::common::{List, list, open_on};
 /// Long enough for several elections on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// An address at which no replica answers.
+pub(crate) const NOWHERE: &str = "nowhere";
+
 /// An in-process network between replicas.
 #[derive(Clone, Default)]
 struct TestNetwork(Arc<Mutex<NetworkState>>);
@@ -58,7 +61,9 @@ impl Network for Endpoint {
             let is_unsupported = is_new && ends.old.contains(&to);
             (ends.replicas.get(&to).cloned(), is_unsent || is_cut(self.id, to), is_cut(to, self.id), is_unsupported)
         };
-        let Some(target) = target else { return Err(SendError::Unreachable(format!("{address} is down"))) };
+        let Some(target) = target.filter(|_| address != NOWHERE) else {
+            return Err(SendError::Unreachable(format!("{address} is down")));
+        };
         if is_cut {
             return pending().await;
         }
@@ -93,12 +98,17 @@ impl Hub {
         let founder = hub.make(hub_raft::bootstrap);
         hub.start(founder).await;
         for _ in 1..count {
-            let id = hub.make(hub_raft::join);
-            hub.start(id).await;
-            hub.change(async |leader| leader.add_learner(id, &format!("at-{id}")).await).await;
+            let id = hub.add_learner().await;
             hub.change(async |leader| leader.promote(id).await).await;
         }
         hub
+    }
+
+    pub(crate) async fn add_learner(&mut self) -> u64 {
+        let id = self.make(hub_raft::join);
+        self.start(id).await;
+        self.change(async |leader| leader.add_learner(id, &format!("at-{id}")).await).await;
+        id
     }
 
     fn make(&mut self, init: fn(&std::path::Path) -> Result<u64, hub_raft::InitError>) -> u64 {

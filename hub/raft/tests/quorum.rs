@@ -8,7 +8,7 @@ use common::list;
 use hub_raft::{ChangeError, Leader, Options, ProposeError};
 use tokio::time::timeout;
 
-use crate::hub::{Hub, TIMEOUT, numbers};
+use crate::hub::{Hub, NOWHERE, TIMEOUT, numbers};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_may_die_and_come_back() {
@@ -91,4 +91,32 @@ async fn the_last_voter_cannot_be_removed_and_can_change_address() {
     let members = only.members();
     assert_eq!((members.len(), &*members[0].address, members[0].votes), (1, "elsewhere:1", true));
     assert!(only.handle(7, b"nonsense").await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_change_leaves_the_hub_without_a_majority() {
+    let mut hub = Hub::of(3, Options::default()).await;
+    let leads = hub.leader().await.id();
+    let followers = Vec::from_iter(hub.dirs.keys().copied().filter(|id| *id != leads));
+    let (healthy, lost) = (followers[0], followers[1]);
+    let learner = hub.add_learner().await;
+    hub.stop(lost).await;
+    hub.stop(learner).await;
+    let sorted = |mut ids: Vec<u64>| {
+        ids.sort_unstable();
+        Err(ChangeError::NoMajority(ids))
+    };
+    for wrong in [healthy, leads] {
+        assert_eq!(hub.leader().await.remove(wrong).await, sorted(vec![lost]));
+    }
+    assert_eq!(hub.leader().await.promote(learner).await, sorted(vec![lost, learner]));
+    let leader = hub.leader().await;
+    let follower = if leader.id() == leads { healthy } else { leads };
+    assert_eq!(leader.add_learner(follower, NOWHERE).await, sorted(vec![lost, follower]));
+
+    hub.change(async |leader| leader.add_learner(follower, "elsewhere").await).await;
+    hub.change(async |leader| leader.remove(learner).await).await;
+    hub.change(async |leader| leader.remove(lost).await).await;
+    hub.propose(1).await;
+    assert_eq!((hub.agreed().await, hub.leader().await.members().len()), (vec![1], 2));
 }
