@@ -23,7 +23,7 @@ use proto_wire::access::GetCallerRequest;
 use proto_wire::access::access_service_client::AccessServiceClient;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::{BackupPart, BackupRequest, ExecuteRequest, ExecuteResponse};
+use proto_wire::control::{BackupPart, BackupRequest, ConfirmBackupRequest, ExecuteRequest, ExecuteResponse};
 use proto_wire::status::ListReplicasRequest;
 use proto_wire::status::status_service_client::StatusServiceClient;
 use tonic::codec::Streaming;
@@ -143,14 +143,24 @@ impl Client {
         Ok(response)
     }
 
-    /// Streams a backup archive.
+    /// Streams a backup archive. It counts as the last backup after [`Self::confirm_backup`].
     pub async fn backup(&mut self, reason: &str) -> Result<Streaming<BackupPart>, Error> {
         let request_id = request_id();
         self.call_any_replica(|channel| {
-            let request = BackupRequest { request_id: request_id.clone(), reason: reason.to_owned() };
+            let request =
+                BackupRequest { request_id: request_id.clone(), reason: reason.to_owned(), will_confirm: true };
             async move { ControlClient::new(channel).backup(request).await }
         })
         .await
+    }
+
+    /// A hub that lacks the call has recorded the backup when it sent it.
+    pub async fn confirm_backup(&mut self) -> Result<(), Error> {
+        let call = |channel| async move { ControlClient::new(channel).confirm_backup(ConfirmBackupRequest {}).await };
+        match self.call_any_replica(call).await {
+            Ok(_) | Err(Error::Unsupported) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Calls `StatusService`. `request` may run more than once, on different replicas. A hub that is too old for the

@@ -292,6 +292,8 @@ pub const BACKUP_FLEET_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 pub const RECOVERY_ENTRIES_SKIPPED: u64 = 1_000_000;
 /// Interval between checks for learners to promote to voters.
 pub const MEMBERSHIP_POLL_MILLIS: u64 = 500;
+/// How long the copy of a replica is reported after its last attempt to announce its address.
+pub const REPLICA_COPY_SECS: u64 = 15;
 /// Attempts at a membership change while another is in progress.
 pub const MEMBER_TRIES_MAX: usize = 12;
 /// Log entries that a learner may lag by when it is promoted.

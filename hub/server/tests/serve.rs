@@ -454,7 +454,7 @@ async fn stale_data_directory_stops_planning() {
     // The session token is newer than any this directory issued, but the fence shows that the hub is the one out of
     // date.
     let mut stream = spoke.connect(&world).await.unwrap();
-    assert_eq!(stream.refusal().await, Refusal::ForeignFence);
+    assert!(stream.error().await.message().contains("drover-hub recover"));
     // Just after a restart, an absent spoke does not count as offline yet.
     let hold = world.status().await.clusters[0].hold.clone();
     assert!(["", "the spoke is not connected"].contains(&&*hold), "quarantined: {hold}");

@@ -162,11 +162,14 @@ impl Refusal {
                 "the certificate was revoked, or is newer than a restored hub's backup; join again with a new token"
             }
             Self::DuplicateIdentity => {
-                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run `drover cluster replace`"
+                "duplicate identity: two spokes use this cluster name, or the cluster was restored from a backup; run \
+                 `drover cluster replace`, and join again with a new key: first delete the Secret drover-identity, or \
+                 empty the spoke's directory"
             }
             Self::OtherCluster => {
                 "cluster was reinstalled or cloned: this name is registered to another cluster; run `drover \
-                     cluster replace`"
+                 cluster replace`, and join again with a new key: first delete the Secret drover-identity, or empty \
+                 the spoke's directory"
             }
             Self::Displaced => "a newer connection from this spoke replaced this one",
             Self::TooOld => "spoke too old for its assignments; upgrade the spoke",

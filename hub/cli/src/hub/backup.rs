@@ -1,7 +1,10 @@
 //! `drover hub backup` and `restore`: disaster recovery for the hub.
 
+mod folder;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::num::NonZeroUsize;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,15 +19,18 @@ use super::bootstrap::{self, CreatedHub};
 use crate::client::Client;
 use crate::context::{self, Context};
 use crate::output::record::HubRestored;
-use crate::output::time::rfc3339;
+use crate::output::time::{now_unix_millis, rfc3339};
 use crate::output::{self, Output};
 use crate::programs::Program;
 
 #[derive(clap::Args)]
 pub struct Backup {
-    /// File to write, or `-` for stdout; an existing file is replaced
+    /// File to write, or `-` for stdout; an existing file is replaced. With --keep, a folder
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Write a file named after the time into the folder FILE, then delete all but this many such files
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
     /// Encrypt the backup for this age public key (repeatable)
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     age_recipient: Vec<String>,
@@ -51,25 +57,24 @@ pub struct Restore {
 pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
     let recipients = &arguments.age_recipient;
     let encryptor = (!recipients.is_empty()).then(|| encryptor(recipients)).transpose()?;
-    let parts = client.backup(&arguments.reason).await?;
-    let bytes = if arguments.file.as_os_str() == "-" {
-        write(parts, encryptor, io::stdout().lock()).await?
-    } else {
-        let (target, partial) = (&arguments.file, partial_path(&arguments.file));
-        let file = create_private(&partial).with_context(|| format!("cannot write {}", target.display()))?;
-        let written = match write(parts, encryptor, &file).await {
-            Ok(bytes) => {
-                let saved = file.sync_all().and_then(|()| std::fs::rename(&partial, target));
-                saved.with_context(|| format!("cannot write {}", target.display())).map(|()| bytes)
-            }
-            Err(error) => Err(error),
-        };
-        if written.is_err() {
-            // Even a partial backup can contain the hub's keys.
-            let _ = std::fs::remove_file(&partial);
-        }
-        written?
+    let (place, reason) = (&arguments.file, &arguments.reason);
+    let target = match arguments.keep {
+        Some(_) => place.join(folder::file_name(now_unix_millis(), encryptor.is_some())),
+        None => place.clone(),
     };
+    let bytes = if target.as_os_str() == "-" {
+        write(client.backup(reason).await?, encryptor, io::stdout().lock()).await?
+    } else {
+        save(&mut client, reason, encryptor, &target).await?
+    };
+    if let Err(error) = client.confirm_backup().await {
+        output::write_stderr(&format!("warning: the backup is stored, but the hub has not recorded it: {error}"));
+    }
+    if let Some(count) = arguments.keep {
+        folder::prune(place, &target, count).with_context(|| {
+            format!("the backup is stored, but older ones in {} cannot be deleted", place.display())
+        })?;
+    }
     let size = bytes.div_ceil(1024);
     if recipients.is_empty() {
         output::write_stderr(&format!("Wrote {size} KiB."));
@@ -82,6 +87,25 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
         output::write_stderr(&format!("Wrote {size} KiB, encrypted for {count}."));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the size of the archive, once it is durable under its final name.
+async fn save(client: &mut Client, reason: &str, encryptor: Option<Encryptor>, target: &Path) -> Result<usize> {
+    let partial = partial_path(target);
+    let failure = || format!("cannot write {}", target.display());
+    let file = create_private(&partial).with_context(failure)?;
+    let saved = async {
+        let bytes = write(client.backup(reason).await?, encryptor, &file).await?;
+        let renamed = file.sync_all().and_then(|()| std::fs::rename(&partial, target));
+        renamed.and_then(|()| proto_os::file::sync_parent(target)).with_context(failure)?;
+        anyhow::Ok(bytes)
+    };
+    let saved = saved.await;
+    if saved.is_err() {
+        // Even a partial backup can contain the hub's keys.
+        let _ = std::fs::remove_file(&partial);
+    }
+    saved
 }
 
 /// The keys are checked here rather than by the parser, whose error would quote a private key given by mistake.
@@ -127,7 +151,7 @@ async fn copy(mut parts: tonic::Streaming<BackupPart>, mut out: impl Write) -> R
 
 fn partial_path(file: &Path) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(".new");
+    name.push(folder::PARTIAL);
     file.with_file_name(name)
 }
 

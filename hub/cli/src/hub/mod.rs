@@ -21,11 +21,11 @@ pub enum Action {
     Init(init::Arguments),
     /// Show the hub's replicas, the leader, replication lag and a running CA rotation
     ///
-    /// Exits 1 if a replica is unreachable or there is no leader.
+    /// Exits 1, with the cause and the next step, if a replica is unreachable or faulty, or the hub cannot deploy.
     Status(replicas::Status),
     /// Create a token that lets one new replica join the hub
     Add(replicas::Add),
-    /// Permanently remove a replica
+    /// Permanently remove a replica, unless that leaves no reachable majority
     Remove(replicas::Remove),
     /// Back up the fleet state, all deployed manifests and the hub's keys to one file
     Backup(backup::Backup),

@@ -12,7 +12,7 @@ use proto_wire::control::{AddReplica, RemoveReplica};
 use proto_wire::status::ListReplicasRequest;
 
 use crate::client::Client;
-use crate::output::record::{Replica, Replicas};
+use crate::output::record::{Blocker, Replica, Replicas};
 use crate::output::table::{Cell, Table, Tone};
 use crate::output::time::parse_duration;
 use crate::output::{self, Format, Output, document};
@@ -53,7 +53,7 @@ fn parse_id(text: &str) -> Result<u64> {
         .context("expected a replica id of 16 hexadecimal digits, as shown by `drover hub status`")
 }
 
-/// Lists the replicas. Exits 1 if one is unreachable, stalled or skewed or cannot become a voter, or there is no leader.
+/// Lists the replicas. Exits 1 if one is unreachable, stalled or skewed or cannot become a voter, or the hub cannot deploy.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let response = client
         .status_call(async |mut hub| {
@@ -62,26 +62,43 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         .await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
     let has_leader = replicas.iter().any(|replica| replica.role == "leader");
+    let blockers: Vec<Blocker> = response.blockers.into_iter().map(Blocker::from).collect();
     let is_healthy = has_leader
+        && !blockers.iter().any(|blocker| blocker.fault)
         && replicas.iter().all(|replica| replica.reachable && !replica.faulty && replica.not_voting_reason.is_none());
     let last_backup = response.backup_time.as_ref().map(|time| utc(proto_wire::unix_millis(time)));
     let backup =
         format!("\nLast backup: {}\n", last_backup.as_deref().unwrap_or("none recorded; run `drover hub backup FILE`"));
-    let notes: String = replicas.iter().flat_map(describe).chain(describe_older(&replicas)).chain([backup]).collect();
-    let document = Replicas { applied_index: response.applied_index, replicas, last_backup };
+    let mut notes = String::new();
+    for blocker in &blockers {
+        notes.push('\n');
+        output::push_line(&mut notes, &format!("Needs action: {}", blocker.message));
+    }
+    notes.extend(replicas.iter().flat_map(|replica| describe(replica, has_leader)));
+    notes.extend(describe_older(&replicas).into_iter().chain([backup]));
+    let document = Replicas { applied_index: response.applied_index, replicas, last_backup, blockers };
     let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);
     let rotation = if is_text && has_leader { super::rotate_ca::summary(&mut client).await } else { String::new() };
     arguments.output.show(&document, |display| table(&document.replicas).text(display) + &notes + &rotation)?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn describe(replica: &Replica) -> impl Iterator<Item = String> {
+fn describe(replica: &Replica, has_leader: bool) -> impl Iterator<Item = String> {
+    // Without a leader nothing can be removed, and the replica that answered may be the one that is cut off.
+    let unreachable = (has_leader && !replica.reachable).then(|| {
+        format!("does not answer; start it, or if its data is lost, run `drover hub remove {}`", replica.replica)
+    });
     let not_voting = replica.not_voting_reason.as_ref().map(|reason| format!("does not vote: {reason}"));
     let not_ready = replica.not_ready_reason.as_ref().map(|reason| format!("is not ready: {reason}"));
     let skewed = replica.clock_skew_secs.filter(|secs| secs.unsigned_abs() >= CLOCK_SKEW_SECS_MAX).map(|secs| {
         format!("has a clock that is off by {}, so maintenance windows are closed; check NTP", signed(secs))
     });
-    not_voting.or(not_ready).into_iter().chain(skewed).map(|text| format!("\nReplica {} {text}\n", replica.replica))
+    not_voting
+        .or(not_ready)
+        .or(unreachable)
+        .into_iter()
+        .chain(skewed)
+        .map(|text| format!("\nReplica {} {text}\n", replica.replica))
 }
 
 fn signed(secs: i64) -> String {

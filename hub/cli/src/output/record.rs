@@ -78,8 +78,27 @@ pub struct Replicas {
     pub applied_index: u64,
     /// Replicas, sorted by id.
     pub replicas: Vec<Replica>,
-    /// When the hub last sent a complete backup, in RFC 3339; null if it has recorded none.
+    /// When a backup was last stored, in RFC 3339; null if the hub has recorded none.
     pub last_backup: Option<String>,
+    /// What keeps the hub from deploying, apart from the state of each replica.
+    pub blockers: Vec<Blocker>,
+}
+
+/// A condition that keeps the hub from deploying, or endangers its majority.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Blocker {
+    /// One of: OldDirectory, AwaitingResume, SourceUnavailable, ReplicaCopied, AddressUnannounced. Releases may add codes.
+    pub reason: String,
+    /// The cause and the next step.
+    pub message: String,
+    /// Whether it makes the command exit 1; false for the pause after a restore.
+    pub fault: bool,
+}
+
+impl From<proto_wire::status::Blocker> for Blocker {
+    fn from(blocker: proto_wire::status::Blocker) -> Self {
+        Self { reason: blocker.reason, message: blocker.message, fault: blocker.fault }
+    }
 }
 
 /// A hub replica, as seen by the replica that served the request.

@@ -20,7 +20,15 @@ pub(crate) async fn fill(page: &mut Page, client: &Client) -> Result<()> {
     }
     let content = match client.list_replicas(ListReplicasRequest::default()).await {
         Err(error) if error.code() == Code::PermissionDenied => view::empty("Not allowed", error.message()),
-        found => replicas(&found?.replicas),
+        found => {
+            let found = found?;
+            let faults = html! {
+                @for blocker in found.blockers.iter().filter(|blocker| blocker.fault) {
+                    (view::notice(Tone::Bad, "The hub needs action", view::message(&blocker.message)))
+                }
+            };
+            html! { (faults) (replicas(&found.replicas)) }
+        }
     };
     page.add(Slot::Main, "replicas", view::card("Replicas", "", content));
     page.add(Slot::Main, "access", access(&client.caller().await?));

@@ -62,7 +62,6 @@ pub struct ProposalQueue {
     waiting: BTreeSet<String>,
     turns: Turns,
     decider: Decider,
-    stopped: bool,
     suspension_timers: SuspensionTimers,
     deadlocks: DeadlockBreaker,
     clock: Clock,
@@ -182,7 +181,7 @@ impl ProposalQueue {
     /// Stops planning, because a cluster has newer assignments than `Fleet`, and moves planned from it could revert
     /// those of other clusters. Reports and commands are still proposed.
     pub fn stop_planning(&mut self) {
-        self.stopped = true;
+        self.inputs.is_hub_outdated = true;
     }
 
     /// Applies to the wall-clock times of all further calls.
@@ -295,7 +294,7 @@ impl ProposalQueue {
             self.all_dirty = true;
             out.push(expiry);
         }
-        if !self.stopped
+        if !self.inputs.is_hub_outdated
             && let Some(request) = self.deadlocks.poll(fleet, facts, self.inputs.now_millis)
         {
             self.requests.push_front(request);
@@ -498,7 +497,7 @@ impl ProposalQueue {
         let hour = fleet.at_unix_millis() / 3_600_000;
         let is_later = std::mem::replace(&mut self.hour, hour) != hour;
         let all = std::mem::take(&mut self.all_dirty) || is_later;
-        if self.stopped {
+        if self.inputs.is_hub_outdated {
             self.planned.clear();
             self.replan.clear();
             return;

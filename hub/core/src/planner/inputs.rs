@@ -23,6 +23,9 @@ pub struct PlannerInputs {
     minute: Option<u64>,
     /// Fleet time.
     pub now_millis: u64,
+    /// Whether a spoke is ahead of the hub. Nothing is planned then.
+    #[serde(default)]
+    pub is_hub_outdated: bool,
     /// A cache derived from `maintenance` and `minute`. Evaluating a schedule costs more than all other work for a
     /// report.
     #[serde(skip)]
@@ -84,8 +87,7 @@ impl Windowed {
 impl PlannerInputs {
     /// The next sample. It reuses the window cache if the minute and the windows are unchanged.
     pub(crate) fn next(&self, connectivity: Connectivity, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
-        let mut next =
-            Self { connectivity, maintenance, minute, now_millis: self.now_millis, gates: Arc::clone(&self.gates) };
+        let mut next = Self { connectivity, maintenance, minute, gates: Arc::clone(&self.gates), ..*self };
         if !next.has_same_calendar(self) {
             next.gates = Arc::default();
         }

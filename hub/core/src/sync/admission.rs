@@ -93,7 +93,15 @@ pub fn check_identity<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Resul
     }
 }
 
-/// Checks a Hello and picks its session number. `confirmed` is the last session in which this replica saw the spoke
+/// The number of the newest of the sessions that the replicas know as confirmed, or 0. A replica may still remember a
+/// session of an earlier cluster with this name.
+#[must_use]
+pub fn newest_confirmed(known: &Cluster, sessions: &[SessionId]) -> u64 {
+    let own = sessions.iter().filter(|one| one.incarnation == known.incarnation && one.number <= known.session);
+    own.map(|session| session.number).max().unwrap_or_default()
+}
+
+/// Checks a Hello and picks its session number. `confirmed` is the last session in which any replica saw the spoke
 /// send a message after the Welcome, which it does only once it has stored the token durably.
 pub fn admit(
     fleet: &Fleet,
@@ -260,6 +268,15 @@ mod tests {
         let mut forged = hello(Some(5));
         forged.session_token[0] ^= 1;
         assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &forged, 5), DUPLICATE);
+    }
+
+    #[test]
+    fn a_session_that_any_replica_has_confirmed_exposes_a_clone() {
+        let session = |incarnation, number| SessionId { incarnation, number };
+        let confirmed = |sessions: &[SessionId]| newest_confirmed(&cluster(5), sessions);
+        assert_eq!(admitted(5, Some(4), confirmed(&[session(1, 3), session(1, 5), session(1, 4)])), DUPLICATE);
+        // Sessions of a replaced or removed cluster prove nothing.
+        assert_eq!(admitted(5, Some(4), confirmed(&[session(1, 4), session(2, 5), session(1, 9)])), Ok(4));
     }
 
     #[test]

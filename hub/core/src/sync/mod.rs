@@ -1,6 +1,7 @@
 //! The hub's side of one spoke's stream: admission, deltas, and resynchronization after a restore.
 
 pub mod admission;
+pub mod blocker;
 pub mod field_requests;
 mod notices;
 pub mod progress;

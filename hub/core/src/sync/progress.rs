@@ -7,6 +7,11 @@ use crate::limits;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
+    #[error(
+        "its data directory was deleted or unmounted, so a restart loses its state; run `drover hub backup` now, then \
+         replace the replica, or restore that backup if it is the only one"
+    )]
+    DirectoryLost,
     #[error("its disk does not complete writes; check the volume of its data directory")]
     DiskStalled,
     #[error("no leader is reachable; a majority of the replicas must be running and connected")]
@@ -28,6 +33,7 @@ pub struct Sample {
     pub has_leader: bool,
     /// The age of a test write that has not returned.
     pub disk_wait_millis: u64,
+    pub is_directory_lost: bool,
     pub applied_index: u64,
     /// The highest that another replica reports.
     pub newest_index: u64,
@@ -50,6 +56,9 @@ impl ProgressTracker {
             self.advanced_at = now_millis;
         }
         self.applied_index = sample.applied_index;
+        if sample.is_directory_lost {
+            return Some(Fault::DirectoryLost);
+        }
         let faults = [
             (Fault::DiskStalled, sample.disk_wait_millis, limits::DISK_STALL_SECS),
             (Fault::NoLeader, now_millis - self.led_at, limits::LEADER_LOST_SECS),
@@ -82,7 +91,7 @@ mod tests {
     fn a_slow_replica_has_no_fault_until_it_stops() {
         let mut tracker = ProgressTracker::default();
         let behind =
-            |applied_index| Sample { has_leader: true, applied_index, newest_index: 9_000, disk_wait_millis: 0 };
+            |applied_index| Sample { has_leader: true, applied_index, newest_index: 9_000, ..Sample::default() };
         assert!((1..=10).all(|step| tracker.sample(behind(step), step * 14_000).is_none()));
         assert_eq!(tracker.sample(behind(10), 155_000), Some(Fault::LogStalled));
         assert_eq!(tracker.sample(behind(9_000), 156_000), None);
@@ -91,6 +100,10 @@ mod tests {
         assert_eq!(tracker.sample(leaderless, 904_000), None);
         assert_eq!(tracker.sample(leaderless, 905_000), Some(Fault::NoLeader));
         assert_eq!(tracker.sample(Sample { disk_wait_millis: 5_000, ..leaderless }, 906_000), Some(Fault::DiskStalled));
+        assert_eq!(
+            tracker.sample(Sample { is_directory_lost: true, ..leaderless }, 907_000),
+            Some(Fault::DirectoryLost)
+        );
     }
 
     #[test]

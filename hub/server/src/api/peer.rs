@@ -164,9 +164,13 @@ impl Peer for PeerService {
 
     async fn change(&self, request: Request<ChangeRequest>) -> RpcResult<ChangeResponse> {
         auth::require_member(&request, &self.replicas)?;
-        self.require_leader()?;
         let ChangeRequest { replica, address } = request.into_inner();
         let address = Some(address).filter(|address| !address.is_empty());
+        // A follower checks this too, because a copy of the leader asks only followers.
+        if let Some(Err(status)) = address.as_deref().map(|address| self.replicas.refuse_copy(replica, address)) {
+            return Ok(Response::new(ChangeResponse { refused: status.message().to_owned() }));
+        }
+        self.require_leader()?;
         let refused = match self.replicas.change_membership(replica, address.as_deref()).await {
             Ok(()) => String::new(),
             Err(status) if status.code() == Code::FailedPrecondition => status.message().to_owned(),

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use hub_core::state::command::Command;
 use hub_core::state::{LEVEL, next_common_level};
+use hub_core::sync::progress::Fault;
 use hub_raft::{ChangeError, Member};
-
+use tonic::Code;
 use tracing::{debug, info, warn};
 
 use super::LeaderHandle;
@@ -49,6 +50,7 @@ impl MembershipManager {
         let mut interval = tokio::time::interval(Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS));
         let mut stop = self.stop.clone();
         let mut lost_bodies = LostBodies::default();
+        let mut last_warning = None;
         loop {
             tokio::select! {
                 () = stopping(&mut stop) => return,
@@ -62,7 +64,11 @@ impl MembershipManager {
                 self.raft.stop_as_removed();
             }
             self.check_disk(&members);
-            self.announce_address().await;
+            let warning = self.announce_address().await;
+            if let Some(cause) = warning.as_ref().filter(|_| warning != last_warning) {
+                warn!("cannot announce this replica's address: {cause}");
+            }
+            last_warning = warning;
             let mut waiting = Vec::new();
             if self.replicas.is_leader() {
                 if let Err(error) = self.raft.finish_change().await {
@@ -81,19 +87,23 @@ impl MembershipManager {
         }
     }
 
-    /// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all
+    /// Stops this replica if its disk keeps failing or is gone, and the others have a quorum. As leader it would block all
     /// progress.
     fn check_disk(&self, members: &[Member]) {
         let grace = Duration::from_secs(limits::DISK_FAILING_SECS_MAX);
-        if self.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
+        let reason = if self.replicas.fault() == Some(Fault::DirectoryLost) {
+            DIRECTORY_LOST
+        } else if self.bodies.disk_failing_since().is_some_and(|since| since.elapsed() >= grace) {
+            DISK_FAILING
+        } else {
             return;
-        }
+        };
         let own_id = self.replicas.own_id();
         let voters = members.iter().filter(|member| member.votes);
         let reachable =
             voters.clone().filter(|one| one.id != own_id && self.status.remote().progress(one.id).is_some());
         if reachable.count() > voters.count() / 2 {
-            self.raft.stop(DISK_FAILING);
+            self.raft.stop(reason);
         }
     }
 
@@ -109,19 +119,23 @@ impl MembershipManager {
         }
     }
 
-    /// Updates this replica's address in the membership list if it changed.
-    async fn announce_address(&self) {
+    /// Updates this replica's address in the membership list if it changed. Returns the cause of a failure that needs an
+    /// operator.
+    async fn announce_address(&self) -> Option<String> {
         let own_id = self.replicas.own_id();
         let (members, address) = (self.replicas.members(), self.replicas.own_address());
         let is_known = members.iter().any(|member| member.id == own_id && member.address == address);
         // A replica that is still joining gets its address with its membership.
         if is_known || members.iter().all(|member| member.id != own_id) {
-            return;
+            return None;
         }
         match self.replicas.change_membership(own_id, Some(&address)).await {
             Ok(()) => info!(address, "announced this replica's address"),
+            Err(status) if status.code() == Code::FailedPrecondition => return Some(status.message().to_owned()),
             Err(status) => debug!(reason = status.message(), "cannot announce this replica's address yet"),
         }
+        // An election is no reason to warn.
+        self.replicas.fault().and(self.replicas.unannounced_address()).map(|blocker| blocker.to_string())
     }
 
     async fn promote(&self, learner: &Member) {
@@ -137,3 +151,6 @@ impl MembershipManager {
 
 const DISK_FAILING: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
          free up or replace the disk, then restart";
+
+const DIRECTORY_LOST: &str = "the data directory was deleted or unmounted, and the other replicas have a quorum without this one; \
+         mount it again and restart, or run `drover hub remove` and add a new replica";

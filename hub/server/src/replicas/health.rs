@@ -1,7 +1,8 @@
 //! Samples this replica's progress and clock, for `hub_core::sync::progress` and `hub_core::leader::wall_clock`.
 
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,24 +15,30 @@ use super::Replicas;
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::runtime::unix_millis;
+use crate::storage::DataDir;
 
 const INTERVAL_MILLIS: u64 = limits::MEMBERSHIP_POLL_MILLIS;
 
-/// The milliseconds for which the current test write has waited; `None` between writes.
-type DiskWait = Mutex<Option<u64>>;
+#[derive(Default)]
+struct DiskProbe {
+    /// The milliseconds for which the current test write has waited; `None` between writes.
+    wait: Mutex<Option<u64>>,
+    is_directory_lost: AtomicBool,
+}
 
 impl Replicas {
     /// Never returns. It counts time in samples, so that a pause of the whole process is not taken for a fault.
     pub(crate) async fn watch_health(self, data_dir: PathBuf, metrics: Arc<Metrics>) {
-        let disk_wait = Arc::new(DiskWait::default());
-        let shared = Arc::downgrade(&disk_wait);
+        let disk = Arc::new(DiskProbe::default());
+        let shared = Arc::downgrade(&disk);
         // The runtime would wait for a hung task of its blocking pool when the process stops.
-        std::thread::spawn(move || probe_disk(&data_dir, &shared));
+        std::thread::spawn(move || probe_disk(&DataDir::new(data_dir), &shared));
         let mut tracker = ProgressTracker::default();
         for count in 0.. {
             let disk_wait_millis =
-                disk_wait.lock().as_mut().map_or(0, |wait| std::mem::replace(wait, *wait + INTERVAL_MILLIS));
-            let fault = tracker.sample(self.sample(disk_wait_millis), count * INTERVAL_MILLIS);
+                disk.wait.lock().as_mut().map_or(0, |wait| std::mem::replace(wait, *wait + INTERVAL_MILLIS));
+            let sample = self.sample(disk_wait_millis, disk.is_directory_lost.load(Ordering::Relaxed));
+            let fault = tracker.sample(sample, count * INTERVAL_MILLIS);
             if self.fault.send_if_modified(|before| std::mem::replace(before, fault) != fault) {
                 self.status.notify();
             }
@@ -46,7 +53,7 @@ impl Replicas {
         }
     }
 
-    fn sample(&self, disk_wait_millis: u64) -> Sample {
+    fn sample(&self, disk_wait_millis: u64, is_directory_lost: bool) -> Sample {
         let index_of = |id| Some(self.status.remote().progress(id)?.0);
         let leader = *self.leader().borrow();
         let has_leader = match leader {
@@ -55,7 +62,13 @@ impl Replicas {
             Leader::Unknown => false,
         };
         let newest_index = self.others().iter().filter_map(|member| index_of(member.id)).max().unwrap_or_default();
-        Sample { has_leader, disk_wait_millis, applied_index: self.log().state().index, newest_index }
+        Sample {
+            has_leader,
+            disk_wait_millis,
+            is_directory_lost,
+            applied_index: self.log().state().index,
+            newest_index,
+        }
     }
 
     pub(crate) fn fault(&self) -> Option<Fault> {
@@ -114,14 +127,17 @@ impl Replicas {
 }
 
 /// Syncs a file without a name, because a hang in the body store or a Git mirror keeps the log from being written at all.
-fn probe_disk(dir: &Path, wait: &Weak<DiskWait>) {
+fn probe_disk(dir: &DataDir, probe: &Weak<DiskProbe>) {
     let mut file = None;
-    while let Some(wait) = wait.upgrade() {
-        *wait.lock() = Some(0);
-        file = file.or_else(|| tempfile::tempfile_in(dir).ok());
+    while let Some(probe) = probe.upgrade() {
+        *probe.wait.lock() = Some(0);
+        // Writes to open files still succeed after they are deleted.
+        let is_lost = [dir.hub_file(), dir.raft()].iter().any(|path| matches!(path.try_exists(), Ok(false)));
+        probe.is_directory_lost.store(is_lost, Ordering::Relaxed);
+        file = file.or_else(|| tempfile::tempfile_in(dir.root()).ok());
         // The log and the body store report errors themselves.
         let _ = file.as_ref().map(|file| file.write_all_at(&[0], 0).and_then(|()| file.sync_data()));
-        *wait.lock() = None;
+        *probe.wait.lock() = None;
         std::thread::sleep(Duration::from_secs(limits::DISK_PROBE_SECS));
     }
 }

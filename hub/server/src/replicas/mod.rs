@@ -3,6 +3,7 @@
 //! The log itself is replicated by `hub_raft`, over the same connection pool.
 
 pub(crate) mod address;
+mod blockers;
 pub(crate) mod bodies;
 mod connections;
 pub(crate) mod consistency;
@@ -54,6 +55,7 @@ pub(crate) struct Replicas {
     /// This replica's advertised addresses.
     addresses: Vec<String>,
     peer_address: Option<String>,
+    copies: Arc<Mutex<blockers::Copies>>,
     digests: Arc<DigestHistory>,
     status: Arc<StatusStore>,
     fault: watch::Sender<Option<Fault>>,
@@ -78,6 +80,7 @@ impl Replicas {
             peers,
             addresses,
             peer_address,
+            copies: Arc::default(),
             digests: Arc::default(),
             status,
             fault: watch::Sender::default(),

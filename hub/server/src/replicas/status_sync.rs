@@ -75,6 +75,8 @@ impl StatusSync {
                     unix_millis,
                     around: inputs,
                     readiness: Some(self.replicas.readiness_message()),
+                    address: self.replicas.own_address(),
+                    copies: self.replicas.copies(),
                 };
                 if out.send(Ok(memory)).await.is_err() {
                     return;
@@ -166,6 +168,7 @@ impl StatusSync {
             let sources = memory.leads.then(|| memory.sources.into_iter().map(decode_source).collect());
             self.status.remote().set_level(id, memory.level);
             self.status.remote().set_readiness(id, memory.readiness);
+            self.status.remote().set_addresses(id, memory.address, memory.copies);
             if memory.unix_millis > 0 {
                 self.status.remote().set_clock(id, memory.unix_millis);
             }
@@ -201,11 +204,12 @@ fn next_message(clusters: &mut impl Iterator<Item = (String, ClusterUpdate)>) ->
 
 fn encode_cluster(name: &str, update: &ClusterUpdate) -> ClusterMemory {
     let (ClusterUpdate::Whole(one) | ClusterUpdate::Amendment(one)) = update;
-    let ClusterSnapshot { session, connection, reports, fields } = one;
+    let ClusterSnapshot { session, confirmed, connection, reports, fields } = one;
     ClusterMemory {
         cluster: name.to_owned(),
         is_amendment: matches!(update, ClusterUpdate::Amendment(_)),
         last_session: Some(report_codec::session(*session)),
+        confirmed_session: Some(report_codec::session(*confirmed)),
         connected: connection.connected,
         seen_unix_millis: connection.seen_unix_millis,
         version: connection.version.clone(),
@@ -230,6 +234,7 @@ fn decode_cluster(one: &ClusterMemory) -> Result<ClusterUpdate, Status> {
     });
     let snapshot = ClusterSnapshot {
         session: one.last_session.map(report_codec::session_id).unwrap_or_default(),
+        confirmed: one.confirmed_session.map(report_codec::session_id).unwrap_or_default(),
         connection: Connection {
             connected: one.connected,
             seen_unix_millis: one.seen_unix_millis,

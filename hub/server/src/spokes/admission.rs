@@ -3,7 +3,9 @@
 //! **Invariant:** revocation is checked at Hello and at each renewal, and expiry on every new stream, because a resumed
 //! TLS session skips certificate verification.
 
+use hub_core::state::SessionId;
 use hub_core::sync::admission::{self, Admitted, Denied};
+use hub_core::sync::blocker::Blocker;
 use proto_model::delta::{Hello, Refusal};
 use tracing::{error, warn};
 
@@ -11,8 +13,15 @@ use super::SpokeServer;
 use super::stream::End;
 use crate::identity::Peer;
 
-/// Checks a Hello against Fleet and returns the session to open.
-pub(super) async fn admitted(server: &SpokeServer, cluster: &str, peer: &Peer, hello: &Hello) -> Result<Admitted, End> {
+/// Checks a Hello against Fleet and returns the session to open. `confirmed` must be from when the Hello arrived: while
+/// it waits for its turn, its spoke may give up and open a session on another replica.
+pub(super) async fn admitted(
+    server: &SpokeServer,
+    cluster: &str,
+    peer: &Peer,
+    hello: &Hello,
+    confirmed: &[SessionId],
+) -> Result<Admitted, End> {
     let state = server.log.state();
     let known = match admission::check_identity(state.fleet(), cluster, peer.key) {
         Ok(known) => known,
@@ -20,7 +29,7 @@ pub(super) async fn admitted(server: &SpokeServer, cluster: &str, peer: &Peer, h
         Err(_) if !server.replicas.is_leader() => return Err(End::Redirect),
         Err(refusal) => return Err(End::Refused(refusal)),
     };
-    let confirmed = server.registry.confirmed(cluster, known.incarnation);
+    let confirmed = admission::newest_confirmed(known, confirmed);
     let mac = &server.identity.mac;
     match admission::admit(state.fleet(), known, cluster, hello, mac, confirmed) {
         Ok(admitted) => Ok(admitted),
@@ -28,14 +37,9 @@ pub(super) async fn admitted(server: &SpokeServer, cluster: &str, peer: &Peer, h
         // A follower may just be lagging; the leader is not.
         Err(Denied::Ahead) if !server.replicas.is_leader() => Err(End::Redirect),
         Err(Denied::Ahead) => {
-            error!(
-                cluster,
-                generation = hello.fence.generation,
-                "a spoke is ahead of this hub, so the hub's data directory is out of date and planning has \
-                     stopped; restart the hub on its newest directory, or stop it and run `drover-hub recover`"
-            );
+            error!(cluster, generation = hello.fence.generation, "a spoke is ahead: {}", Blocker::OldDirectory);
             server.leader.stop_planning().await;
-            Err(End::Refused(Refusal::ForeignFence))
+            Err(End::Blocked(Blocker::OldDirectory))
         }
         Err(Denied::Quarantined(reason)) => {
             let refusal = admission::refusal(reason);

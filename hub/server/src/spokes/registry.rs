@@ -43,14 +43,7 @@ impl StreamHandle {
 
 pub(crate) struct SpokeRegistry {
     status: Arc<StatusStore>,
-    spokes: Mutex<HashMap<String, Spoke>>,
-}
-
-#[derive(Default)]
-struct Spoke {
-    stream: Option<Arc<StreamHandle>>,
-    /// The last session in which the spoke sent a message after the Welcome, which proves that it has the token.
-    confirmed: SessionId,
+    spokes: Mutex<HashMap<String, Arc<StreamHandle>>>,
 }
 
 impl SpokeRegistry {
@@ -61,8 +54,7 @@ impl SpokeRegistry {
     /// Registers a stream and displaces the previous one. `None` if a newer session is already open.
     pub(super) fn attach(&self, cluster: &str, session: SessionId, hello: &Hello) -> Option<Arc<StreamHandle>> {
         let mut spokes = self.spokes.lock();
-        let spoke = spokes.entry(cluster.to_owned()).or_default();
-        if spoke.stream.as_ref().is_some_and(|open| open.session > session) {
+        if spokes.get(cluster).is_some_and(|open| open.session > session) {
             return None;
         }
         let stream = Arc::new(StreamHandle {
@@ -74,7 +66,7 @@ impl SpokeRegistry {
             capabilities: hello.queries.clone(),
             queries: QueryQueue::default(),
         });
-        if let Some(old) = spoke.stream.replace(Arc::clone(&stream)) {
+        if let Some(old) = spokes.insert(cluster.to_owned(), Arc::clone(&stream)) {
             old.displaced.notify_one();
         }
         self.status.open_session(cluster, session, hello);
@@ -84,8 +76,8 @@ impl SpokeRegistry {
     /// Unregisters a stream, unless it has been displaced.
     pub(super) fn detach(&self, cluster: &str, stream: &Arc<StreamHandle>) {
         let mut spokes = self.spokes.lock();
-        let Some(spoke) = spokes.get_mut(cluster) else { return };
-        if spoke.stream.take_if(|open| Arc::ptr_eq(open, stream)).is_some() {
+        if spokes.get(cluster).is_some_and(|open| Arc::ptr_eq(open, stream)) {
+            spokes.remove(cluster);
             self.status.update_connection(cluster, |connection| {
                 connection.connected = false;
                 connection.seen_unix_millis = unix_millis();
@@ -95,15 +87,12 @@ impl SpokeRegistry {
 
     /// Drops a cluster that was removed from the fleet, unless its stream is still open.
     pub(super) fn forget(&self, cluster: &str) {
-        let mut spokes = self.spokes.lock();
-        if spokes.get(cluster).is_some_and(|spoke| spoke.stream.is_none()) {
-            spokes.remove(cluster);
-        }
+        let _spokes = self.spokes.lock();
         self.status.forget_cluster(cluster);
     }
 
     pub(crate) fn stream(&self, cluster: &str) -> Option<Arc<StreamHandle>> {
-        self.spokes.lock().get(cluster)?.stream.clone()
+        self.spokes.lock().get(cluster).cloned()
     }
 
     /// Up to `count` open streams, from a random one on.
@@ -111,7 +100,7 @@ impl SpokeRegistry {
         let spokes = self.spokes.lock();
         let first = random_below(spokes.len() as u64) as usize;
         let all = spokes.iter().skip(first).chain(spokes.iter().take(first));
-        all.filter_map(|(name, spoke)| spoke.stream.clone().map(|stream| (name.clone(), stream))).take(count).collect()
+        all.map(|(name, stream)| (name.clone(), Arc::clone(stream))).take(count).collect()
     }
 
     pub(super) fn wake(&self, cluster: &str) {
@@ -121,22 +110,6 @@ impl SpokeRegistry {
     }
 
     pub(crate) fn wake_all(&self) {
-        let spokes = self.spokes.lock();
-        spokes.values().filter_map(|spoke| spoke.stream.as_ref()).for_each(|stream| stream.changed.notify_one());
-    }
-
-    /// Records that a message arrived in `session`.
-    pub(super) fn confirm(&self, cluster: &str, session: SessionId) {
-        if let Some(spoke) = self.spokes.lock().get_mut(cluster) {
-            spoke.confirmed = spoke.confirmed.max(session);
-        }
-    }
-
-    /// The number of the last confirmed session of this incarnation, or 0.
-    pub(super) fn confirmed(&self, cluster: &str, incarnation: u64) -> u64 {
-        match self.spokes.lock().get(cluster).map(|spoke| spoke.confirmed) {
-            Some(last) if last.incarnation == incarnation => last.number,
-            _ => 0,
-        }
+        self.spokes.lock().values().for_each(|stream| stream.changed.notify_one());
     }
 }

@@ -8,6 +8,7 @@ use hub_core::leader::proposals::changes_fleet;
 use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet, SessionId};
 use hub_core::sync::admission;
+use hub_core::sync::blocker::Blocker;
 use hub_core::sync::field_requests::FieldRequests;
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
@@ -44,6 +45,8 @@ pub(super) enum End {
     Disconnected,
     /// The reason is sent to the spoke.
     Refused(Refusal),
+    /// The hub is at fault. It is sent as an error, whose text a spoke of any version shows, unlike an unknown refusal.
+    Blocked(Blocker),
     /// The spoke violated the protocol.
     ProtocolError(String),
     /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
@@ -70,8 +73,10 @@ pub(super) async fn serve(
     // Short steps are boxed here and below, so that their state does not enlarge every stream's task.
     let attached = Box::pin(async {
         let hello = inbound.hello().await?;
+        let confirmed = server.status.confirmed_sessions(&cluster);
         let _turn = wait_turn(&server, &cluster, wait, &out).await?;
-        SpokeStream::attach(&server, &cluster, &peer, hello).await.map(Box::new)
+        let admitted = admitted(&server, &cluster, &peer, &hello, &confirmed).await?;
+        SpokeStream::attach(&server, &cluster, &peer, hello, admitted).await.map(Box::new)
     });
     let end = match attached.await {
         Ok(mut connection) => {
@@ -101,6 +106,7 @@ pub(super) async fn serve(
             info!(cluster, reason = reason.message(), "ended a spoke's stream");
             Ok(refused(reason))
         }
+        End::Blocked(blocker) => Err(Status::failed_precondition(format!("leave this cluster as it is: {blocker}"))),
         End::ProtocolError(reason) => {
             warn!(cluster, reason, "closed a spoke's stream after a protocol error");
             Err(Status::invalid_argument(reason))
@@ -234,9 +240,14 @@ struct SpokeStream<'a> {
 }
 
 impl<'a> SpokeStream<'a> {
-    /// Checks the Hello and records the new session in the log.
-    async fn attach(server: &'a Arc<SpokeServer>, cluster: &'a str, peer: &'a Peer, hello: Hello) -> Result<Self, End> {
-        let admitted = admitted(server, cluster, peer, &hello).await?;
+    /// Records the new session in the log.
+    async fn attach(
+        server: &'a Arc<SpokeServer>,
+        cluster: &'a str,
+        peer: &'a Peer,
+        hello: Hello,
+        admitted: admission::Admitted,
+    ) -> Result<Self, End> {
         let session = admitted.session;
         server.leader.command(admitted.attach(server.log.state().fleet(), cluster, &hello)).await.map_err(
             |refused| {
@@ -482,7 +493,7 @@ impl<'a> SpokeStream<'a> {
         // A spoke may send these before it has stored the session token.
         let confirms = !matches!(incoming, ToHub::Profile(_) | ToHub::ClusterError(_));
         if confirms && !std::mem::replace(&mut self.is_confirmed, true) {
-            self.server.registry.confirm(self.cluster, self.id);
+            self.server.status.confirm_session(self.cluster, self.id);
         }
         self.server.status.mark_seen(self.cluster);
         match self.session.receive(incoming) {

@@ -61,7 +61,8 @@ struct ClusterStatus {
     fields: live_fields::FieldsByBundle,
     /// The last session opened here, to which `reports` belong.
     session: SessionId,
-
+    /// The last session here in which the spoke sent a message after the Welcome, which proves that it has the token.
+    confirmed: SessionId,
     /// The value of the change counter at this cluster's last change.
     changed_at: u64,
     /// Its value at the last change that an amendment cannot express.
@@ -196,6 +197,17 @@ impl StatusStore {
             };
             self.change_log.cluster(cluster);
         });
+    }
+
+    pub(crate) fn confirm_session(&self, cluster: &str, session: SessionId) {
+        self.update(cluster, |entry| entry.confirmed = entry.confirmed.max(session));
+    }
+
+    /// The cluster's last confirmed session on each replica. Copies of a spoke need never meet on the same one.
+    pub(crate) fn confirmed_sessions(&self, cluster: &str) -> Vec<SessionId> {
+        let mut sessions = self.remote.map_cluster(cluster, |one| one.confirmed);
+        sessions.extend(self.clusters.lock().get(cluster).map(|entry| entry.confirmed));
+        sessions
     }
 
     /// The number of spokes connected to this replica.
@@ -356,6 +368,7 @@ impl ClusterStatus {
             self.reports.changed_since(change).map(|(one, since)| (one.bundle.clone(), (Arc::clone(one), since)));
         ClusterSnapshot {
             session: self.session,
+            confirmed: self.confirmed,
             connection: self.connection.clone(),
             reports: reports.collect(),
             fields: self.fields.clone(),

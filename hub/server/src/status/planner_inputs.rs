@@ -21,9 +21,11 @@ impl LatestInputs {
     /// Stores new inputs. Returns whether anything other than the time changed.
     pub(super) fn set(&self, inputs: &PlannerInputs) -> bool {
         let mut latest = self.0.lock();
-        let is_same = latest
-            .as_ref()
-            .is_some_and(|(before, _)| before.connectivity == inputs.connectivity && before.has_same_calendar(inputs));
+        let is_same = latest.as_ref().is_some_and(|(before, _)| {
+            before.connectivity == inputs.connectivity
+                && before.is_hub_outdated == inputs.is_hub_outdated
+                && before.has_same_calendar(inputs)
+        });
         *latest = Some((inputs.clone(), Some(Instant::now())));
         !is_same
     }

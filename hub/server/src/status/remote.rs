@@ -8,7 +8,7 @@ use hub_core::state::SessionId;
 use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
-use proto_wire::peer::Readiness;
+use proto_wire::peer::{ChangeRequest, Readiness};
 
 use super::{ChangeLog, RECONNECT_GRACE, SourceState};
 use crate::runtime::unix_millis;
@@ -18,6 +18,8 @@ use crate::runtime::unix_millis;
 pub(crate) struct ClusterSnapshot {
     /// The last session opened on that replica.
     pub(crate) session: SessionId,
+    /// The last session there in which the spoke proved that it has stored the token.
+    pub(crate) confirmed: SessionId,
     pub(crate) connection: Connection,
     /// By bundle, the last report and when its state was first reported.
     pub(crate) reports: BTreeMap<String, (Arc<Report>, u64)>,
@@ -66,6 +68,10 @@ struct ReplicaStatus {
     /// Its clock in its last message, and when that arrived. A jump of this replica's clock thus shows at once.
     clock: Option<(u64, Instant)>,
     readiness: Option<Readiness>,
+    /// The addresses with which its process runs.
+    address: Option<String>,
+    /// The announcements from copies of replicas that it refuses.
+    copies: Vec<ChangeRequest>,
 }
 
 fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
@@ -145,6 +151,22 @@ impl RemoteStatus {
         self.replicas.lock().get(&replica)?.readiness.clone()
     }
 
+    pub(crate) fn set_addresses(&self, replica: u64, own: String, copies: Vec<ChangeRequest>) {
+        let mut all = self.replicas.lock();
+        let status = all.entry(replica).or_default();
+        status.address = Some(own).filter(|address| !address.is_empty());
+        status.copies = copies;
+    }
+
+    /// `None` if the replica is unreachable, or too old to report it.
+    pub(crate) fn address(&self, replica: u64) -> Option<String> {
+        self.replicas.lock().get(&replica)?.address.clone()
+    }
+
+    pub(crate) fn copies(&self) -> Vec<ChangeRequest> {
+        self.replicas.lock().values().flat_map(|status| status.copies.clone()).collect()
+    }
+
     /// The highest fleet level that a replica supports; `None` if it is unreachable.
     pub(crate) fn level(&self, replica: u64) -> Option<u32> {
         let all = self.replicas.lock();
@@ -170,6 +192,8 @@ impl RemoteStatus {
             status.applied_index = None;
             status.clock = None;
             status.readiness = None;
+            status.address = None;
+            status.copies.clear();
             // This is called after each attempt to reconnect.
             if std::mem::take(&mut status.streams) == 0 {
                 return;

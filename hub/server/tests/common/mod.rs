@@ -423,6 +423,11 @@ impl Stream {
         }
     }
 
+    /// The error that a stream ends with before its first message.
+    pub async fn error(&mut self) -> tonic::Status {
+        tokio::time::timeout(TIMEOUT, self.messages.message()).await.expect("an answer from the hub").unwrap_err()
+    }
+
     /// Waits for the refusal that ends the stream.
     pub async fn refusal(&mut self) -> Refusal {
         loop {

@@ -11,6 +11,7 @@ use hub_core::planner::holds::Decision;
 use hub_core::planner::waits::{self, IncomingWait, OutgoingWait};
 use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
+use hub_core::sync::blocker;
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Goal, UnrenderedGap, withheld};
 use proto_model::plural::counted;
@@ -81,10 +82,10 @@ fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: Connect
                 "duplicate identity: two spokes use this cluster name, or the cluster was restored from a \
                  backup",
             )
-            .advise_command("run ", "drover cluster replace"),
+            .advise(replace_with_new_key()),
             Quarantine::OtherCluster => {
                 Message::new("reinstalled or cloned: a different Kubernetes cluster connected under this name")
-                    .advise_command("run ", "drover cluster replace")
+                    .advise(replace_with_new_key())
             }
             Quarantine::ForeignFence => Message::new("the spoke presented assignments that this hub never issued")
                 .advise_command("run ", "drover cluster replace"),
@@ -133,6 +134,13 @@ fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: Connect
     None
 }
 
+/// A copy that shares the key could take the name again.
+fn replace_with_new_key() -> Message {
+    let new_key =
+        ", and join again with a new key: first delete the Secret drover-identity, or empty the spoke's directory";
+    advice("run ", "drover cluster replace", new_key)
+}
+
 fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
     const REMOVE_NOW: &str = "drover cluster remove --now";
     let progress = if leaving.deletes_objects {
@@ -157,6 +165,9 @@ fn of_bundle(
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
+    if holds.inputs().is_hub_outdated {
+        return Some(hold(HoldKind::Recovery, None, old_directory_message()));
+    }
     let number = target.record.number;
     let found = if target.bundle.has_goal(number) || is_ahead(target.bundle, number) {
         at_goal(fleet, replica, holds, target, view)
@@ -167,6 +178,10 @@ fn of_bundle(
         first.or_else(|| when_admitted(fleet, replica, holds, target, view))
     };
     found.or_else(|| of_defect(target))
+}
+
+pub(super) fn old_directory_message() -> Message {
+    Message::new(blocker::OLD_DIRECTORY).advise_command(blocker::OLD_DIRECTORY_ADVICE, blocker::RECOVER)
 }
 
 /// Whether a cluster runs a queued commit as a head start, so that the current rollout has nothing left for it.

@@ -213,7 +213,7 @@ impl ViewBuilder<'_> {
             waves: groups.keys().map(|group| self.wave(group, &counted, &rollout_inputs)).collect(),
             has_queued_goal: bundle.goals.queued().is_some(),
             pinned: bundle.goals.pinned().clone(),
-            is_impaired: inputs.connectivity.halts(rollout),
+            is_impaired: inputs.connectivity.halts(rollout) && !inputs.is_hub_outdated,
             history: bundle.past.rollouts().iter().cloned().collect(),
         }
     }

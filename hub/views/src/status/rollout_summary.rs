@@ -359,6 +359,9 @@ pub(super) fn operator_wait(
     bundle: &Bundle,
 ) -> Option<(RolloutState, Message)> {
     let rollout = active_rollout(bundle);
+    if rollout.is_some() && replica.planner_inputs().is_hub_outdated {
+        return Some((RolloutState::Blocked, super::hold::old_directory_message()));
+    }
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
         let next = missing_advice(fleet, name, bundle).unwrap_or_default();
         return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(next)));

@@ -46,7 +46,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.control.v1.Control", "PreviewSuspension RefreshSource", Operator),
     // `Execute` without a command is invalid for every role; each command is listed below.
     ("drover.control.v1.Control", "Execute", AnyCredential),
-    ("drover.control.v1.Control", "Backup", FleetAdmin),
+    ("drover.control.v1.Control", "Backup ConfirmBackup", FleetAdmin),
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
     ("drover.status.v1.StatusService", "ListAgeRecipients ListFreezes", Viewer),
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListLabels ListAssignments", Viewer),

@@ -48,7 +48,8 @@ async fn valid_fence_ahead_of_the_hub_is_refused_and_stops_planning() -> Result<
     // A valid MAC over a generation that the hub has not reached yet.
     spoke.hello.fence.generation += 5;
     spoke.hello.fence_mac = hub.identity.mac.fence("a", &spoke.hello.fence);
-    assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::ForeignFence);
+    let error = spoke.connect(&hub).await?.wait_error().await?;
+    assert!(error.message().contains("drover-hub recover"), "{error}");
     let hold = hub.cluster("a").await?.hold;
     assert!(!hold.contains("cluster replace"), "the cluster must not be quarantined: {hold}");
     let head = hub.commit("web/web.yaml", &config_map("web", "never"))?;

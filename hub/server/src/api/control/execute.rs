@@ -214,15 +214,13 @@ impl Commands {
             .index)
     }
 
-    /// Stores the time of a complete backup. The backup is good even if this fails.
-    pub(super) fn record_backup(&self) -> impl Future<Output = ()> + use<> {
+    /// Stores the time of a backup, unless a replica could not read that.
+    pub(super) async fn record_backup(&self) -> Result<(), Status> {
         let is_supported = self.log.state().fleet().supports(Feature::HubRecords);
-        let leader = self.leader.clone();
-        async move {
-            if is_supported && let Err(error) = leader.command(hub_core::state::command::Command::BackedUp).await {
-                tracing::warn!(%error, "cannot record the time of a backup");
-            }
+        if is_supported {
+            self.leader.command(hub_core::state::command::Command::BackedUp).await?;
         }
+        Ok(())
     }
 
     /// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use proto_wire::control::control_server::Control;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{
-    BackupPart, BackupRequest, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
-    ExplainResponse, GetRequest, GetResponse, PreviewSuspensionRequest, PreviewSuspensionResponse,
-    RefreshSourceRequest, RefreshSourceResponse, StatusRequest, StatusResponse,
+    BackupPart, BackupRequest, ConfirmBackupRequest, ConfirmBackupResponse, DiffRequest, DiffResponse, ExecuteRequest,
+    ExecuteResponse, ExplainRequest, ExplainResponse, GetRequest, GetResponse, PreviewSuspensionRequest,
+    PreviewSuspensionResponse, RefreshSourceRequest, RefreshSourceResponse, StatusRequest, StatusResponse,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -147,11 +147,25 @@ impl Control for ControlService {
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
         let caller = self.auth.require(&request, Action::ManageHub).await?;
-        let BackupRequest { request_id, reason } = request.into_inner();
+        let BackupRequest { request_id, reason, will_confirm } = request.into_inner();
         // A backup contains the hub's keys, so audit who takes it first.
         let index = self.commands.audit_backup(caller.actor(), request_id, reason).await?;
-        let parts =
-            ReceiverStream::new(self.backups.send(self.log.state_at(index).await?, self.commands.record_backup()));
+        let commands = Arc::clone(&self.commands);
+        let on_sent = async move {
+            if !will_confirm && let Err(status) = commands.record_backup().await {
+                tracing::warn!(error = status.message(), "cannot record the time of a backup");
+            }
+        };
+        let parts = ReceiverStream::new(self.backups.send(self.log.state_at(index).await?, on_sent));
         Ok(Response::new(caller.guard(self.log.clone(), Action::ManageHub, parts)))
+    }
+
+    async fn confirm_backup(
+        &self,
+        request: Request<ConfirmBackupRequest>,
+    ) -> Result<Response<ConfirmBackupResponse>, Status> {
+        self.auth.require(&request, Action::ManageHub).await?;
+        self.commands.record_backup().await?;
+        Ok(Response::new(ConfirmBackupResponse {}))
     }
 }

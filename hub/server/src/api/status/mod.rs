@@ -241,11 +241,15 @@ impl wire::status_service_server::StatusService for StatusService {
         let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
         let applied_index = caller.state.index;
         let backup_time = caller.state.fleet().backup_unix_millis().and_then(proto_wire::timestamp);
-        let mut replicas = self.details.read(caller, |views, caller| Ok(views.replicas(caller))).await?;
+        let list = move |views: &details::Views, caller: &Caller| {
+            let (replicas, blockers) = (views.replicas(caller), views.blockers(caller));
+            Ok(wire::ListReplicasResponse { replicas, applied_index, backup_time, blockers })
+        };
+        let mut response = self.details.read(caller, list).await?;
         if request.get_ref().check_learners {
-            self.details.check_learners(replicas.get_mut()).await;
+            self.details.check_learners(&mut response.get_mut().replicas).await;
         }
-        Ok(replicas.map(|replicas| wire::ListReplicasResponse { replicas, applied_index, backup_time }))
+        Ok(response)
     }
 
     async fn list_join_tokens(

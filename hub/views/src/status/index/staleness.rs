@@ -61,6 +61,9 @@ impl<'a> FleetChanges<'a> {
             ..Self::default()
         };
         found.compare_clusters(before, fleet);
+        if inputs_before.is_hub_outdated != inputs.is_hub_outdated {
+            found.clusters.extend(fleet.names().keys().copied());
+        }
         found.compare_freezes(before, fleet);
         let number = |name: &String| fleet.clusters().get(name).map(|cluster| cluster.number);
         let names = replica.clusters.iter().chain(changed_keys(before.suspensions(), fleet.suspensions()));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use hub_core::access::Visible;
 use hub_core::leader::wall_clock::SKEW_MILLIS_MAX;
 use hub_core::state::{Cluster, Fleet};
+use hub_core::sync::blocker::Blocker;
 use hub_desired::feature::LEVEL;
 use hub_desired::source::selector::Selector;
 use hub_desired::waves::missing_windows;
@@ -152,6 +153,23 @@ impl Views {
             }
         };
         self.replicas.members().into_iter().map(view).collect()
+    }
+
+    pub(in crate::api) fn blockers(&self, caller: &Caller) -> Vec<wire::Blocker> {
+        let mut blockers = self.replicas.blockers();
+        // Every command of the CLI lists the replicas, so the sources are read in full only if one fails.
+        let has_failure = self.status.source_names().iter().any(|name| self.status.source_error(name).is_some());
+        if has_failure && *self.replicas.leader().borrow() != Leader::Unknown {
+            let failing = self.sources(caller).into_iter().filter(|source| !source.error.is_empty());
+            blockers
+                .extend(failing.map(|source| Blocker::SourceUnavailable { name: source.name, cause: source.error }));
+        }
+        let to_wire = |blocker: Blocker| wire::Blocker {
+            reason: blocker.reason().into(),
+            message: blocker.to_string(),
+            fault: blocker.is_fault(),
+        };
+        blockers.into_iter().map(to_wire).collect()
     }
 
     /// A watch has no ages, which would change with every message.

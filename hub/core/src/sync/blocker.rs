@@ -1,0 +1,55 @@
+//! The conditions of the hub as a whole that need an operator. Those of a single replica are a `progress::Fault`.
+
+/// A condition that keeps the hub from deploying, or endangers its majority.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Blocker {
+    #[error("{OLD_DIRECTORY}; {OLD_DIRECTORY_ADVICE}`{RECOVER}`")]
+    OldDirectory,
+    #[error(
+        "the hub was restored or recovered, and deploys nothing yet; review `drover hub resume --dry-run`, then run \
+         `drover hub resume`"
+    )]
+    AwaitingResume,
+    #[error(
+        "the leader cannot read source {name}, so no new commit of it is deployed: {cause}; fix that, or if only the \
+         leader's machine is affected, restart the leader so that another replica takes over"
+    )]
+    SourceUnavailable { name: String, cause: String },
+    #[error(
+        "replica {replica:016x} runs twice: a process at {address} uses a copy of its directory; stop that process and \
+         delete the copy, and add replicas only with `drover hub add`"
+    )]
+    ReplicaCopied { replica: u64, address: String },
+    #[error(
+        "replica {replica:016x} has moved from {listed} to {address}, and no leader can record that; start a majority \
+         of the replicas on their previous addresses and move one at a time, or if those are gone, stop all and run \
+         `{RECOVER}` on one"
+    )]
+    AddressUnannounced { replica: u64, listed: String, address: String },
+}
+
+/// The parts of [`Blocker::OldDirectory`], for views that show a cause and a command separately.
+pub const OLD_DIRECTORY: &str =
+    "the hub runs on a data directory that is older than the fleet, so it deploys nothing and turns away newer spokes";
+pub const OLD_DIRECTORY_ADVICE: &str = "start the replicas on their newest directories, or stop all and on one run ";
+pub const RECOVER: &str = "drover-hub recover --dir DIR";
+
+impl Blocker {
+    /// The stable code for programs.
+    #[must_use]
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::OldDirectory => "OldDirectory",
+            Self::AwaitingResume => "AwaitingResume",
+            Self::SourceUnavailable { .. } => "SourceUnavailable",
+            Self::ReplicaCopied { .. } => "ReplicaCopied",
+            Self::AddressUnannounced { .. } => "AddressUnannounced",
+        }
+    }
+
+    /// False for an expected step of a runbook.
+    #[must_use]
+    pub fn is_fault(&self) -> bool {
+        *self != Self::AwaitingResume
+    }
+}
