@@ -27,5 +27,5 @@ spec:
   - {name: canary, selector: {matchLabels: {canary: "true"}}, soak: 10m}
   - {name: rest, maxConcurrent: 10%, soak: 10m}
   onFailure: rollback
-  # Once all spokes run 0.2.0 or later, let a spoke that cannot connect restore the previous image:
-  # revertIfCutOff: 10m
+  # A new spoke that cannot connect restores the previous image.
+  revertIfCutOff: 10m

@@ -47,6 +47,10 @@ proxy:
 # proxy that inspects TLS. The image has no CA store, so a public CA must be listed too.
 websocketCA: ""
 
+# For a metered link: the longest time between two pings of the idle connection, from 30s to 10m, such as 5m. The hub
+# notices a dead link that much later. Empty means 15 to 25 seconds.
+keepalive: ""
+
 rbac:
   # cluster-admin; restricted, which applies each bundle as the bundle's serviceAccount; or none, to bring your own.
   mode: cluster-admin

@@ -87,6 +87,9 @@ spec:
         {{- with .Values.ask }}
         - {{ print "--ask=" . | quote }}
         {{- end }}
+        {{- with .Values.keepalive }}
+        - {{ print "--keepalive=" . | quote }}
+        {{- end }}
         {{- if .Values.observe }}
         {{- if (.Values.clusterApi).enabled }}{{ fail "observe excludes clusterApi.enabled, which installs spokes" }}{{ end }}
         - --observe

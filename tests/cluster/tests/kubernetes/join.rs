@@ -21,11 +21,11 @@ const BUNDLE: &str = "main/drover-spoke";
 const IMAGE: &str = "registry.example.com/drover-spoke";
 /// The tag that the chart and the example install, and the one that spokes are upgraded to.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const NEXT: &str = "99.0.0";
+pub(crate) const NEXT: &str = "99.0.0";
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: drover-system\n  labels:
     {pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}\n";
 
-fn chart() -> PathBuf {
+pub(crate) fn chart() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/charts/drover-spoke")
 }
 
@@ -36,7 +36,7 @@ fn helm(fleet: &Fleet, verb: &str, values: &str) -> Result<Command> {
     Ok(command)
 }
 
-fn start_hub() -> Result<Fleet> {
+pub(crate) fn start_hub() -> Result<Fleet> {
     let mut fleet = Fleet::new()?;
     fleet.repo.commit("an empty fleet")?;
     fleet.use_renderers()?;
@@ -45,7 +45,7 @@ fn start_hub() -> Result<Fleet> {
 }
 
 /// A cluster whose namespace for the spoke enforces the restricted Pod Security profile.
-fn start_cluster(name: &str) -> Result<(Cluster, SpokePods)> {
+pub(crate) fn start_cluster(name: &str) -> Result<(Cluster, SpokePods)> {
     let mut cluster = Cluster::start(Options::bare(name))?;
     cluster.start_controllers()?;
     cluster.kubectl_text(["create", "-f", "-"], NAMESPACE)?;
@@ -253,6 +253,7 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
         ("cluster=a,rbac.mode=restricted", "set `rbac.impersonate`"),
         ("cluster=a,proxy.url=http://user:password@proxy", "must not have credentials"),
         ("cluster=a,persistance.enabled=true", "persistance"),
+        ("cluster=a,keepalive=soon", "keepalive"),
     ] {
         let output = process::output(helm(&fleet, "template", values)?)?;
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -261,15 +262,25 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
     Ok(())
 }
 
+#[test]
+#[ignore = "needs Helm"]
+fn chart_passes_keepalive_only_if_it_is_set() -> Result<()> {
+    let fleet = Fleet::new()?;
+    ensure!(fleet::run(helm(&fleet, "template", "cluster=a,keepalive=5m")?)?.contains("--keepalive=5m"));
+    ensure!(!fleet::run(helm(&fleet, "template", "cluster=a")?)?.contains("keepalive"));
+    Ok(())
+}
+
 /// Commits the example with another image tag and further values. An approval replaces the soak times.
-fn commit_example(fleet: &Fleet, tag: &str, values: &str) -> Result<String> {
+pub(crate) fn commit_example(fleet: &Fleet, tag: &str, values: &str) -> Result<String> {
     let example = EXAMPLE.replace(&format!("tag: {VERSION}}}"), &format!("tag: {tag}}}\n        {values}"));
     let example = example.replace("10%, soak: 10m", "10%, approval: required").replace(", soak: 10m", "");
+    let example = example.replace("revertIfCutOff: 10m", "revertIfCutOff: 40s");
     fleet.repo.write("spoke/drover.yaml", &example)?;
     fleet.repo.commit(tag)
 }
 
-fn wait_hold(fleet: &Fleet, cluster: &str, hold: &str) -> Result<()> {
+pub(crate) fn wait_hold(fleet: &Fleet, cluster: &str, hold: &str) -> Result<()> {
     let has_hold = |bundle: &Json| bundle["hold"]["kind"] == hold;
     let found = |status: &Json| fleet::bundle(status, cluster, BUNDLE).is_some_and(has_hold);
     fleet.wait(&format!("the hold {hold} in {cluster}"), found).map(drop)
@@ -367,7 +378,7 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
     Ok(())
 }
 
-fn copy(from: &Path, to: &Path) -> Result<Command> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<Command> {
     std::fs::create_dir_all(to)?;
     let mut command = Command::new("cp");
     command.arg("-r").arg(from.join(".")).arg(to);
