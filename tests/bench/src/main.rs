@@ -18,6 +18,7 @@ mod lagging_replica;
 mod late;
 mod log;
 mod log_append;
+mod metered_link;
 mod metrics;
 mod planner;
 mod programs;
@@ -177,6 +178,8 @@ enum Measure {
     SoakingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
+    /// An idle site's bytes with `--keepalive 5m` against the default, and the time until it is seen offline; 16 minutes
+    MeteredLink,
     /// Bytes of one change with its confirmation for `revertIfCutOff`, against one without
     Confirmation,
     /// An idle spoke's memory with `revertIfCutOff` and `prepull`, against the spoke of --baseline
@@ -293,6 +296,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
             Measure::SoakingPods => spoke::soaking_pods::run(args.baseline.as_deref())?,
             Measure::ThinLink => thin_link::run()?,
+            Measure::MeteredLink => metered_link::run()?,
             Measure::Confirmation => runtime(1)?.block_on(spoke::cut_off::traffic())?,
             Measure::EdgeMemory => {
                 let objects = args.objects.first().map_or(0, |objects| *objects as usize);

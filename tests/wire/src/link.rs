@@ -3,6 +3,8 @@
 //! Its queue has no limit, which is the worst case for a ping behind data. It loses no packets, and does not count TCP
 //! and IP headers.
 
+pub mod sites;
+
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -52,14 +54,22 @@ impl Shape {
 pub struct Traffic {
     pub to_spoke_bytes: u64,
     pub to_hub_bytes: u64,
+    /// Pieces of up to 1,400 bytes in both directions. Each would be one packet.
+    pub segments: u64,
     pub connections: u64,
 }
 
 #[derive(Debug, Default)]
 struct Counters {
-    to_spoke: Arc<AtomicU64>,
-    to_hub: Arc<AtomicU64>,
+    to_spoke: Arc<Delivered>,
+    to_hub: Arc<Delivered>,
     connections: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Delivered {
+    bytes: AtomicU64,
+    segments: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -97,10 +107,12 @@ impl Link {
 
     #[must_use]
     pub fn traffic(&self) -> Traffic {
+        let Counters { to_spoke, to_hub, connections } = &*self.counters;
         Traffic {
-            to_spoke_bytes: self.counters.to_spoke.load(Ordering::Relaxed),
-            to_hub_bytes: self.counters.to_hub.load(Ordering::Relaxed),
-            connections: self.counters.connections.load(Ordering::Relaxed),
+            to_spoke_bytes: to_spoke.bytes.load(Ordering::Relaxed),
+            to_hub_bytes: to_hub.bytes.load(Ordering::Relaxed),
+            segments: to_spoke.segments.load(Ordering::Relaxed) + to_hub.segments.load(Ordering::Relaxed),
+            connections: connections.load(Ordering::Relaxed),
         }
     }
 }
@@ -132,7 +144,7 @@ fn schedule(mut source: TcpStream, shape: Shape, mut idle_at: Instant, queue: &m
     }
 }
 
-fn deliver(mut sink: TcpStream, queued: &mpsc::Receiver<Segment>, cut_at: Instant, bytes_max: u64, count: &AtomicU64) {
+fn deliver(mut sink: TcpStream, queued: &mpsc::Receiver<Segment>, cut_at: Instant, bytes_max: u64, count: &Delivered) {
     let until = |at: Instant| at.saturating_duration_since(Instant::now());
     let mut delivered = 0;
     while let Ok((arrival, bytes)) = queued.recv_timeout(until(cut_at)) {
@@ -142,7 +154,8 @@ fn deliver(mut sink: TcpStream, queued: &mpsc::Receiver<Segment>, cut_at: Instan
         }
         // Counted first, so that the total is never behind what the receiver has seen.
         delivered += bytes.len() as u64;
-        count.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        count.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        count.segments.fetch_add(1, Ordering::Relaxed);
         if sink.write_all(&bytes).is_err() {
             break;
         }

@@ -1,0 +1,34 @@
+//! Tests that neither end pings a spoke with a long `--keepalive` early.
+
+use anyhow::{Result, ensure};
+use tests_tools::fleet::wait_for;
+use tests_wire::link::sites::{LinkedHub, Transport};
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn idle_site_with_a_long_keepalive_is_silent_and_still_gets_releases() -> Result<()> {
+    let hub = LinkedHub::start(&["--keepalive=1s"])?;
+    let usual = hub.join("usual", Transport::Tls, &[])?;
+    let metered = [
+        hub.join("tls", Transport::Tls, &["--keepalive=10m"])?,
+        hub.join("wss", Transport::WebSocket, &["--keepalive=10m"])?,
+    ];
+    hub.release("second", metered.iter().chain([&usual]))?;
+    // The hub's pings of the other site measure the time. Each has an answer, and they are at least 0.6 s apart.
+    let wait_pings = |count: u64| {
+        let goal = usual.link.traffic().segments + 2 * count;
+        wait_for("the hub pings the other site", || Ok(usual.link.traffic().segments >= goal))
+    };
+    let segments = || metered.each_ref().map(|site| site.link.traffic().segments);
+    wait_pings(10)?;
+    let before = segments();
+    // Longer than a spoke's own usual interval.
+    wait_pings(50)?;
+    assert_eq!(segments(), before);
+
+    hub.release("third", &metered)?;
+    for site in &metered {
+        ensure!(site.link.traffic().connections == 2, "{} connected again after it had joined", site.name);
+    }
+    Ok(())
+}
