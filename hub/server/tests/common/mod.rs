@@ -424,7 +424,7 @@ impl Stream {
     }
 
     /// The error that a stream ends with before its first message.
-    pub async fn error(&mut self) -> tonic::Status {
+    pub async fn error(&mut self) -> Status {
         tokio::time::timeout(TIMEOUT, self.messages.message()).await.expect("an answer from the hub").unwrap_err()
     }
 
