@@ -150,7 +150,7 @@ SLOW_TESTS = binary(=saved) and not test(/0$$/) \
   or binary(=wire) and test(/^guarantees::/) and not test(rename_keeps_the_way_back) \
   or binary(=sim) and test(/^(guarantees|histories|sim)::/) and not ($(SWEEP_TESTS)) \
   or binary(=renderers) and test(/^(bad_charts|bad_kustomizations|helm_runs|late|limits|lock)::/) \
-  or binary(=git) and test(/^(faults|images|read|remote)::/) \
+  or binary(=git) and test(/^(damage|faults|images|read|remote)::/) \
   or binary(=server) and test(declarations_over_the_total_limit)
 # They call `sample_or_whole`, so both `make test` and `make test-sweeps` run them.
 SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_months|incremental_plan|settles_and_stops/) \

@@ -51,7 +51,7 @@ fn known(roots: &str) -> impl Iterator<Item = Digest> {
     certificates(roots).into_iter().map(|root| Digest::of(&root)).chain(former)
 }
 
-/// Each CA of a hub has its own name.
+/// Two intermediates can have the same name. The hub therefore sends the CA that signs first.
 fn has_issued(root: &CertificateDer<'_>, leaf: &CertificateDer<'_>) -> bool {
     match (x509_parser::parse_x509_certificate(root), x509_parser::parse_x509_certificate(leaf)) {
         (Ok((_, root)), Ok((_, leaf))) => root.subject().as_raw() == leaf.issuer().as_raw(),

@@ -86,7 +86,8 @@ impl Authority {
         CaStage { serial: self.serial, is_finished: self.previous.is_none() }
     }
 
-    /// [`Self::roots_pem`], followed by the old CA during an overlap.
+    /// [`Self::roots_pem`], followed by the old CA during an overlap. The order matters: a spoke keeps the first CA that
+    /// has the name of its certificate's issuer, and two intermediates can have the same name.
     pub fn trusted_pem(&self) -> String {
         let old = self.previous.as_ref().map_or("", |previous| &previous.authority.roots_pem);
         format!("{}{old}", self.roots_pem)

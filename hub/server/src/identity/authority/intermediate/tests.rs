@@ -207,6 +207,7 @@ fn rotates_to_between_and_from_intermediates() {
         assert!(admits(&old, &during.issue(&Name::Replica(1), now).unwrap().0), "a replica that is behind");
         let serial = |ca: &Authority| during.read(spoke(ca).as_bytes()).unwrap().ca_serial;
         assert_eq!((serial(&old), serial(&after)), (old.stage().serial, old.stage().serial + 1));
+        assert_eq!(during.trusted_pem(), [after.roots_pem(), old.roots_pem()].concat());
         assert_eq!(after.parent().is_some(), next.is_some());
         old = after;
     }
