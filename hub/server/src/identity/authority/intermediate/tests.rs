@@ -1,3 +1,5 @@
+//! Tests the checks of an intermediate CA, and that it alone is trusted.
+
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::time::Duration;
