@@ -188,6 +188,7 @@ features! {
     }
     Decisions { level: 12, text: "rollbacks to each cluster's newest good revision; slots and deadlines for catch-ups; holds for relabelled clusters; new renderings of withdrawn releases" }
     PostHooks { level: 12, rules: proto_model::variant::POST_HOOKS_RULES, text: "`postHooks`", fields: ["Bundle.postHooks"] }
+    PrepullAfterApproval { level: 12, text: "`prepullAfterApproval`", fields: ["RolloutPolicy.waves.prepullAfterApproval"] }
     ApiVersionOverrides { level: 12, text: "`apiVersions` in an override", fields: ["Bundle.overrides.apiVersions"] }
     IntermediateCas { level: 12, text: "an intermediate CA" }
 }

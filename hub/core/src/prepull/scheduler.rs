@@ -228,7 +228,9 @@ fn pulling_clusters(
     for (group, members) in groups.iter().filter(|(group, _)| rollout.prepulls_in(group)) {
         let has_begun =
             rollout.has_passed(group) || rollout.current.as_ref() == Some(group) && !rollout.needs_approval(group);
-        if has_begun || is_tested {
+        let awaits_approval = rollout.missing_approval(group).is_some()
+            && rollout.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.prepull_after_approval);
+        if has_begun || is_tested && !awaits_approval {
             wanted |= members;
         }
         if has_begun && !matches!(rollout.state, State::Paused(_)) {

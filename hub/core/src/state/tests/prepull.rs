@@ -5,6 +5,7 @@ use proto_model::prepull::{APPLY_RULES, Cause, Problem, Progress};
 
 use super::rollout::RolloutFixture;
 use crate::prepull::{PrepullScheduler, Task};
+use crate::state::command::RolloutAction;
 use crate::state::rollout::State;
 
 const WAVES: &str = r#""waves": [{"take": 1}, {"prepull": true, "maxConcurrent": 1}]"#;
@@ -94,6 +95,17 @@ fn images_are_pulled_before_the_window_and_checked_again_in_it() {
     assert_eq!(pulling.updated().len(), 1);
     assert_eq!(pulling.poll(2), (3, 1));
     assert!(pulling.updated().len() == 2 && pulling.updated().contains(&pulling.sites[1].0));
+}
+
+#[test]
+fn wave_can_pull_only_after_its_approval() {
+    for (waits, early_pulls) in [(false, 2), (true, 0)] {
+        let stores = format!(r#"{{"prepull": true, "prepullAfterApproval": {waits}, "approval": "required"}}"#);
+        let mut pulling = Pulling::new(&format!(r#""waves": [{{"take": 1}}, {stores}]"#));
+        assert_eq!(pulling.poll(1), (early_pulls, 0));
+        pulling.fixture.act(RolloutAction::Approve { wave: 1 }).unwrap();
+        assert_eq!((pulling.poll(1), pulling.updated().len()), ((2, 0), 1));
+    }
 }
 
 #[test]

@@ -179,6 +179,9 @@ pub struct Wave {
     /// Whether each cluster pulls the release's new images before its update, starting when the first wave has passed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prepull: bool,
+    /// With `prepull`: whether the clusters pull only once the wave has every approval that it needs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prepull_after_approval: bool,
 }
 
 impl Default for Wave {
@@ -195,6 +198,7 @@ impl Default for Wave {
             windows: None,
             metrics: Vec::new(),
             prepull: false,
+            prepull_after_approval: false,
         }
     }
 }

@@ -205,6 +205,10 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
         if let Err(message) = cover(wave) {
             findings.defect(&format!("{path}.cover"), message);
         }
+        if wave.prepull_after_approval && !wave.prepull {
+            let message = "prepullAfterApproval has no effect without prepull; add `prepull: true`";
+            findings.defect(&format!("{path}.prepullAfterApproval"), message);
+        }
         if let Some(Err(message)) = wave.approval.approvers().map(super::spec::Approvers::check) {
             findings.defect(&format!("{path}.approval"), message);
         }
