@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use crate::object::ignore::{self, REPLICAS};
 use crate::object::progressive::Delegation;
 use crate::object::target::Target;
-use crate::object::{injected_ca, kept_values, lost_fields, platform_entries, upgrade_step};
+use crate::object::{generated_keys, injected_ca, kept_values, lost_fields, platform_entries, upgrade_step};
 
 struct Rule {
     /// The JSON pointers that it covers in a manifest. They are no manual drift, and an update reads the object first.
@@ -140,6 +140,7 @@ fn ignored(rules: &[Ignore], identity: &Identity, manifest: &Json) -> Vec<String
 
 /// Unlike an ignored field, a generated key is created when the live Secret lacks it.
 fn keep_generated_keys(update: &mut Update<'_>) {
+    generated_keys::update_copies(&mut update.manifest, update.live);
     update
         .left_alone
         .extend(ignore::kept_data(&update.manifest).filter(|pointer| update.live.pointer(pointer).is_some()));

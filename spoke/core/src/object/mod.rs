@@ -7,6 +7,7 @@ pub(crate) mod encrypted;
 pub(crate) mod exported;
 pub(crate) mod field_rules;
 pub(crate) mod foreign_owner;
+pub(crate) mod generated_keys;
 pub mod health;
 pub mod hook_run;
 pub(crate) mod ignore;

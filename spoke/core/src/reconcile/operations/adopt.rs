@@ -16,8 +16,8 @@ use crate::ledger::inventory::PreviousOwner;
 use crate::ledger::trial::Provenance;
 use crate::object::diff::LiveState;
 use crate::object::foreign_owner::{self, ForeignOwner};
-use crate::object::managed_fields;
 use crate::object::owner::{self, Ownership};
+use crate::object::{generated_keys, managed_fields};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::drift::list_pointers;
 use crate::reconcile::object_state::ObjectState;
@@ -159,11 +159,12 @@ fn adopt_if_equal(handler: &mut ObjectHandler<'_>, live: &Live, result: &Live) -
         take_over(handler, live, PreviousOwner::People);
         return Some(());
     }
-    let message = format!(
-        "{NOT_OWNED}: {} differs at {}; make it match the manifest, delete it, or set `adopt: always`",
-        handler.identity,
-        list_pointers(&pointers)
-    );
+    let remedy = match generated_keys::has_generated_values(desired) {
+        // Adopting it would replace a password that is in use.
+        true => "its chart generates values; set the live ones in the chart's values",
+        false => "make it match the manifest, delete it, or set `adopt: always`",
+    };
+    let message = format!("{NOT_OWNED}: {} differs at {}; {remedy}", handler.identity, list_pointers(&pointers));
     reject_foreign(handler, ProblemReason::NotOwned, message);
     None
 }
