@@ -156,7 +156,8 @@ impl BundleUpdate {
         // After a restore, listing a cluster again also shows that its content is back, and that it wants the bundle.
         let amendment = amendment.filter(|_| {
             fleet.supports(Feature::GoalAmendments)
-                && fleet.lost().is_empty()
+                && (fleet.lost().is_empty()
+                    || desired.pairs(fleet, name).all(|(_, pair)| !fleet.lost().contains_key(&pair)))
                 && bundle.is_some_and(|bundle| bundle.assignments.discovered().is_empty())
         });
         let change = (!is_unchanged).then(|| {

@@ -11,6 +11,7 @@ use crate::ansible::Backend;
 use crate::assign::{Entry, Fence};
 use crate::live_fields::{FieldReport, FieldRequest};
 use crate::query::{Capabilities, Query, QueryResult};
+use crate::receipt::{Returned, SealedReceipts};
 use crate::report::Report;
 use crate::resume::{Interrupted, ReceivedVariants};
 use crate::suspend::Suspensions;
@@ -53,6 +54,8 @@ pub struct Hello {
     pub apply_rules: u32,
     pub backend: Backend,
     pub interrupted: Interrupted,
+    /// The [`sum`](crate::receipt::sum) of its receipts; `None` from a spoke that keeps none.
+    pub receipts: Option<u64>,
 }
 
 /// From the hub to a spoke.
@@ -85,6 +88,14 @@ pub enum ToSpoke {
     Refused(Refusal),
     /// All of the hub's suspensions for this cluster. Replaces the previous list.
     Suspensions(Suspensions),
+    /// Each replaces its bundle's previous receipt.
+    Receipts {
+        receipts: SealedReceipts,
+        /// Whether they replace those of all other bundles too.
+        is_complete: bool,
+    },
+    /// Requests [`ToHub::Returned`].
+    ReceiptRequest,
     FieldRequest(FieldRequest),
     RolloutNotice(crate::verdict::RolloutNotice),
     /// The spoke replies with a [`ToHub::Answer`] that has the same id.
@@ -191,6 +202,7 @@ pub enum ToHub {
     /// The entries in the spoke's ledger, by bundle.
     Holding(BTreeMap<String, HeldEntry>),
     Recount(Recount),
+    Returned(Returned),
     Strays(Strays),
     /// Why the spoke cannot renew its Lease; empty once it can again. Sent only to a hub that asks for it.
     ClusterError(String),

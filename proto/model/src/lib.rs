@@ -42,6 +42,7 @@ pub mod profile;
 pub mod protected_kinds;
 pub mod protocol_text;
 pub mod query;
+pub mod receipt;
 pub mod replica_token;
 pub mod report;
 pub mod restart;

@@ -31,6 +31,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
         ToHub::Recount(recount) => (Blob::Recount, msg::Recount::from(recount).encode_to_vec().into()),
+        ToHub::Returned(returned) => (Blob::Returned, msg::Returned::from(returned).encode_to_vec().into()),
         ToHub::Strays(strays) => (Blob::Strays, msg::Strays::from(strays).encode_to_vec().into()),
         ToHub::Resume(received) => (Blob::Resume, write_resume(received).encode_to_vec().into()),
         ToHub::Need { variants, bodies } => {
@@ -75,6 +76,7 @@ impl Reader {
         let (blob, chunk) = match kind {
             Kind::Holding(chunk) => (Blob::Holding, chunk),
             Kind::Recount(chunk) => (Blob::Recount, chunk),
+            Kind::Returned(chunk) => (Blob::Returned, chunk),
             Kind::Strays(chunk) => (Blob::Strays, chunk),
             Kind::Resume(chunk) => (Blob::Resume, chunk),
             Kind::Need(chunk) => (Blob::Need, chunk),
@@ -99,6 +101,7 @@ impl Reader {
 enum Blob {
     Holding,
     Recount,
+    Returned,
     Strays,
     Resume,
     Need,
@@ -117,6 +120,7 @@ impl Blob {
         match self {
             Self::Holding => ("holding", limits::SYNC_HOLDING_BYTES_MAX),
             Self::Recount => ("recount", limits::SYNC_RECOUNT_BYTES_MAX),
+            Self::Returned => ("returned", limits::SYNC_RECOUNT_BYTES_MAX),
             Self::Strays => ("strays", limits::SYNC_RECOUNT_BYTES_MAX),
             Self::Resume => ("resume", limits::SYNC_RESUME_BYTES_MAX),
             Self::Need => ("need", limits::SYNC_NEED_BYTES_MAX),
@@ -133,6 +137,7 @@ impl Blob {
         match self {
             Self::Holding => |chunk| msg::SpokeMessage { kind: Some(Kind::Holding(chunk)) },
             Self::Recount => |chunk| msg::SpokeMessage { kind: Some(Kind::Recount(chunk)) },
+            Self::Returned => |chunk| msg::SpokeMessage { kind: Some(Kind::Returned(chunk)) },
             Self::Strays => |chunk| msg::SpokeMessage { kind: Some(Kind::Strays(chunk)) },
             Self::Resume => |chunk| msg::SpokeMessage { kind: Some(Kind::Resume(chunk)) },
             Self::Need => |chunk| msg::SpokeMessage { kind: Some(Kind::Need(chunk)) },
@@ -172,6 +177,7 @@ fn read_blob(blob: Blob, name: &'static str, bytes: Bytes) -> Result<ToHub, Wire
     Ok(match blob {
         Blob::Holding => ToHub::Holding(read_holding(decode_strict(name, bytes)?)?),
         Blob::Recount => ToHub::Recount(Recount::try_from(decode_strict::<msg::Recount>(name, bytes)?)?),
+        Blob::Returned => ToHub::Returned(decode_strict::<msg::Returned>(name, bytes)?.try_into()?),
         Blob::Strays => ToHub::Strays(decode_strict::<msg::Strays>(name, bytes)?.try_into()?),
         Blob::Resume => ToHub::Resume(read_resume(decode_strict(name, bytes)?)?),
         Blob::Need => {

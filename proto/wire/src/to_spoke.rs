@@ -9,7 +9,9 @@ use proto_model::resume::PartialPart;
 use crate::chunk::{Assembler, Encoded};
 use crate::convert::live_fields::{read_request, write_request};
 use crate::convert::query::{read_query, write_query};
-use crate::convert::{WireError, at_most, decode_strict, read_suspensions, required, write_suspensions};
+use crate::convert::{
+    WireError, at_most, decode_strict, read_receipts, read_suspensions, required, write_receipts, write_suspensions,
+};
 use crate::sync::hub_message::Kind;
 use crate::{legacy_query, limits, sync as msg};
 
@@ -29,6 +31,7 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
         }
         ToSpoke::RolloutNotice(notice) => return Ok(single(Kind::RolloutNotice(notice.into()))),
         ToSpoke::ResumeRequest => return Ok(single(Kind::ResumeRequest(msg::ResumeRequest {}))),
+        ToSpoke::ReceiptRequest => return Ok(single(Kind::ReceiptRequest(msg::ReceiptRequest {}))),
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
         ToSpoke::Query { id, query } => return encode_query(*id, query, &Capabilities::all()),
         ToSpoke::UnknownQuery { id } => return Ok(single(Kind::Query(msg::Query { id: *id, ..Default::default() }))),
@@ -36,6 +39,10 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
         ToSpoke::Body(part) => (msg::BodyPart::from(part).encode_to_vec().into(), Blob::Body),
         ToSpoke::FieldRequest(request) => (write_request(request), Blob::FieldRequest),
+        ToSpoke::Receipts { receipts, is_complete } => {
+            let message = msg::Receipts { receipts: write_receipts(receipts), complete: *is_complete };
+            (message.encode_to_vec().into(), Blob::Receipts)
+        }
         ToSpoke::Certificate(pem) => (Bytes::copy_from_slice(pem), Blob::Certificate),
         ToSpoke::Suspensions(suspensions) => (write_suspensions(suspensions).encode_to_vec().into(), Blob::Suspensions),
     };
@@ -109,6 +116,7 @@ impl Reader {
             Kind::Welcome(welcome) => return self.between_blobs(read_welcome(welcome)?),
             Kind::RolloutNotice(notice) => return self.between_blobs(ToSpoke::RolloutNotice(notice.try_into()?)),
             Kind::ResumeRequest(_) => return self.between_blobs(ToSpoke::ResumeRequest),
+            Kind::ReceiptRequest(_) => return self.between_blobs(ToSpoke::ReceiptRequest),
             Kind::Continued(chunk) => {
                 let (blob, start) = required("the start of a continued part", self.interrupted.take())?;
                 self.assembler.continue_blob(blob, start)?;
@@ -121,6 +129,7 @@ impl Reader {
             Kind::FieldRequest(chunk) => (Blob::FieldRequest, chunk),
             Kind::Certificate(chunk) => (Blob::Certificate, chunk),
             Kind::Suspensions(chunk) => (Blob::Suspensions, chunk),
+            Kind::Receipts(chunk) => (Blob::Receipts, chunk),
         };
         let complete = self.assembler.push(blob, chunk, blob.bytes_max())?;
         complete.map(|bytes| read_blob(blob, bytes).map(FromHub::Payload)).transpose()
@@ -141,6 +150,7 @@ enum Blob {
     FieldRequest,
     Certificate,
     Suspensions,
+    Receipts,
 }
 
 impl Blob {
@@ -153,6 +163,7 @@ impl Blob {
             Self::FieldRequest => "field_request",
             Self::Certificate => "certificate",
             Self::Suspensions => "suspensions",
+            Self::Receipts => "receipts",
         }
     }
 
@@ -165,6 +176,7 @@ impl Blob {
             Self::FieldRequest => |chunk| msg::HubMessage { kind: Some(Kind::FieldRequest(chunk)) },
             Self::Certificate => |chunk| msg::HubMessage { kind: Some(Kind::Certificate(chunk)) },
             Self::Suspensions => |chunk| msg::HubMessage { kind: Some(Kind::Suspensions(chunk)) },
+            Self::Receipts => |chunk| msg::HubMessage { kind: Some(Kind::Receipts(chunk)) },
         }
     }
 
@@ -210,6 +222,10 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToSpoke, WireError> {
             query_or_unknown(msg::Query::decode(bytes).map_err(|source| WireError::Malformed { name, source })?)
         }
         Blob::FieldRequest => ToSpoke::FieldRequest(read_request(bytes)?),
+        Blob::Receipts => {
+            let msg::Receipts { receipts, complete } = decode_strict(name, bytes)?;
+            ToSpoke::Receipts { receipts: read_receipts(receipts)?, is_complete: complete }
+        }
         Blob::Certificate if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Certificate => ToSpoke::Certificate(bytes.into()),
         Blob::Suspensions => ToSpoke::Suspensions(read_suspensions(decode_strict::<msg::Suspensions>(name, bytes)?)?),

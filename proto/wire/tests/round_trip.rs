@@ -12,6 +12,7 @@ use proto_model::assign::Entry;
 use proto_model::delta::{BodyPart, Delta, HeldEntry, Hello, Recount, Refusal, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::query::{Answer, Capabilities, QueryKind};
+use proto_model::receipt::{Returned, SealedReceipt, SealedReceipts};
 use proto_model::resume::{Interrupted, PartialPart, ReceivedVariant};
 use proto_model::suspend::{self, Suspension, Suspensions};
 use proto_model::{
@@ -23,6 +24,11 @@ use proto_wire::{WireError, sync as msg, to_hub, to_spoke};
 
 fn digest() -> impl Strategy<Value = Digest> {
     any::<[u8; 32]>().prop_map(Digest)
+}
+
+fn receipts() -> impl Strategy<Value = SealedReceipts> {
+    let receipt = (any::<u64>(), vec(any::<u8>(), 0..400)).prop_map(|(id, sealed)| SealedReceipt { id, sealed });
+    btree_map(bundle(), receipt, 0..30)
 }
 
 fn bundle() -> impl Strategy<Value = String> {
@@ -139,6 +145,8 @@ fn to_spoke_payload() -> impl Strategy<Value = ToSpoke> {
         part().prop_map(|(digest, base, bytes)| ToSpoke::Body(BodyPart { digest, base, bytes })),
         bytes(limits::SYNC_CERTIFICATE_BYTES_MAX).prop_map(ToSpoke::Certificate),
         Just(ToSpoke::ResumeRequest),
+        Just(ToSpoke::ReceiptRequest),
+        (receipts(), any::<bool>()).prop_map(|(receipts, is_complete)| ToSpoke::Receipts { receipts, is_complete }),
         refusal().prop_map(ToSpoke::Refused),
         suspensions().prop_map(ToSpoke::Suspensions),
     ]
@@ -184,6 +192,7 @@ fn hello() -> impl Strategy<Value = Hello> {
             version,
             queries: features.0,
             suspend_version: features.1,
+            receipts: (features.1 > 0).then_some(u64::from(features.1)),
             suspended: features.2,
             is_observing: !features.2,
             age_recipients: proto_model::encrypted::AgeRecipients {
@@ -282,6 +291,7 @@ fn to_hub_payload() -> impl Strategy<Value = ToHub> {
         (digest(), vec(any::<u8>(), 0..200)).prop_map(|(variant, missing)| ReceivedVariant { variant, missing });
     prop_oneof![
         btree_map(bundle(), received, 0..80).prop_map(ToHub::Resume),
+        receipts().prop_map(|receipts| ToHub::Returned(Returned { receipts, ..Returned::default() })),
         hello().prop_map(ToHub::Hello),
         btree_map(bundle(), held, 0..80).prop_map(ToHub::Holding),
         recount().prop_map(ToHub::Recount),

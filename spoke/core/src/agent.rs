@@ -376,6 +376,11 @@ impl Agent {
                 self.resume_session();
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
+            ToSpoke::Receipts { receipts, is_complete } => self.store.receipts.store(receipts, is_complete),
+            ToSpoke::ReceiptRequest => {
+                self.session.on_receipt_request();
+                self.resume_session();
+            }
             ToSpoke::RolloutNotice(notice) => {
                 self.cx.trace.on_notice(&notice);
                 self.reconciler.on_rollout_notice(notice, self.cx.now());
@@ -420,7 +425,7 @@ impl Agent {
         let inventories = match kind {
             WriteKind::Everything => self.reconciler.take_all_inventories(),
             WriteKind::Inventories => self.reconciler.take_due_inventories(self.store.ledger(), now),
-            WriteKind::Garbage | WriteKind::Change | WriteKind::Root => Write::default(),
+            WriteKind::Garbage | WriteKind::Change | WriteKind::Root | WriteKind::Receipts => Write::default(),
         };
         if kind.flushes_root() {
             self.suspensions.on_root_write_started();

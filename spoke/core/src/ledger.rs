@@ -8,6 +8,7 @@ pub mod host_progress;
 pub mod hosts;
 pub mod inventory;
 pub mod pack;
+pub mod receipts;
 pub mod release;
 pub mod suspension;
 pub mod trial;

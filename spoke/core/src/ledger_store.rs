@@ -16,6 +16,7 @@ use proto_model::{Digest, Fence, limits};
 
 use super::ledger::inventory::Inventory;
 use super::ledger::pack::Content;
+use super::ledger::receipts::{self, KeptReceipts};
 use super::ledger::suspension::{Origin, Suspensions};
 use super::ledger::{Ledger, ROOT_KEY, UnreadableRecord};
 use crate::context::Context;
@@ -36,6 +37,8 @@ pub(crate) enum WriteKind {
     Change,
     Root,
     Inventories,
+    /// Only when there is nothing else to write.
+    Receipts,
 }
 
 impl WriteKind {
@@ -116,6 +119,7 @@ pub(crate) struct LedgerStore {
     /// Keys of packs that the root does not reference.
     garbage: Vec<String>,
     retry: Option<RetryState>,
+    pub(crate) receipts: KeptReceipts,
 }
 
 impl LedgerStore {
@@ -161,6 +165,7 @@ impl LedgerStore {
             // Tokens keep counting so that late responses match nothing, and a reload does not reset the backoff.
             last_token: self.last_token,
             retry: self.retry.take(),
+            receipts: KeptReceipts::load(records.get(receipts::KEY)),
             ..Self::default()
         };
         Ok(inventories)
@@ -328,8 +333,12 @@ impl LedgerStore {
         let pack = |(name, content): (&String, &Content)| (Content::key(name, &content.digest()), content.encode(name));
         let root = |ledger: &Ledger| (ROOT_KEY.to_owned(), ledger.encode());
         let (mut write, mut garbage) = (inventories, Vec::new());
+        let is_idle = kind == WriteKind::Inventories && write == Write::default();
+        let kind = if is_idle && self.receipts.is_unwritten() { WriteKind::Receipts } else { kind };
         match kind {
+            WriteKind::Receipts => write = self.receipts.take_write(),
             WriteKind::Everything => {
+                self.receipts.mark_unwritten();
                 let packs = self.contents.iter().chain(&self.spare).map(pack);
                 write.puts = packs.chain(write.puts).chain([root(&self.ledger)]).collect();
             }
@@ -349,7 +358,7 @@ impl LedgerStore {
                 write.deletes = self.ledger.pack_keys().filter(|key| !kept.contains(key)).chain(empty).collect();
             }
             WriteKind::Root => write.puts.push(root(&self.ledger)),
-            WriteKind::Inventories if write == Write::default() => {
+            WriteKind::Inventories if is_idle => {
                 self.retry = None;
                 return;
             }
@@ -409,6 +418,13 @@ impl LedgerStore {
         now: u64,
     ) -> WriteResult {
         let is_out_of_space = matches!(failure.reason, Reason::NoRoom | Reason::Quota);
+        if write.kind == WriteKind::Receipts {
+            // They must not keep a cluster without space from a change. They stay in memory.
+            if is_out_of_space {
+                return WriteResult::Failed(write.kind);
+            }
+            self.receipts.mark_unwritten();
+        }
         if let Some(mut change) = self.pending.take_if(|_| write.kind == WriteKind::Change) {
             if let Some(session) = change.session.filter(|_| is_out_of_space && !change.may_be_durable) {
                 let mut rejection = RetryState::failed(

@@ -221,6 +221,16 @@ fn all(ledger: &Ledger) -> impl Iterator<Item = (Origin, &String, &Suspension)> 
     from(Origin::Cluster).chain(from(Origin::Hub))
 }
 
+/// The hub's suspensions, as it has sent them.
+pub(crate) fn from_hub(ledger: &Ledger, now: Now) -> suspend::Suspensions {
+    let remaining = |(scope, one): (&String, &Suspension)| {
+        let (remaining_millis, reason, by) =
+            (one.remaining_millis(now.unix_millis), one.reason.clone(), one.by.clone());
+        (scope.clone(), suspend::Suspension { id: one.id, remaining_millis, reason, by })
+    };
+    ledger.hub_suspensions.iter().map(remaining).collect()
+}
+
 /// All suspensions, for status output.
 pub(crate) fn list(ledger: &Ledger) -> Vec<Suspended> {
     let view = |(origin, scope, suspension): (Origin, &String, &Suspension)| Suspended {

@@ -63,6 +63,7 @@ impl SimulatedFleet {
             held: Vec::new(),
             gone: Vec::new(),
             is_last: true,
+            returned: None,
         }));
         Ok(())
     }

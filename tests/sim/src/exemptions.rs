@@ -77,7 +77,7 @@ exemptions! {
         RollbackOrderAfterAbsence,
     }
     "A withdrawn release stays out" {
-        /// A hub restore has erased the withdrawal
+        /// A hub restore has erased the withdrawal, and no spoke that knew of it has stayed connected
         ForgottenWithdrawal,
         /// Any later `retry --cluster`, `resume`, `expedite`, `hotfix`, `approve --commit` or `rollback --to`, also for another commit
         OverrideOfAnotherCommit,
@@ -102,7 +102,7 @@ exemptions! {
         EmptyWithoutApprovers,
     }
     "A fix or a revert in Git needs no command" {
-        /// After a hub restore
+        /// `rollout resume` for a release that a restored hub has found in only some clusters
         CommandAfterRestore,
         /// Only the hub's next image has replaced a bad tag that a person wrote
         RetryAfterHandEditedTag,

@@ -81,6 +81,7 @@ impl Spoke {
             interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: suspend::VERSION,
+            receipts: None,
             age_recipients: Default::default(),
             is_observing: false,
             recount_version: 0,

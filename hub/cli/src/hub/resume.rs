@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::ResumeHub;
 use proto_wire::control::execute_request::Command;
-use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails};
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails, RolloutPhase};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -19,11 +19,11 @@ const CLUSTERS_SHOWN: usize = 5;
 
 /// The only list of what a restore forgets. The manual quotes it.
 const FORGOTTEN: &str = "\
-Soaks start again. The hub has forgotten these, if they happened after the backup:
+Spokes report suspensions, pauses, aborts, rollbacks and pins. The hub has forgotten these, if they happened after the backup:
   revocations of operators, users, tokens and clusters: repeat them now
-  aborts, pauses, `drover freeze` and removals of clusters: repeat them before you resume
-  suspensions: the resume ends them, so repeat them right after it
-  pins, approvals and all other rollout commands: repeat them after you resume
+  `drover freeze` and removals of clusters: repeat them before you resume
+  suspensions, pauses, aborts, rollbacks and pins that are not shown above: repeat them before you resume
+  approvals and skips: repeat them when a rollout asks for them
   new API tokens and join tokens: create them again
   clusters that joined or were replaced: join them again with a new token
   a CA rotation: see docs/guides/rotating-the-ca.md
@@ -63,20 +63,36 @@ struct Change<'a> {
     action: String,
 }
 
+/// Why a rollout leaves its clusters as they are, and the next step.
+fn stop_of(rollout: &RolloutDetails) -> Option<String> {
+    let bundle = &rollout.bundle;
+    match rollout.phase() {
+        RolloutPhase::Paused => Some(format!("stay, paused; go on with `drover rollout resume {bundle}`")),
+        RolloutPhase::Aborted | RolloutPhase::Failed if !rollout.is_rollback => {
+            Some("stay, because the release in Git has failed, or was aborted or rolled back".into())
+        }
+        _ if !rollout.pinned.is_empty() => Some("follow the pinned release instead of Git".into()),
+        _ if rollout.is_rollback => Some("finish the rollback".into()),
+        _ => None,
+    }
+}
+
 fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String {
-    let pinned = Vec::from_iter(rollouts.iter().filter(|one| !one.pinned.is_empty()).map(|one| &one.bundle));
+    let stops = BTreeMap::from_iter(rollouts.iter().filter_map(|one| Some((&one.bundle, stop_of(one)?))));
     let mut changes: BTreeMap<Change<'_>, Vec<&str>> = BTreeMap::new();
     for cluster in &status.clusters {
-        for deployment in cluster.deployments.iter().filter(|deployment| !deployment.up_to_date) {
+        for deployment in cluster.deployments.iter().filter(|one| !one.up_to_date || one.suspended) {
             let bundle = &deployment.bundle;
-            let action = if deployment.goal_variant.is_empty() {
-                "remove".to_owned()
-            } else if deployment.variant.is_empty() {
+            let action = if deployment.suspended {
+                "stay, suspended".to_owned()
+            } else if deployment.variant.is_empty() && !deployment.goal_variant.is_empty() {
                 "install".to_owned()
             } else if deployment.may_be_rolled_back {
                 "hold, because the hub may have lost a rollback".to_owned()
-            } else if pinned.contains(&bundle) {
-                "follow the pinned release instead of Git".to_owned()
+            } else if let Some(stop) = stops.get(bundle) {
+                stop.clone()
+            } else if deployment.goal_variant.is_empty() {
+                "remove".to_owned()
             } else if deployment.change_commit.is_empty() {
                 "update from a commit that is not in the backup".to_owned()
             } else {
@@ -87,7 +103,9 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
     }
     let mut text = String::from(match changes.is_empty() {
         true => "No known deployment differs from the commit that the hub has read.\n",
-        false => "These deployments differ from Git, and change through their stages, waves and approvals:\n",
+        false => {
+            "These deployments differ from Git or are suspended. Changes go through their stages, waves and approvals:\n"
+        }
     });
     for (Change { bundle, action }, clusters) in changes {
         let named: Vec<&str> = clusters.iter().copied().take(CLUSTERS_SHOWN).collect();
@@ -96,6 +114,9 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
             more => format!(" and {more} more"),
         };
         let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
+    }
+    if let Some(count) = status.recovery.map(|recovery| recovery.unreported_clusters).filter(|count| *count > 0) {
+        let _ = writeln!(text, "Clusters that have not reported yet, and are shown as in the backup: {count}.");
     }
     text + FORGOTTEN
 }

@@ -24,6 +24,7 @@ mod freeze;
 mod operator;
 mod provision;
 mod push;
+mod receipt;
 mod restore;
 
 pub use access::{AccessAction, Subject, SubjectKind};
@@ -32,6 +33,7 @@ pub use freeze::{FreezeAction, FreezeCommand, FreezePhase};
 pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
 pub use push::{Push, PushedCommit};
+pub use receipt::{BundleFacts, ClusterFacts, Moment, Receipt, Returned, ReturnedSuspension, Stop, Withdrawn};
 pub use restore::RestoreFinding;
 
 pub const FORMAT: u8 = 1;
@@ -465,6 +467,9 @@ pub struct ResyncedCluster {
     /// Bundles in the hub's record that the spoke does not have.
     pub gone: Vec<String>,
     pub is_last: bool,
+    /// `None` for a spoke that keeps no receipts. A receipt is in the same command as its bundle's assignment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returned: Option<Returned>,
 }
 
 /// A spoke's assignment of one bundle.

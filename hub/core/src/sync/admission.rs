@@ -243,6 +243,7 @@ mod tests {
             interrupted: Default::default(),
             backend: Backend::Kubernetes,
             suspend_version: 0,
+            receipts: None,
             suspended: false,
             age_recipients: Default::default(),
             is_observing: false,

@@ -6,6 +6,7 @@ pub mod field_requests;
 mod notices;
 pub mod progress;
 pub mod rebalance;
+pub mod receipts;
 pub mod resync;
 pub mod session;
 mod target;

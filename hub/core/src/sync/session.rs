@@ -12,10 +12,12 @@ use std::sync::Arc;
 use proto_model::assign::{self, Entry};
 use proto_model::delta::{Delta, Hello, Recount, Refusal, ToHub};
 use proto_model::query::QueryResult;
+use proto_model::receipt::Returned;
 use proto_model::resume::ReceivedVariants;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
 use super::notices::Notices;
+use super::receipts::{IssuedReceipts, Receipts};
 use super::target::Holding;
 use crate::planner::facts::InMemoryFacts;
 use crate::state::{Cluster, Fleet, Suspensions};
@@ -62,6 +64,10 @@ pub enum Item {
     /// The cluster's suspensions. The server adds the remaining durations ([`remaining_suspensions`]).
     Suspensions(Suspensions),
     Notice(proto_model::verdict::RolloutNotice),
+    /// The server seals them.
+    Receipts(Box<IssuedReceipts>),
+    /// Asks the spoke for its receipts and suspensions, for a resync.
+    ReceiptRequest,
     /// Ends the session.
     Refused(Refusal),
 }
@@ -87,8 +93,8 @@ pub enum SessionEvent {
     Nacked(u64, String),
     /// The spoke's assignment of one bundle, during a resync.
     ResyncItem(Recount),
-    /// The spoke has sent all its assignments.
-    ResyncComplete,
+    /// The spoke has sent all its assignments and, if it keeps any, its receipts.
+    ResyncComplete(Option<Box<Returned>>),
     Report(Report),
     Strays(proto_model::delta::Strays),
     ClusterError(String),
@@ -166,6 +172,12 @@ pub struct Session {
     must_repeat_welcome: bool,
     /// `None` for a spoke that knows no notices.
     notices: Option<Notices>,
+    /// `None` for a spoke that keeps no receipts.
+    receipts: Option<Receipts>,
+    /// Whether the resync still needs the spoke's receipts.
+    awaits_receipts: bool,
+    /// Those receipts, if they have arrived before the end of its assignments.
+    returned: Option<Box<Returned>>,
 }
 
 impl Session {
@@ -197,6 +209,9 @@ impl Session {
             want_reports: level != Some(hello.reports_digest),
             want_recount: target.is_none() || lists_entries,
         };
+        let awaits_receipts = target.is_none() && hello.receipts.is_some();
+        let requests = [(hello.interrupted.has_parts, Item::ResumeRequest), (awaits_receipts, Item::ReceiptRequest)];
+        let requests = requests.into_iter().filter_map(|(is_needed, request)| is_needed.then_some(request));
         let mut session = Self {
             target,
             is_resynced: false,
@@ -204,7 +219,7 @@ impl Session {
             held,
             kept_entries: lists_entries.then(BTreeMap::new),
             received: (!hello.interrupted.has_parts).then(ReceivedVariants::new),
-            items: std::iter::once(welcome).chain(hello.interrupted.has_parts.then_some(Item::ResumeRequest)).collect(),
+            items: std::iter::once(welcome).chain(requests).collect(),
             in_flight: None,
             refused: None,
             relisted_generation: None,
@@ -215,6 +230,9 @@ impl Session {
             notices: (hello.apply_rules >= proto_model::verdict::APPLY_RULES
                 && hello.backend == proto_model::ansible::Backend::Kubernetes)
                 .then(Notices::default),
+            receipts: hello.receipts.map(Receipts::new),
+            awaits_receipts,
+            returned: None,
         };
         session.advance();
         Ok(session)
@@ -262,13 +280,14 @@ impl Session {
         }
     }
 
-    /// Queues the notices for the cluster's rollouts. Call it before [`Self::retarget`].
+    /// Queues the notices and receipts for the cluster's rollouts. Call it before [`Self::retarget`].
     pub fn follow_rollouts(&mut self, fleet: &Fleet, known: &Cluster) {
         // The spoke keeps one notice for each bundle, and has yet to use those for the delta in flight.
         let is_behind = self.in_flight.as_ref().is_some_and(|delta| delta.fence.generation != known.generation);
         if let Some(notices) = self.notices.as_mut().filter(|_| !is_behind) {
             notices.update(fleet, known.number);
         }
+        self.receipts.iter_mut().for_each(|receipts| receipts.update(fleet, known));
     }
 
     /// Queues a Welcome that requests nothing. Spokes of every release take the replicas' addresses from it.
@@ -285,8 +304,13 @@ impl Session {
                 }
                 self.held = Some(entries.into());
                 self.advance();
-                self.target.is_none().then_some(SessionEvent::ResyncComplete)
+                self.complete_resync()
             }
+            ToHub::Returned(returned) if std::mem::take(&mut self.awaits_receipts) => {
+                self.returned = Some(Box::new(returned));
+                self.complete_resync()
+            }
+            ToHub::Returned(_) => Some(SessionEvent::ProtocolError("unrequested Returned message")),
             ToHub::Recount(recount) if self.target.is_some() => {
                 let Some(kept) = &mut self.kept_entries else {
                     return Some(SessionEvent::ProtocolError("unrequested Recount message"));
@@ -324,6 +348,11 @@ impl Session {
         }
     }
 
+    fn complete_resync(&mut self) -> Option<SessionEvent> {
+        let is_complete = self.target.is_none() && self.held.is_some() && !self.awaits_receipts;
+        is_complete.then(|| SessionEvent::ResyncComplete(self.returned.take()))
+    }
+
     /// Resends a rejected generation, because the cause may have been temporary.
     pub fn retry_rejected(&mut self) {
         if self.refused.take().is_some() {
@@ -334,16 +363,10 @@ impl Session {
 
     pub fn next(&mut self, variants: &impl Variants) -> Option<Item> {
         loop {
-            // Suspensions precede a delta, so that the spoke never starts suspended work. Only a Welcome goes earlier.
             if !matches!(self.items.front(), Some(Item::Welcome { .. }))
-                && let Some(all) = self.unsent_suspensions.take()
+                && let Some(item) = self.next_urgent()
             {
-                return Some(Item::Suspensions(all));
-            }
-            if !matches!(self.items.front(), Some(Item::Welcome { .. }))
-                && let Some(notice) = self.notices.as_mut().and_then(Notices::take_unsent)
-            {
-                return Some(Item::Notice(notice));
+                return Some(item);
             }
             if let Some(item) = self.items.pop_front() {
                 return Some(item);
@@ -362,6 +385,14 @@ impl Session {
             let needed = in_flight.needed.pop_first()?;
             self.items.extend(in_flight.part(needed, variants));
         }
+    }
+
+    /// These precede a delta, so that the spoke never starts suspended work, and has the receipt for what it runs. Only a
+    /// Welcome goes earlier.
+    fn next_urgent(&mut self) -> Option<Item> {
+        let suspensions = self.unsent_suspensions.take().map(Item::Suspensions);
+        let notice = suspensions.or_else(|| self.notices.as_mut()?.take_unsent().map(Item::Notice));
+        notice.or_else(|| self.receipts.as_mut()?.take_unsent().map(Item::Receipts))
     }
 
     /// Whether the spoke has exactly the current assignments.

@@ -107,7 +107,7 @@ impl Target {
                 false if bundle.assignments.removing().contains(known.number) => None,
                 false => continue,
             };
-            if bundle.assignments.discovered().contains(known.number) && !bundle.has_goal(known.number) {
+            if fleet.delivery().is_only_claimed(bundle, known.number) && !bundle.has_goal(known.number) {
                 claimed.extend(pair.map(|pair| pair.variant));
             }
             let permit = bundle.assignments.permit(known.number);

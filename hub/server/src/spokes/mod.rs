@@ -15,6 +15,7 @@ mod prepull;
 mod profile;
 mod query_queue;
 mod rebalance;
+mod receipts;
 mod registry;
 mod resync;
 mod strays;
@@ -186,16 +187,11 @@ impl SpokeServer {
                     change;
                 self.registry.wake(name);
             }
-            for change in before.fleet().bundles().diff(now.fleet().bundles()) {
-                if let DiffItem::Update { old: (_, old), new: (_, new) } = change
-                    && old.is_soaking() != new.is_soaking()
-                {
-                    let soaking = if new.is_soaking() { new } else { old };
-                    let updated = soaking.rollout.iter().flat_map(|rollout| &rollout.moved.0);
-                    updated
-                        .filter_map(|number| now.fleet().names().get(&number))
-                        .for_each(|name| self.registry.wake(name));
+            for (count, number) in (1_usize..).zip(clusters_with_news(before.fleet(), now.fleet())) {
+                if count.is_multiple_of(WAKES_PER_TURN) {
+                    tokio::task::yield_now().await;
                 }
+                now.fleet().names().get(&number).into_iter().for_each(|name| self.registry.wake(name));
             }
             // Suspensions are sent again when a recovered hub is resumed.
             let is_resumed = before.fleet().recovery().is_some() && now.fleet().recovery().is_none();
@@ -206,4 +202,18 @@ impl SpokeServer {
             before = now;
         }
     }
+}
+
+/// The clusters whose notices or receipts may have changed.
+fn clusters_with_news(before: &hub_core::state::Fleet, now: &hub_core::state::Fleet) -> roaring::RoaringBitmap {
+    let mut clusters = roaring::RoaringBitmap::new();
+    for change in before.bundles().diff(now.bundles()) {
+        let DiffItem::Update { old: (_, old), new: (_, new) } = change else { continue };
+        clusters |= now.changed_receipts(new, before, old);
+        let soaking = if new.is_soaking() { new } else { old };
+        if let Some(rollout) = soaking.rollout.as_ref().filter(|_| old.is_soaking() != new.is_soaking()) {
+            clusters |= &rollout.moved.0;
+        }
+    }
+    clusters
 }

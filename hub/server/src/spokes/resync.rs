@@ -11,11 +11,12 @@ use hub_core::sync::resync::{self, Difference, Spoke};
 use hub_desired::removals::Identities;
 use hub_store::{Kind, StoreError};
 use proto_model::delta::Recount;
+use proto_model::receipt::Returned;
 use proto_model::{Digest, Report, Variables};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
-use super::SpokeServer;
+use super::{SpokeServer, receipts};
 use crate::limits;
 use crate::storage::{BodyCache, gc};
 
@@ -24,6 +25,7 @@ use crate::storage::{BodyCache, gc};
 pub(super) struct Resync {
     bundles: Vec<Recount>,
     bytes: usize,
+    returned: Option<Box<Returned>>,
 }
 
 impl Resync {
@@ -35,6 +37,10 @@ impl Resync {
         self.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
     }
 
+    pub(super) fn with_returned(self, returned: Option<Box<Returned>>) -> Self {
+        Self { returned, ..self }
+    }
+
     /// Writes the reported bundles to the log. After an error, the spoke sends them again.
     pub(super) async fn finish(
         self,
@@ -44,7 +50,7 @@ impl Resync {
         generation: u64,
     ) -> Result<(), String> {
         let (this, name) = (Arc::clone(server), cluster.to_owned());
-        let spoke = move || compare(&this, Spoke { cluster: &name, session: session.number, generation }, self.bundles);
+        let spoke = move || compare(&this, Spoke { cluster: &name, session: session.number, generation }, self);
         let difference = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
         let (commands, bodies) = difference.map_err(|error| error.to_string())?;
         server.replicas.replicate(&server.bodies, bodies).await;
@@ -85,11 +91,12 @@ impl resync::Bodies for Stored<'_> {
 fn compare(
     server: &SpokeServer,
     spoke: Spoke<'_>,
-    bundles: Vec<Recount>,
+    reported: Resync,
 ) -> Result<(Vec<ResyncedCluster>, Vec<Digest>), StoreError> {
     let state = server.log.state();
+    let unsealed = reported.returned.map(|returned| receipts::unseal(&server.identity.mac, spoke.cluster, *returned));
     let Difference { commands, variables, identities } =
-        resync::compare(state.fleet(), spoke, bundles, &Stored(&server.bodies));
+        resync::compare(state.fleet(), spoke, reported.bundles, unsealed, &Stored(&server.bodies));
     let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
     let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
     let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();

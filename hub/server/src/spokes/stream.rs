@@ -413,6 +413,10 @@ impl<'a> SpokeStream<'a> {
                 sending(&encoded(&ToSpoke::Suspensions(remaining_suspensions(&all, unix_millis())))?, false)
             }
             Item::Notice(notice) => sending(&encoded(&ToSpoke::RolloutNotice(notice))?, false),
+            Item::Receipts(issued) => {
+                sending(&encoded(&super::receipts::seal(&self.server.identity.mac, self.cluster, *issued))?, false)
+            }
+            Item::ReceiptRequest => sending(&encoded(&ToSpoke::ReceiptRequest)?, false),
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -521,8 +525,8 @@ impl<'a> SpokeStream<'a> {
                     .then_some(())
                     .ok_or_else(|| End::ProtocolError("the resync exceeds the size limits of a cluster".into()));
             }
-            Some(SessionEvent::ResyncComplete) => {
-                let resync = std::mem::take(&mut self.resync);
+            Some(SessionEvent::ResyncComplete(returned)) => {
+                let resync = std::mem::take(&mut self.resync).with_returned(returned);
                 let waiting = self.server.backlog.enter(Instant::now());
                 let _turn = self.server.attaching.acquire().await;
                 drop(waiting);

@@ -280,6 +280,7 @@ impl Spoke {
             interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
+            receipts: None,
             age_recipients: Default::default(),
             is_observing: false,
             recount_version: 0,

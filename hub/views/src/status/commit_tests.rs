@@ -380,6 +380,7 @@ impl Hub {
                 held,
                 gone: Vec::new(),
                 is_last: true,
+                returned: None,
             }));
         }
         self

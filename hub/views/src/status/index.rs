@@ -153,7 +153,8 @@ impl StatusIndex {
             }
         }
         // The objects of a lost pair can change at any time, so they must not be cached.
-        let queued = self.queued_transfers.take().filter(|_| fleet.lost().is_empty() && before.lost().is_empty());
+        let queued =
+            self.queued_transfers.take().filter(|_| fleet.lost() == before.lost() && !fleet.runs_lost_content());
         let holds = RolloutHolds::steady(fleet, self.inputs.clone(), queued);
         for (name, bundle) in &mut self.bundles {
             bundle.tracker.compare(name, &bundle.table, (&before, fleet), (&self.inputs, &self.waves), &mut found);

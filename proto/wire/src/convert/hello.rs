@@ -38,6 +38,7 @@ impl From<&Hello> for msg::Hello {
                 shared: hello.age_recipients.shared.clone(),
             }),
             recounts: hello.recount_version,
+            receipts: hello.receipts,
             object_lists: kinds.contains(&QueryKind::Objects).into(),
             apply_rules: hello.apply_rules,
             ansible: hello.backend == Backend::Ansible,
@@ -75,6 +76,7 @@ impl TryFrom<msg::Hello> for Hello {
             is_observing: hello.observing,
             age_recipients: read_age_recipients(hello.age_recipients.unwrap_or_default()),
             recount_version: hello.recounts,
+            receipts: hello.receipts,
             apply_rules: hello.apply_rules,
             backend: if hello.ansible { Backend::Ansible } else { Backend::Kubernetes },
             interrupted: Interrupted {

@@ -17,6 +17,7 @@ mod object_tree;
 mod prepull;
 mod profile;
 pub mod query;
+mod receipt;
 mod recount;
 mod report;
 mod resume;
@@ -32,6 +33,7 @@ use crate::chunk::ChunkError;
 use crate::sync as msg;
 
 pub(crate) use hello::{read_holding, write_holding};
+pub(crate) use receipt::{read_receipts, write_receipts};
 pub(crate) use resume::{read_resume, write_resume};
 pub(crate) use suspend::{read_suspensions, write_suspensions};
 

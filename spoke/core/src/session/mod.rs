@@ -11,6 +11,7 @@ use proto_model::annotations::Prune;
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{self, Delta, Hello, Recount, ToHub, ToSpoke};
 use proto_model::query::Query;
+use proto_model::receipt::Returned;
 use proto_model::resume::{Interrupted, ReceivedVariants};
 use proto_model::variant::{APPLY_RULES, OnRemoval};
 use proto_model::{Digest, Fence, Identity, Report, report, suspend};
@@ -46,6 +47,8 @@ struct Stream {
     owes_holding: bool,
     /// The hub was restored to an earlier state and asked for all entries and their objects.
     owes_recount: bool,
+    /// It also asked for its receipts and suspensions.
+    owes_receipts: bool,
     /// The hub asked for `kept_summary`.
     owes_resume: bool,
     /// Parts from earlier streams, until the inbox of the next delta takes them.
@@ -145,6 +148,7 @@ impl HubSession {
             suspended: !ledger.hub_suspensions.is_empty(),
             age_recipients: cx.age_keys().recipients().clone(),
             recount_version: delta::RECOUNT_VERSION,
+            receipts: Some(store.receipts.sum()),
             apply_rules: APPLY_RULES,
             backend: backend.kind(),
             is_observing: backend.is_observing(),
@@ -167,6 +171,12 @@ impl HubSession {
         (stream.is_welcomed, stream.owes_holding, stream.owes_recount) = (true, wants_holding, wants_recount);
         if wants_reports {
             stream.sent_reports.clear();
+        }
+    }
+
+    pub(crate) fn on_receipt_request(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.owes_receipts = true;
         }
     }
 
@@ -208,6 +218,10 @@ impl HubSession {
                     Recount { bundle: name.clone(), entry: entry.clone(), objects: objects_of(name), orphans };
                 cx.emit(Effect::Send(ToHub::Recount(recount)));
             }
+        }
+        if std::mem::take(&mut stream.owes_receipts) {
+            let suspensions = crate::suspension::from_hub(ledger, cx.time());
+            cx.emit(Effect::Send(ToHub::Returned(Returned { receipts: store.receipts.all().clone(), suspensions })));
         }
         if std::mem::take(&mut stream.owes_holding) {
             cx.emit(Effect::Send(ToHub::Holding(ledger.holding())));

@@ -59,6 +59,7 @@ impl Ledger {
             version: env!("CARGO_PKG_VERSION").into(),
             queries: Capabilities { kinds: Box::default(), is_legacy: false },
             suspend_version: suspend::VERSION,
+            receipts: None,
             suspended: false,
             age_recipients: AgeRecipients::default(),
             is_observing: false,

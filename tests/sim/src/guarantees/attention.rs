@@ -80,7 +80,7 @@ fn has_overwritten_edit(past: &Past) -> bool {
 pub(super) fn git_is_enough(past: &Past) -> Verdict {
     for order in extra_commands(past).filter(|order| !has_failure_outside_git(past, order)) {
         if is_blamed_for_db(past, order)
-            || past.exempts(Exemption::CommandAfterRestore, !past.restores.is_empty())
+            || past.exempts(Exemption::CommandAfterRestore, !past.restores.is_empty() && order.verb == Verb::Resume)
             || past
                 .exempts(Exemption::RetryAfterHandEditedTag, order.bundle.app == App::Web && has_overwritten_edit(past))
         {

@@ -430,6 +430,27 @@ impl Past {
         self.restores.iter().any(|restore| restore.backed_up_at < at && at <= restore.at)
     }
 
+    /// Whether a cluster was connected at some time between an event and the loss of the hub.
+    fn has_heard(&self, cluster: Cluster, at: u64, lost_at: u64) -> bool {
+        let mut outages = self.periods.iter().filter(|period| period.condition == Condition::Offline(cluster));
+        !outages.any(|outage| outage.from <= at && outage.until >= lost_at)
+    }
+
+    /// The same for any cluster that ran the bundle when the hub was lost.
+    fn any_has_heard(&self, bundle: Bundle, at: u64, lost_at: u64) -> bool {
+        let mut runs = self.runs_of(bundle).filter(|run| run.from <= lost_at && run.until >= lost_at);
+        runs.any(|run| self.has_heard(run.cluster, at, lost_at))
+    }
+
+    /// Whether a restore has erased this time, and no connected spoke has a receipt for the bundle from after it.
+    pub(super) fn is_unreported(&self, bundle: Bundle, at: u64) -> bool {
+        let mut erasing = self.restores.iter().filter(|restore| restore.backed_up_at < at && at <= restore.at);
+        erasing.any(|restore| {
+            let mut runs = self.runs_of(bundle).filter(|run| run.from <= restore.at && run.until >= restore.at);
+            !runs.any(|run| self.has_heard(run.cluster, at, restore.at) && self.is_steady(run.cluster, restore.at))
+        })
+    }
+
     /// The first of the consecutive pushes, up to this one, that have the same content for an application.
     pub(super) fn origin<'a>(&'a self, push: &'a Push, app: App) -> &'a Push {
         let earlier = self.pushes.iter().take(push.number).rev();

@@ -1,7 +1,7 @@
 //! Guarantee 4: withdrawn stays withdrawn.
 //!
 //! Failed, aborted, rolled-back and force-pushed revisions reach no further cluster without an operator. A restored hub
-//! can know only of withdrawals that are in its backup, or that left a trace in a cluster.
+//! can know only of withdrawals that are in its backup, or in the receipt of a spoke that reports.
 
 use super::command::{Command, Verb};
 use super::event::Exchange;
@@ -129,7 +129,7 @@ fn stopped_release_stays_out(past: &Past, delivery: &Delivery) -> Verdict {
                 if applies
                     && at < delivery.sent_after
                     && !is_lifted
-                    && !past.exempts(Exemption::ForgottenWithdrawal, past.is_forgotten(at))
+                    && !past.exempts(Exemption::ForgottenWithdrawal, past.is_unreported(stage, at))
                 {
                     return Err(format!("although c{commit:03} {cause} in {}", withdrawn.tree.name(stage)));
                 }

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use hub_core::planner::facts::InMemoryFacts;
-use hub_core::state::command::Command;
+use hub_core::state::command::{Command, Receipt};
 use hub_core::state::{Cluster, Fleet};
-use hub_core::sync::resync::{Bodies, Spoke, compare};
+use hub_core::sync::receipts::IssuedReceipts;
+use hub_core::sync::resync::{Bodies, Spoke, Unsealed, compare};
 use hub_desired::removals::Identities;
-use proto_model::delta::Recount;
+use proto_model::delta::{Recount, ToSpoke};
+use proto_model::receipt::{Returned, SealedReceipt};
 use proto_model::{Digest, Variables};
 
 use super::World;
@@ -75,13 +77,19 @@ impl World {
     }
 
     /// Compares a spoke's complete list of assignments with Fleet, and proposes the differences.
-    pub(super) fn finish_recount(&mut self, stream: u64) {
+    pub(super) fn finish_recount(&mut self, stream: u64, returned: Option<Box<Returned>>) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let recounts = std::mem::take(&mut served.recounts);
         let cluster = served.cluster.clone();
         let spoke = Spoke { cluster: &cluster, session: served.session.number, generation: served.hello_generation };
-        let difference = compare(&node.fleet, spoke, recounts, &StoredBodies(&self.bodies.facts));
+        let difference = compare(
+            &node.fleet,
+            spoke,
+            recounts,
+            returned.map(|all| unsealed(*all)),
+            &StoredBodies(&self.bodies.facts),
+        );
         for table in difference.variables {
             match Variables::decode(&table) {
                 Ok(table) => drop(self.bodies.add_variables(table)),
@@ -95,6 +103,18 @@ impl World {
             .into_iter()
             .for_each(|command| self.submit_command(stream, Command::Recount(command), true));
     }
+}
+
+/// No simulated spoke forges a receipt, so the seal is left out.
+pub(super) fn as_sealed(issued: IssuedReceipts) -> ToSpoke {
+    let sealed =
+        |(bundle, (id, receipt)): (String, (u64, Receipt))| (bundle, SealedReceipt { id, sealed: receipt.encode() });
+    ToSpoke::Receipts { receipts: issued.receipts.into_iter().map(sealed).collect(), is_complete: issued.is_complete }
+}
+
+fn unsealed(Returned { receipts, suspensions }: Returned) -> Unsealed {
+    let receipts = receipts.into_iter().filter_map(|(bundle, one)| Some((bundle, Receipt::decode(&one.sealed)?)));
+    Unsealed { receipts: receipts.collect(), suspensions }
 }
 
 fn is_same_fleet(backup: &Fleet, now: &Fleet) -> bool {

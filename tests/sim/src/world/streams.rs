@@ -103,7 +103,7 @@ impl World {
                 self.hub_closes(stream);
             }
             Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
-            Some(SessionEvent::ResyncComplete) => self.finish_recount(stream),
+            Some(SessionEvent::ResyncComplete(returned)) => self.finish_recount(stream, returned),
             Some(
                 SessionEvent::Acked(_)
                 | SessionEvent::Fields(_)
@@ -347,6 +347,8 @@ impl World {
                     }
                     ToSpoke::Delta(delta)
                 }
+                Item::Receipts(issued) => super::backup::as_sealed(*issued),
+                Item::ReceiptRequest => ToSpoke::ReceiptRequest,
                 Item::Notice(notice) => ToSpoke::RolloutNotice(notice),
                 Item::Suspensions(all) => ToSpoke::Suspensions(remaining_suspensions(&all, now)),
                 Item::Refused(refusal) => ToSpoke::Refused(refusal),

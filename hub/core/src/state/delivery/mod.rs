@@ -33,7 +33,7 @@ mod legacy;
 pub(super) mod links;
 mod operations;
 pub(super) mod releases;
-mod restores;
+pub(super) mod restores;
 pub(super) mod rollouts;
 
 use std::sync::Arc;

@@ -56,6 +56,7 @@ impl Fleet {
         }
         self.delivery_handler().link_rollbacks();
         self.delivery_handler().advance_stages();
+        self.delivery_handler().follow_recovery();
         self.follow_freezes(before, &mut moved);
         self.membership_handler().raise_generations(moved);
         self.header.raise_revision();
@@ -229,6 +230,10 @@ impl Fleet {
     fn resync(&mut self, reported: &ResyncedCluster, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
         let cluster = self.membership.resyncing_cluster(reported)?.clone();
         self.delivery_handler().apply_resync(&cluster, reported);
+        if let Some(returned) = &reported.returned {
+            self.require(Feature::Decisions)?;
+            self.hold_handler().adopt_suspensions(&reported.cluster, &returned.suspensions);
+        }
         if reported.is_last {
             self.membership_handler().finish_resync(reported);
             moved.insert(cluster.number);

@@ -18,6 +18,7 @@ impl Fleet {
     /// Turns this state into that of a recovered hub.
     #[must_use]
     pub fn recovered(mut self, now_unix_millis: u64) -> Self {
+        self.delivery_handler().await_receipts();
         let state_unix_millis = self.recovery.pause(&self.header, now_unix_millis).state_unix_millis;
         self.header.begin_epoch(now_unix_millis);
         self.source_handler().discard_staged();

@@ -266,6 +266,12 @@ impl Fleet {
         self.access.clusters_on_old_ca(&self.membership)
     }
 
+    /// Whether a spoke has reported the objects of a lost pair. Other lost pairs are only named, as by a withdrawal.
+    #[must_use]
+    pub fn runs_lost_content(&self) -> bool {
+        self.lost().values().any(Option::is_some)
+    }
+
     /// Enrolled clusters that have not resynchronized yet.
     pub fn unsynced(&self) -> impl Iterator<Item = &str> {
         let clusters = self.clusters().iter().filter(|(_, one)| one.key.is_some() && !self.header.is_resynced(one));

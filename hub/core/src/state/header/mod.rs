@@ -11,6 +11,7 @@ mod level;
 
 use proto_model::Fence;
 
+use crate::state::command::Moment;
 use crate::state::stored_form::StoredFleet;
 use crate::state::{Cluster, Source};
 
@@ -62,6 +63,10 @@ impl Header {
 
     pub(super) fn revision(&self) -> u64 {
         self.revision
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment { epoch: self.epoch, revision: self.revision }
     }
 
     pub(super) fn at_unix_millis(&self) -> u64 {

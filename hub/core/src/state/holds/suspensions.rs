@@ -11,7 +11,7 @@ use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 use super::{HoldHandler, HubHolds};
-use crate::state::command::{BulkSuspension, ExpiredSuspension};
+use crate::state::command::{BulkSuspension, ExpiredSuspension, ReturnedSuspension};
 use crate::state::rollout::Attribution;
 use crate::state::{Refused, results, stored_text};
 
@@ -88,6 +88,28 @@ impl HoldHandler<'_> {
             }
             self.store_suspensions(&cluster, all);
         }
+    }
+
+    /// Takes the suspensions that a spoke has returned to a recovered hub. Of two for one scope, the longer one counts.
+    pub(in crate::state) fn adopt_suspensions(
+        &mut self,
+        cluster: &str,
+        returned: &BTreeMap<String, ReturnedSuspension>,
+    ) {
+        let mut all = self.holds.suspensions_of(cluster);
+        let at_unix_millis = self.header.at_unix_millis();
+        for (scope, ReturnedSuspension { id, remaining_millis, by }) in returned {
+            let until_unix_millis = at_unix_millis + (limits::SUSPENSION_SECS_MAX * 1_000).min(*remaining_millis);
+            let is_new = match all.get(scope) {
+                Some(known) => known.id != *id && known.until_unix_millis < until_unix_millis,
+                None => *remaining_millis > 0 && all.len() < limits::SUSPENSIONS_PER_CLUSTER_MAX,
+            };
+            if is_new {
+                let Attribution { actor, reason } = by.clone();
+                all.insert(scope.clone(), Suspension { id: *id, actor, reason, at_unix_millis, until_unix_millis });
+            }
+        }
+        self.store_suspensions(cluster, all);
     }
 
     fn store_suspensions(&mut self, cluster: &str, kept: Suspensions) {

@@ -408,7 +408,15 @@ fn new_value_is_tried_after_the_failed_cluster_is_removed() {
 /// The resync of an empty cluster that reuses a name.
 fn emptied(cluster: &str) -> ResyncedCluster {
     let gone = vec!["main/web".to_owned()];
-    ResyncedCluster { cluster: cluster.into(), session: 0, generation: 0, held: Vec::new(), gone, is_last: true }
+    ResyncedCluster {
+        cluster: cluster.into(),
+        session: 0,
+        generation: 0,
+        held: Vec::new(),
+        gone,
+        is_last: true,
+        returned: None,
+    }
 }
 
 /// Returns a rollback in progress and the failed pair, which `d` keeps because it had nothing before.

@@ -9,7 +9,7 @@ use super::*;
 fn resync(hub: &Hub, cluster: &str, held: Vec<ResyncedBundle>, gone: &[&str]) -> ResyncedCluster {
     let session = hub.fleet.clusters()[cluster].session;
     let gone = gone.iter().map(|name| format!("main/{name}")).collect();
-    ResyncedCluster { cluster: cluster.into(), session, generation: 40, held, gone, is_last: true }
+    ResyncedCluster { cluster: cluster.into(), session, generation: 40, held, gone, is_last: true, returned: None }
 }
 
 fn resynced_bundle(bundle: &str, pair: Pair) -> ResyncedBundle {

@@ -51,6 +51,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         interrupted: Default::default(),
         backend: proto_model::ansible::Backend::Kubernetes,
         suspend_version: 0,
+        receipts: None,
         suspended: false,
         age_recipients: Default::default(),
         is_observing: false,
@@ -164,7 +165,7 @@ fn recovered_hub_resyncs_first() {
     let (bundle, objects) = ("main/web".to_owned(), BTreeMap::new());
     let recount = Recount { entry: held.entries()[&bundle].clone(), bundle, objects, orphans: false };
     assert_eq!(session.receive(ToHub::Recount(recount.clone())), Some(SessionEvent::ResyncItem(recount.clone())));
-    assert_eq!(session.receive(holding(&held)), Some(SessionEvent::ResyncComplete));
+    assert_eq!(session.receive(holding(&held)), Some(SessionEvent::ResyncComplete(None)));
     assert_eq!(drain(&mut session), []);
     assert!(!session.is_current() && session.is_resyncing());
     // Once the resync is in the log, this session does not ask again, even without a target.

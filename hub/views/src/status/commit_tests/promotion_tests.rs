@@ -348,7 +348,15 @@ fn recovered_hub_promotes_only_commits_that_it_has_read_since() {
     for name in CLUSTERS {
         let (cluster, generation) = (name.to_owned(), hub.fleet.clusters()[name].generation);
         let (held, gone) = (Vec::new(), Vec::new());
-        hub.apply(Command::Recount(ResyncedCluster { cluster, session: 0, generation, held, gone, is_last: true }));
+        hub.apply(Command::Recount(ResyncedCluster {
+            cluster,
+            session: 0,
+            generation,
+            held,
+            gone,
+            is_last: true,
+            returned: None,
+        }));
     }
     hub.operate(OperatorAction::ResumeHub);
     assert!(

@@ -170,14 +170,24 @@ impl Past {
         }
     }
 
-    /// The conditions that only the hub stores return to their state at the backup.
+    /// The conditions that the hub stores return to their state at the backup, unless a spoke knows of a later one.
     fn add_restore(&mut self) {
-        let is_stored =
-            |condition| matches!(condition, Condition::Suspended(_) | Condition::Frozen(_) | Condition::Pinned(..));
-        let at_backup = self.periods.iter().filter(|period| (period.from..period.until).contains(&self.backed_up_at));
-        let restored: Vec<Condition> =
-            at_backup.map(|period| period.condition).filter(|kept| is_stored(*kept)).collect();
-        self.end_all(is_stored);
+        let is_stored = |period: &&Period| {
+            matches!(period.condition, Condition::Suspended(_) | Condition::Frozen(_) | Condition::Pinned(..))
+        };
+        let is_recalled = |period: &&Period| match period.condition {
+            Condition::Suspended(cluster) => period.until == OPEN && self.has_heard(cluster, period.from, self.now),
+            Condition::Pinned(bundle, _) if period.until == OPEN => self.any_has_heard(bundle, period.from, self.now),
+            Condition::Pinned(bundle, _) => self.any_has_heard(bundle, period.until, self.now),
+            _ => false,
+        };
+        let (recalled, forgotten): (Vec<&Period>, Vec<&Period>) =
+            self.periods.iter().filter(is_stored).partition(is_recalled);
+        let kept = Vec::from_iter(recalled.iter().filter(|period| period.until == OPEN).map(|period| period.condition));
+        let at_backup = forgotten.iter().filter(|period| (period.from..period.until).contains(&self.backed_up_at));
+        let restored = Vec::from_iter(at_backup.map(|period| period.condition).filter(|one| !kept.contains(one)));
+        let ended = Vec::from_iter(forgotten.iter().map(|period| period.condition).filter(|one| !kept.contains(one)));
+        self.end_all(|condition| ended.contains(&condition));
         restored.into_iter().chain([Condition::HubPaused]).for_each(|condition| self.begin(condition, OPEN));
         self.restores.push(Restore { backed_up_at: self.backed_up_at, at: self.now });
     }

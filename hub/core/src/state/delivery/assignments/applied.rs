@@ -100,9 +100,7 @@ impl Delivery {
         let all = abandoned
             .chain(bundle.assignments.applied.earlier.get(&cluster))
             .chain(bundle.assignments.pairs.get(&cluster));
-        all.filter_map(|pair| self.pairs.pair(*pair))
-            .filter(|_| !bundle.assignments.discovered.contains(cluster))
-            .collect()
+        all.filter_map(|pair| self.pairs.pair(*pair)).filter(|_| !self.is_only_claimed(bundle, cluster)).collect()
     }
 
     /// The content that a cluster has begun to apply since its last applied content, oldest first.

@@ -84,7 +84,16 @@ impl TrackRecord {
         self.failed.keys().copied().filter(has_failed).collect()
     }
 
-    fn add_failure(&mut self, cluster: ClusterId, pair: PairId) {
+    /// Oldest first.
+    pub(in crate::state::delivery) fn failures_in(&self, cluster: ClusterId) -> &[PairId] {
+        self.failed.get(&cluster).map_or(&[], Vec::as_slice)
+    }
+
+    pub(in crate::state::delivery) fn changed_failures(&self, other: &Self) -> RoaringBitmap {
+        self.failed.changed_set(&other.failed)
+    }
+
+    pub(in crate::state::delivery) fn add_failure(&mut self, cluster: ClusterId, pair: PairId) {
         if !self.has_failed(cluster, pair) {
             let failed = self.failed.get_or_insert(cluster, Vec::new());
             failed.push(pair);

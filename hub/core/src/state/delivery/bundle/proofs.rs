@@ -8,6 +8,7 @@ use imbl::OrdSet;
 use proto_model::Digest;
 
 use crate::limits;
+use crate::state::delivery::restores::recalled::Recalled;
 use crate::state::delivery::rollouts::joint_failures::JointFailure;
 use crate::state::{ClusterId, Column, PairId, TrackRecord, Withdrawal};
 
@@ -30,6 +31,8 @@ pub struct Proofs {
     pub(in crate::state::delivery) withdrawal: Option<Arc<Withdrawal>>,
     /// The other bundles' parts of the commit that failed last.
     pub(in crate::state::delivery) joint_failure: Option<Arc<JointFailure>>,
+    /// What receipts have told the hub since its last recovery.
+    pub(in crate::state::delivery) recalled: Option<Arc<Recalled>>,
 }
 
 impl Proofs {

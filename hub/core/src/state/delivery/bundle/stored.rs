@@ -104,6 +104,8 @@ pub struct StoredBundle {
     pub stage: Option<Arc<Stage>>,
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub gone_back: Bits,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recalled: Option<Arc<crate::state::Recalled>>,
     #[serde(default, skip_serializing_if = "Grouped::is_empty")]
     pub behind_since: Arc<Grouped<String>>,
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
@@ -185,6 +187,7 @@ impl From<Bundle> for StoredBundle {
             has_late_checks: declaration.has_late_checks,
             stage: goals.stage,
             gone_back: proofs.gone_back,
+            recalled: proofs.recalled,
             behind_since: past.behind_since,
             other_stages: goals.other_stages,
             reverted_changes: past.reverted_changes,
@@ -259,6 +262,7 @@ impl From<StoredBundle> for Bundle {
                 rejected: stored.rejected,
                 rejected_in: stored.rejected_in,
                 gone_back: stored.gone_back,
+                recalled: stored.recalled,
                 track_record: stored.track_record,
                 withdrawal: stored.withdrawal,
                 joint_failure: stored.joint_failure,

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Rollback;
 use crate::state::Refused;
+use crate::state::rollout::Attribution;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -24,6 +25,7 @@ pub enum Answer {
     Promote { candidate: u64 },
     RollBack(Rollback),
     Restart,
+    Pause(Attribution),
 }
 
 /// The default is for a copy of the state, on which the rules answer.

@@ -7,6 +7,7 @@
 //! | Does a stage take a candidate? | promote it |
 //! | Does a release start again, because a bundle that it failed with has a fix? | restart it |
 //! | Does a rollback start, and to what? | each cluster's target |
+//! | Does a recovered hub go on with a rollout? | pause it |
 //!
 //! The leader applies an entry to a copy of its state, answers each question by [`CurrentRules`], and appends the answers.
 //! Replicas read those instead of the rules, so a change to the rules needs no fleet level. Entries of the levels
@@ -18,6 +19,7 @@
 mod answers;
 pub(super) mod outside_wave;
 mod promotion;
+mod recovery;
 mod restart;
 mod rollback_plan;
 mod rollbacks;
@@ -41,6 +43,7 @@ use crate::state::delivery::rollouts::joint_failures;
 use crate::state::delivery::rollouts::rollback::may_roll_back;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::tidy_bundle;
+use crate::state::rollout::Attribution;
 use crate::state::{Bundle, Candidate, ClusterId, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
@@ -195,6 +198,13 @@ impl DeliveryHandler<'_> {
             None => false,
             Some(Answer::Replace) => true,
             Some(_) => self.answers.refuse().unwrap_or(false),
+        }
+    }
+
+    pub(super) fn ask_to_pause(&mut self, bundle: &Bundle) -> Option<Attribution> {
+        match self.ask(|_, view| recovery::pause(view, bundle).map(Answer::Pause))? {
+            Answer::Pause(by) => Some(by),
+            _ => self.answers.refuse(),
         }
     }
 

@@ -45,6 +45,7 @@ pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -
     {
         // The operator repeats a rollback that a restored hub has forgotten.
         Some(assigned) if bundle.may_be_rolled_back() => assigned == pair && bundle.proofs.gone_back.contains(cluster),
+        Some(assigned) if bundle.has_lost_rollback() => assigned == pair,
         Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &revision.commit),
         None => !bundle.goals.in_force.contains_key(&cluster),
     };

@@ -47,7 +47,7 @@ const _: () = assert!(PAIRS_PER_COMMAND > COMPLETED_MAX + CANDIDATES_MAX + PARTL
 pub enum GoalId {
     Revision(Digest),
     Candidate(u64),
-    /// The last completed commit of a bundle that Git no longer has, and that clusters still run. From level 12.
+    /// The last completed commit of a bundle that clusters run, and that the hub has no revision of. From level 12.
     Revived,
 }
 
@@ -280,13 +280,10 @@ impl DeliveryView<'_> {
         if self.recovery.pending().is_some() {
             return Vec::new();
         }
-        let own = self
-            .delivery
-            .bundles
-            .iter()
-            .filter(|(name, bundle)| name.split('/').next() == Some(source) && self.accepts_backfill(bundle));
-        own.filter_map(|(name, bundle)| {
-            revived::request(self, name, bundle).or_else(|| self.backfill_request(name, bundle))
+        let own = self.delivery.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        own.filter_map(|(name, bundle)| match self.accepts_backfill(bundle) {
+            true => revived::request(self, name, bundle).or_else(|| self.backfill_request(name, bundle)),
+            false => revived::request_after_recovery(self, name, bundle),
         })
         .collect()
     }

@@ -1,4 +1,5 @@
-//! Gives new clusters the content of a bundle that Git no longer has, while their peers still run it.
+//! Gives new clusters the content that their peers run, where the hub has no revision of it: Git no longer has the bundle, or
+//! a stage has changed since a recovered hub's backup.
 //!
 //! Example: a commit renames the folder `shop` to `web`, without `replaces`. The head targets a new store only with `web`, so
 //! the leader computes the last completed commit of `shop` for it.
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 
-use super::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal};
+use super::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal, fill_revisions};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::{Bundle, ClusterId, Delivery};
 
@@ -73,10 +74,29 @@ pub(super) fn request(view: &DeliveryView<'_>, name: &str, former: &Bundle) -> O
     (!clusters.is_empty()).then(|| BackfillRequest { bundle: name.into(), clusters, goals })
 }
 
+/// `None` unless a receipt has named the commit that a later stage runs, and the backup does not have it.
+pub(super) fn request_after_recovery(view: &DeliveryView<'_>, name: &str, stage: &Bundle) -> Option<BackfillRequest> {
+    let commit = view.recalled_commit(stage).filter(|_| !view.has_confirmed_backup(stage))?;
+    let is_waiting = |cluster: &ClusterId| {
+        let known = view.membership.by_number(*cluster);
+        known.is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none() && view.header.is_resynced(known))
+            && !stage.assignments.is_deployed_to(*cluster)
+            && stage.proofs.recalled.as_ref().is_some_and(|recalled| !recalled.newcomers.contains(*cluster))
+    };
+    let latest = stage.goals.latest_goal().iter().filter(|(cluster, _)| is_waiting(cluster));
+    let pairs = latest.filter_map(|(cluster, pair)| Some((*cluster, view.delivery.pairs.pair(*pair)?)));
+    let clusters: BTreeMap<ClusterId, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
+    let goals = vec![RetainedGoal { id: GoalId::Revived, commit: commit.into(), is_required: true }];
+    (!clusters.is_empty()).then(|| BackfillRequest { bundle: name.into(), clusters, goals })
+}
+
 /// Leaves out the newcomers that no longer wait, or whose values have changed since the request.
 pub(super) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
     let mut former = handler.delivery.bundle_or_new(&command.bundle);
-    let Some(waiting) = request(&handler.view(), &command.bundle, &former) else { return };
+    let view = handler.view();
+    let waiting =
+        request(&view, &command.bundle, &former).or_else(|| request_after_recovery(&view, &command.bundle, &former));
+    let Some(waiting) = waiting else { return };
     let mut pairs = Vec::new();
     for newcomer in command.newcomers.iter().filter(|one| waiting.clusters.get(&one.cluster) == Some(&one.latest)) {
         if let [Some(pair)] = newcomer.pairs[..] {
@@ -84,7 +104,16 @@ pub(super) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
             pairs.push((newcomer.cluster, handler.delivery.pairs.intern(pair)));
         }
     }
-    if former.is_rolling_back() {
+    if former.goals.stale {
+        let before = former.clone();
+        for (cluster, pair) in pairs {
+            former.goals.in_force.insert(cluster, pair);
+            former.proofs.proven.insert(cluster, pair);
+            former.edit_recalled(|recalled| recalled.newcomers.0.extend([cluster]));
+            fill_revisions(handler.delivery, &mut former, &before, cluster, &BTreeMap::new());
+        }
+        handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(former));
+    } else if former.is_rolling_back() {
         former.goals.in_force.extend(pairs);
         let goal = handler.delivery.goal_digest(&former);
         former.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);

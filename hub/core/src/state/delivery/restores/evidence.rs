@@ -1,7 +1,7 @@
 //! What a recovered hub may conclude from the assignments that it finds in clusters. From level 10.
 //!
-//! Soaks, aborts and pins since the backup are forgotten. A spoke reports only what it runs, and how often its
-//! assignments have changed. With a backup taken at release 2, and release 4 in Git:
+//! A spoke without receipts reports only what it runs, and how often its assignments have changed, so the hub has to guess.
+//! With a backup taken at release 2, and release 4 in Git:
 //!
 //! | the cluster runs | changes since the backup | conclusion |
 //! |---|---|---|
@@ -40,7 +40,8 @@ impl DeliveryView<'_> {
 
     pub(in crate::state) fn newcomers_before_promotion(&self, bundle: &Bundle) -> RoaringBitmap {
         if !self.has_confirmed_backup(bundle) {
-            return RoaringBitmap::new();
+            let recalled = bundle.proofs.recalled.as_ref().filter(|_| self.recalled_commit(bundle).is_some());
+            return recalled.map(|recalled| &recalled.newcomers.0 - bundle.assigned().key_set()).unwrap_or_default();
         }
         let is_new = |cluster: &ClusterId| {
             !bundle.assignments.pairs.contains_key(cluster) && bundle.goals.latest_goal().contains_key(cluster)
@@ -50,10 +51,7 @@ impl DeliveryView<'_> {
 }
 
 /// `bundle` has adopted the cluster's assignment, and is not stored yet.
-pub(super) fn distrust_adopted(handler: &DeliveryHandler<'_>, name: &str, bundle: &mut Bundle, cluster: ClusterId) {
-    if !bundle.assignments.pairs.contains_key(&cluster) {
-        return;
-    }
+pub(super) fn suspect_older(handler: &DeliveryHandler<'_>, name: &str, bundle: &mut Bundle, cluster: ClusterId) {
     let recorded = handler.delivery.bundles.get(name);
     let commit = recorded.and_then(|recorded| recorded.assignments.commits.get(cluster));
     // An assignment without a report may never have arrived.
@@ -61,9 +59,21 @@ pub(super) fn distrust_adopted(handler: &DeliveryHandler<'_>, name: &str, bundle
     if had_arrived && commit.is_some_and(|commit| bundle.is_older_than(cluster, commit)) {
         bundle.proofs.gone_back.0.insert(cluster);
     }
-    // An observing cluster has applied nothing, so no rollout may wait for it.
+}
 
+/// `bundle` has adopted the cluster's assignment. `has_passed`: by the cluster's receipt.
+pub(super) fn distrust_adopted(
+    handler: &DeliveryHandler<'_>,
+    bundle: &mut Bundle,
+    cluster: ClusterId,
+    has_passed: bool,
+) {
+    if !bundle.assignments.pairs.contains_key(&cluster) {
+        return;
+    }
+    // An observing cluster has applied nothing, so no rollout may wait for it.
     if bundle.proofs.proven.get(&cluster) != bundle.assignments.pairs.get(&cluster)
+        && !has_passed
         && !handler.membership.is_observing(cluster)
     {
         bundle.proofs.unproven.0.insert(cluster);

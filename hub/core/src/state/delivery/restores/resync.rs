@@ -11,8 +11,9 @@ use crate::state::command::{ResyncedBundle, ResyncedCluster};
 use crate::state::delivery::assignments::cluster_changes::withdraw_from_cluster;
 use crate::state::delivery::bundle::adopt_guard;
 use crate::state::delivery::restores::evidence::{
-    distrust_adopted, forget_missing, suspect_rollbacks, suspect_round_trip,
+    distrust_adopted, forget_missing, suspect_older, suspect_rollbacks, suspect_round_trip,
 };
+use crate::state::delivery::restores::recalled::{Found, expect_receipts};
 use crate::state::delivery::rollouts::approvals::update_exemptions;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
@@ -56,52 +57,23 @@ pub(in crate::state::delivery) fn continue_cluster_removals(
     }
 }
 
-/// Adopts the assignments that the spoke of `known` reported.
+/// Adopts the assignments and receipts that the spoke of `known` reported.
 pub(in crate::state::delivery) fn apply_resync(
     handler: &mut DeliveryHandler<'_>,
     known: &Cluster,
     reported: &ResyncedCluster,
 ) {
     let number = known.number;
-    let generation = known.generation.max(reported.generation);
-    // Git may have declared the cluster again since the backup, so its removal waits for `drover hub resume`.
-    let is_paused = handler.recovery.pending().is_some();
-    let orphans_objects = leaves_its_objects(known) && !is_paused;
     for one in &reported.held {
-        // Git may declare the bundle, but its source has not been published since the recovery.
-        let is_unpublished =
-            handler.sources.source_of(&one.bundle).is_some_and(|source| !handler.header.is_published(source));
-        let is_new = !handler.delivery.bundles.contains_key(&one.bundle);
-        let mut bundle = handler.delivery.bundle_or_new(&one.bundle);
-        bundle.goals.stale |= is_new && is_unpublished;
-        let run = one.run.map(|pair| handler.delivery.pairs.intern(pair));
-        if let (Some(pair), Some(_)) = (one.run, one.objects) {
-            handler.delivery.lost.insert(pair, one.objects);
-        } else if let Some(pair) = one.run {
-            handler.delivery.lost.remove(&pair);
-        }
-        let unrestored = bundle.assignments.unrestored.get(&number).copied();
-        adopt_assignment(&mut bundle, number, run, one);
-        bundle.assignments.unrestored.extend(unrestored.map(|pair| (number, pair)));
-        handler.delivery.record_commits(&mut bundle, None, &[number].into());
-        distrust_adopted(handler, &one.bundle, &mut bundle, number);
-        suspect_round_trip(handler, &one.bundle, &mut bundle, number, generation - known.generation);
-        drop_rejected_goal(&mut bundle, number);
-        // This may have been the last cluster that was not known to be at the goal.
-        adopt_guard(&mut bundle);
-        // Transfers that were in progress before the recovery are unknown, so assume there was one.
-        bundle.assignments.transferring.0.insert(number);
-        if let Some(pair) = one.run {
-            bundle.past.record_takeover(pair.variant, number);
-        }
-        if orphans_objects {
-            bundle.release(number, generation + 1);
-        }
-        handler.delivery.bundles.insert(one.bundle.clone(), Arc::new(bundle));
+        adopt_held(handler, known, reported, one);
     }
     for name in &reported.gone {
         let mut bundle = handler.delivery.bundle_or_new(name);
         bundle.mark_removed(number);
+        if bundle.is_rolling_back() && bundle.recalled().is_some_and(|recalled| recalled.stop.is_some()) {
+            // A recalled rollback began with the assignments of the backup.
+            bundle.goals.in_force.remove(&number);
+        }
         drop_rejected_goal(&mut bundle, number);
         forget_missing(&mut bundle, number);
         update_exemptions(handler.delivery, &mut bundle);
@@ -112,10 +84,69 @@ pub(in crate::state::delivery) fn apply_resync(
         handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
         tidy_bundle(handler, name);
     }
+    if let Some(returned) = &reported.returned {
+        for (name, receipt) in &returned.receipts {
+            let Some(mut bundle) = handler.delivery.bundles.get(name).map(|known| Bundle::clone(known)) else {
+                continue;
+            };
+            expect_receipts(handler, &mut bundle);
+            Found { cluster: number, receipt, missing: &returned.missing }.adopt(handler, &mut bundle);
+            drop_rejected_goal(&mut bundle, number);
+            handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+        }
+    }
     if reported.is_last && reported.generation > known.generation {
         assume_transfers(handler, known);
-        suspect_rollbacks(handler, known, reported.generation - known.generation);
+        if must_guess(reported) {
+            suspect_rollbacks(handler, known, reported.generation - known.generation);
+        }
     }
+}
+
+fn must_guess(reported: &ResyncedCluster) -> bool {
+    reported.returned.as_ref().is_none_or(|returned| !returned.is_complete)
+}
+
+fn adopt_held(handler: &mut DeliveryHandler<'_>, known: &Cluster, reported: &ResyncedCluster, one: &ResyncedBundle) {
+    let number = known.number;
+    let generation = known.generation.max(reported.generation);
+    // Git may declare the bundle, but its source has not been published since the recovery.
+    let is_unpublished =
+        handler.sources.source_of(&one.bundle).is_some_and(|source| !handler.header.is_published(source));
+    let is_new = !handler.delivery.bundles.contains_key(&one.bundle);
+    let mut bundle = handler.delivery.bundle_or_new(&one.bundle);
+    bundle.goals.stale |= is_new && is_unpublished;
+    expect_receipts(handler, &mut bundle);
+    let run = one.run.map(|pair| handler.delivery.pairs.intern(pair));
+    if let (Some(pair), Some(_)) = (one.run, one.objects) {
+        handler.delivery.lost.insert(pair, one.objects);
+    } else if let Some(pair) = one.run {
+        handler.delivery.lost.remove(&pair);
+    }
+    let unrestored = bundle.assignments.unrestored.get(&number).copied();
+    adopt_assignment(&mut bundle, number, run, one);
+    bundle.assignments.unrestored.extend(unrestored.map(|pair| (number, pair)));
+    handler.delivery.record_commits(&mut bundle, None, &[number].into());
+    let receipt = reported.returned.as_ref().and_then(|returned| returned.receipts.get(&one.bundle));
+    let has_passed = receipt.is_some_and(|receipt| receipt.cluster.passed == one.run);
+    distrust_adopted(handler, &mut bundle, number, has_passed);
+    if must_guess(reported) && run.is_some() {
+        suspect_older(handler, &one.bundle, &mut bundle, number);
+        suspect_round_trip(handler, &one.bundle, &mut bundle, number, generation - known.generation);
+    }
+    drop_rejected_goal(&mut bundle, number);
+    // This may have been the last cluster that was not known to be at the goal.
+    adopt_guard(&mut bundle);
+    // Transfers that were in progress before the recovery are unknown, so assume there was one.
+    bundle.assignments.transferring.0.insert(number);
+    if let Some(pair) = one.run {
+        bundle.past.record_takeover(pair.variant, number);
+    }
+    // Git may have declared the cluster again since the backup, so its removal waits for `drover hub resume`.
+    if leaves_its_objects(known) && handler.recovery.pending().is_none() {
+        bundle.release(number, generation + 1);
+    }
+    handler.delivery.bundles.insert(one.bundle.clone(), Arc::new(bundle));
 }
 
 /// For a cluster that got updates which the hub has forgotten. An assignment that equals the recovered one may have

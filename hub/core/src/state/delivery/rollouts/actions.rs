@@ -134,6 +134,9 @@ pub(in crate::state::delivery) fn execute_rollout_action(
     if handler.delivery.bundles.get(name).is_some_and(|bundle| bundle.proofs.withdrawal.is_none()) {
         forget_origin_of(handler, withdrawal.as_deref());
     }
+    if !matches!(action, RolloutAction::Skip { .. } | RolloutAction::Pause | RolloutAction::Approve { .. }) {
+        handler.delivery.edit(name, Bundle::outdate_receipts);
+    }
     // The action may have brought the bundle to its goal, which activates the goal's guard.
     tidy_bundle(handler, name);
     Ok(result)

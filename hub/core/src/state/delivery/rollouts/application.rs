@@ -97,6 +97,21 @@ impl Application {
         self.baselines.get(bundle).cloned().unwrap_or_default()
     }
 
+    /// The bundles that were not ready in a cluster before the release, each with whether it was broken.
+    pub(in crate::state::delivery) fn unready_in(&self, cluster: ClusterId) -> impl Iterator<Item = (String, bool)> {
+        let unready = self.baselines.iter().filter(move |(_, baseline)| baseline.unready.contains(cluster));
+        unready.map(move |(name, baseline)| (name.clone(), baseline.broken.contains(cluster)))
+    }
+
+    /// The reverse of [`Self::unready_in`].
+    pub(in crate::state::delivery) fn recall_unready(&mut self, cluster: ClusterId, bundles: &[(String, bool)]) {
+        for (name, is_broken) in bundles {
+            let baseline = self.baselines.entry(name.clone()).or_default();
+            baseline.unready.0.insert(cluster);
+            baseline.broken.0.extend(is_broken.then_some(cluster));
+        }
+    }
+
     #[must_use]
     pub fn clusters_where(&self, is_selected: impl Fn(&Effect) -> bool) -> RoaringBitmap {
         self.findings.iter().filter(|finding| is_selected(&finding.effect)).map(|finding| &finding.clusters.0).union()

@@ -85,6 +85,9 @@ impl<'a> DeliveryView<'a> {
         let typed = text.trim().to_ascii_lowercase();
         let text = numbered_rollout(bundle, &typed)?.map_or_else(|| typed.clone(), |id| id.to_string());
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
+        if text.is_empty() {
+            self.check_default_after_recovery(bundle, found)?;
+        }
         // The old name hands nothing over while it is pinned or busy.
         if let Some((old, _)) = self
             .delivery
@@ -110,13 +113,6 @@ impl<'a> DeliveryView<'a> {
                     },
                 );
             }
-            if text.is_empty() && bundle.may_be_rolled_back() {
-                return Err(
-                    "the clusters may have been rolled back already, to a release that the restored hub does not \
-                            know; they keep it until you push a fix. To go further back, name a release with --to"
-                        .into(),
-                );
-            }
             if text != typed && bundle.past.revisions.iter().any(|revision| revision.id.to_string() == text) {
                 return Err(format!("rollout {typed} reached no cluster, or removed the bundle; name another one"));
             }
@@ -129,6 +125,35 @@ impl<'a> DeliveryView<'a> {
             ));
         }
         Ok(revision.id)
+    }
+
+    /// A recovered hub must not count back from a release that the clusters have left already.
+    fn check_default_after_recovery(&self, bundle: &Bundle, found: Option<&Revision>) -> Result<(), String> {
+        let has_reported = |cluster: &ClusterId| {
+            self.membership.by_number(*cluster).is_some_and(|(_, one)| self.header.is_resynced(one))
+        };
+        let is_unread = bundle.goals.stale && bundle.goals.promoted_from().is_none();
+        if bundle.recalled().is_some()
+            && !bundle.assigned().is_empty()
+            && (is_unread || !bundle.assigned().keys().any(has_reported))
+        {
+            return Err(
+                "the restored hub does not know yet what the clusters run and what Git asks for; wait until they \
+                        have reported, or name a release with --to"
+                    .into(),
+            );
+        }
+        if bundle.has_lost_rollback()
+            && (found.is_none() || bundle.is_rolling_back())
+            && last_rollback_target(bundle).is_none()
+        {
+            let certainty = if bundle.may_be_rolled_back() { "may have" } else { "have" };
+            return Err(format!(
+                "the clusters {certainty} been rolled back already, to a release that the restored hub does not know; they \
+                 keep it until you push a fix. To go further back, name a release with --to"
+            ));
+        }
+        Ok(())
     }
 
     fn previous_revision(&self, bundle: &'a Bundle) -> Option<&'a Revision> {

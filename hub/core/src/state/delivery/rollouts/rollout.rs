@@ -28,6 +28,8 @@ use crate::state::{
     Relapses, Since, Soaks, Turns,
 };
 
+const ABRIDGED_BYTES_MAX: usize = 256;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollout {
@@ -172,13 +174,22 @@ pub enum State {
 }
 
 /// The operator behind an action, and their reason.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attribution {
     #[serde(rename = "who")]
     pub actor: String,
     #[serde(rename = "why")]
     pub reason: String,
+}
+
+impl Attribution {
+    /// A copy whose texts fit into a receipt, without control characters.
+    #[must_use]
+    pub fn abridged(actor: &str, reason: &str) -> Self {
+        let abridge = |text: &str| text[..text.floor_char_boundary(ABRIDGED_BYTES_MAX)].replace(char::is_control, " ");
+        Self { actor: abridge(actor), reason: abridge(reason) }
+    }
 }
 
 /// One state change of a rollout.

@@ -82,6 +82,9 @@ pub(in crate::state::delivery) fn add_new_clusters(delivery: &Delivery, bundle: 
         .iter()
         .filter(|(cluster, pair)| !bundle.goals.in_force.contains_key(cluster) && !delivery.is_withheld(Some(*pair)));
     let same = |pair: &PairId| current_pairs.get(pair).filter(|old| old.len() == 1)?.first().copied();
+    // A recalled pin can be to content that only the clusters have.
+    let is_lost = |pair: &PairId| delivery.pairs.pair(*pair).is_some_and(|pair| delivery.lost.contains_key(&pair));
+    let same = |pair: &PairId| same(pair).filter(|old| bundle.proofs.recalled.is_none() || !is_lost(old));
     let new: Vec<(ClusterId, PairId)> = new.filter_map(|(cluster, pair)| Some((*cluster, same(pair)?))).collect();
     bundle.goals.in_force.extend(new);
     let goal = delivery.goal_digest(bundle);
