@@ -29,8 +29,8 @@ pub struct PlannerIndex {
     pub(super) clusters: ClusterIndex,
     pub(super) queued_transfers: QueuedTransfers,
     bundles: BTreeMap<String, Arc<BundleIndex>>,
-    /// Whether the last update saw lost pairs, whose objects are known only from spokes.
-    had_lost_pairs: bool,
+    /// The lost pairs at the last update. Their objects are known only from spokes.
+    lost: imbl::OrdMap<hub_desired::goal::Pair, Option<Digest>>,
 }
 
 /// The clusters of one bundle, as sets of cluster numbers.
@@ -82,10 +82,8 @@ impl PlannerIndex {
     /// Applies changes to clusters and queued goals, and drops removed bundles.
     pub(super) fn update(&mut self, fleet: &Fleet, facts: &dyn Facts) {
         self.clusters.update(fleet);
-        // The objects of a lost pair can change at any time, through another report or a restored body, so cache
-        // nothing.
-        let has_lost_pairs = !fleet.lost().is_empty();
-        if std::mem::replace(&mut self.had_lost_pairs, has_lost_pairs) || has_lost_pairs {
+        // The objects of a lost pair change through another report or a restored body.
+        if std::mem::replace(&mut self.lost, fleet.lost().clone()) != self.lost || fleet.runs_lost_content() {
             self.bundles.clear();
             self.queued_transfers = QueuedTransfers::default();
         }

@@ -67,6 +67,7 @@ impl World {
             ToHub::ClusterError(message) => format!("send ClusterError {message}"),
             ToHub::Strays(strays) => format!("send Strays {}", strays.bundle),
             ToHub::Fields(report) => format!("send Fields {}", report.bundle),
+            ToHub::Returned(returned) => format!("returned {} receipts", returned.receipts.len()),
             ToHub::Resume(received) => {
                 format!("send Resume {}", received.keys().cloned().collect::<Vec<_>>().join(" "))
             }

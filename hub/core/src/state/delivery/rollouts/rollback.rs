@@ -172,7 +172,7 @@ pub(super) fn start_rollback(
 }
 
 /// The part of a rollback that does not withdraw a commit from later stages.
-pub(super) fn replace_goal_for_rollback(
+pub(in crate::state::delivery) fn replace_goal_for_rollback(
     handler: &DeliveryHandler<'_>,
     bundle: &mut Bundle,
     last: &Rollout,
