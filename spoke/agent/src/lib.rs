@@ -10,6 +10,7 @@
 mod action_log;
 pub mod admin;
 mod backoff;
+mod clock;
 mod hub;
 mod identity;
 pub mod limits;

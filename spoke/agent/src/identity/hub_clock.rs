@@ -9,8 +9,8 @@ use proto_dial::{KnownTime, TimeSource};
 use proto_model::time::clock_skew_secs;
 use rustls_pki_types::UnixTime;
 
+use crate::clock::Clock;
 use crate::limits;
-use crate::runtime::clock::Clock;
 
 pub(crate) struct HubClock {
     elapsed: Clock,

@@ -11,11 +11,11 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
+use crate::clock::Clock;
 use crate::identity::hub_clock::HubClock;
 use crate::identity::roots::is_same_hub;
 use crate::identity::secret::SecretError;
 use crate::identity::state_dir::{DirError, StateDir};
-use crate::runtime::clock::Clock;
 
 const HOLDER_FILE: &str = "holder";
 

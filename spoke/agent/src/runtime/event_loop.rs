@@ -21,10 +21,10 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::admin::server::{AdminServer, Call, Reply};
+use crate::clock::Clock;
 use crate::hub::connection::HubConnection;
 use crate::identity::state_dir::DirError;
 use crate::monitoring::{self, Monitor, Snapshot};
-use crate::runtime::clock::Clock;
 use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
 use crate::runtime::logs::Logs;

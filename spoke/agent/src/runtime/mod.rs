@@ -1,7 +1,6 @@
 //! Starts and stops a spoke: wires the event loop to its components and spawns the background tasks.
 
 pub(crate) mod age_keys;
-pub(crate) mod clock;
 mod comparison;
 mod dry_run;
 pub(crate) mod event_loop;
@@ -32,6 +31,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{Instrument as _, debug_span, warn};
 
 use crate::admin::server::{AdminServer, AdminSocket};
+use crate::clock::Clock;
 use crate::hub::connection::HubConnection;
 use crate::hub::join_report::{self, JoinReporter};
 use crate::hub::reconnect::Reconnector;
@@ -42,7 +42,6 @@ use crate::limits;
 use crate::monitoring::{Monitor, Server};
 use crate::provision::{self, Provisioning};
 use age_keys::{KeyLoader, SharedKeys};
-use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
 use lease::Lease;

@@ -4,6 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::fleet::wait_for;
+use tests_wire::access::Cli;
 use tests_wire::faults::{FaultConfig, Faults};
 use tests_wire::link::sites::{LinkedHub, LinkedSite, Transport};
 
@@ -44,6 +45,7 @@ fn site_five_days_ahead_gets_its_release_without_renewing_and_the_hub_shows_the_
     hub.release("third", [&site])?;
     let explained = hub.fleet.drover(&["explain", "a"])?;
     ensure!(explained.contains("the spoke's clock is 5d ahead of the hub's"), "{explained}");
+    Cli::new(&hub.fleet, "context").expect("status", 0, "cluster a: the spoke's clock is 5d ahead of the hub's")?;
     ensure!(hub.fleet.status()?["clusters"][0]["clock_skew_secs"] == skew_secs(&hub, "a")?);
 
     // By this clock the hub's certificate has expired, but the running spoke knows the hub's time.
