@@ -105,6 +105,23 @@ persistence:
   # Defaults to the cluster's default class.
   storageClass: ""
 
+# A CronJob that writes encrypted backups to a volume.
+backup:
+  enabled: false
+  # In UTC.
+  schedule: "17 2 * * *"
+  # The number of backups to keep. Older ones are deleted after each backup that succeeds.
+  keep: 14
+  # Required. The age public keys to encrypt for.
+  ageRecipients: []
+  # Required. A Secret with the key `context.json`: the context of an admin.
+  contextSecret: ""
+  # Required. A Pod volume without its name, such as {persistentVolumeClaim: {claimName: drover-backups}}.
+  volume: {}
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 256Mi}
+
 serviceMonitor:
   enabled: false
   interval: 30s

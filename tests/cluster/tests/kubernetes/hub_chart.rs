@@ -7,6 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
+use tests_tools::fleet::Fleet;
+use tests_tools::sops::AgeKey;
 use tests_tools::{Client, Cluster, Options, Program, fleet, tools};
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/charts/drover-hub");
@@ -143,6 +145,80 @@ fn every_example_is_accepted_under_the_restricted_profile() -> Result<()> {
     Ok(())
 }
 
+/// Renders the chart with the backup values of its README, for another key.
+fn render_backup(recipient: &str, values: &str) -> Result<Vec<Json>> {
+    let readme = fs::read_to_string(Path::new(CHART).join("README.md"))?;
+    let block =
+        readme.split("```").find_map(|block| block.strip_prefix("yaml\nbackup:")).context("no backup values")?;
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, format!("backup:{block}"))?;
+    let (example, key) =
+        (format!("--values={}", file.path().display()), format!("--set=backup.ageRecipients={{{recipient}}}"));
+    render(CHART, &[REQUIRED, &example, &key, values])
+}
+
+#[test]
+#[ignore = "needs an API server and Helm"]
+fn backup_job_is_optional_and_accepted_under_the_restricted_profile() -> Result<()> {
+    let plain = render(CHART, &[REQUIRED])?;
+    ensure!(plain.iter().all(|object| object["kind"] != "CronJob"));
+    // As after `helm upgrade --reuse-values` from a chart without these keys.
+    let objects = render_backup("age1key", "--set=backup.schedule=null,backup.keep=null,backup.resources=null")?;
+    assert_eq!(pod_spec(&objects)?, pod_spec(&plain)?);
+    let job = find(&objects, "CronJob", "drover-hub-backup")?;
+    assert_eq!(job, find(&render_backup("age1key", "--set=replicas=3")?, "CronJob", "drover-hub-backup")?);
+    let template = &job["spec"]["jobTemplate"]["spec"]["template"];
+    assert_ne!(template["metadata"]["labels"], find(&objects, "Service", "drover-hub")?["spec"]["selector"]);
+
+    let cluster = Cluster::start(Options::bare("backup-job"))?;
+    restricted_namespace(&cluster, "drover-system")?;
+    cluster.kubectl_text(["create", "serviceaccount", "default", "--namespace=drover-system"], "")?;
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": job["metadata"], "spec": template["spec"]});
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": [job, pod]});
+    cluster.kubectl_text(["create", "--dry-run=server", "-f", "-"], &list.to_string())?;
+
+    for (values, expected) in [
+        ("--set=backup.ageRecipients=null", "set backup.ageRecipients"),
+        ("--set=backup.ageRecipients={AGE-SECRET-KEY-1}", "does not match pattern"),
+        ("--set=backup.volume=null", "set backup.volume"),
+        ("--set=backup.contextSecret=", "set backup.contextSecret"),
+        ("--set=backup.keep=0", "keep"),
+    ] {
+        let error = render_backup("age1key", values).unwrap_err().to_string();
+        ensure!(error.split_once("exited with").is_some_and(|(_, output)| output.contains(expected)), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn backup_job_stores_an_encrypted_backup_and_keeps_the_newest() -> Result<()> {
+    let (key, mut hub) = (AgeKey::generate()?, Fleet::new()?);
+    hub.repo.commit("first")?;
+    hub.start_hub()?;
+    let objects = render_backup(&key.recipient, "--set=backup.keep=2")?;
+    let template = &find(&objects, "CronJob", "drover-hub-backup")?["spec"]["jobTemplate"]["spec"]["template"];
+    let container = &template["spec"]["containers"][0];
+    let words = ["command", "args"].iter().flat_map(|field| container[field].as_array().unwrap());
+    let words = Vec::from_iter(words.filter_map(Json::as_str));
+    assert_eq!(words[0], "/usr/local/bin/drover");
+
+    let volume = hub.dir().join("volume");
+    let (mount, folder) = (container["volumeMounts"][0]["mountPath"].as_str().unwrap(), volume.to_str().unwrap());
+    let arguments = Vec::from_iter(words[1..].iter().map(|word| if *word == mount { folder } else { word }));
+    ensure!(hub.drover(&arguments).is_err(), "the volume is not mounted");
+    fs::create_dir(&volume)?;
+    let older = ["hub-20010101T000000Z.tar.zst.age", "hub-20020101T000000Z.tar.zst.age"];
+    older.iter().try_for_each(|name| fs::write(volume.join(name), ""))?;
+    hub.drover(&arguments)?;
+    let mut files = fs::read_dir(&volume)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    files.sort();
+    assert_eq!((files.len(), &files[0]), (2, &volume.join(older[1])));
+    ensure!(fs::read(&files[1])?.starts_with(b"age-encryption.org/v1"));
+    ensure!(hub.drover(&["hub", "status"])?.contains("Last backup: 2"));
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs Helm"]
 fn websocket_host_is_added_to_the_advertised_addresses() -> Result<()> {
@@ -224,7 +300,7 @@ fn spoke_takes_containers_an_identity_and_a_websocket_ca() -> Result<()> {
 #[ignore = "needs Helm"]
 fn values_of_an_earlier_release_render_the_same_pods() -> Result<()> {
     let hub = "--set=websocket=null,web.service=null,service.externalTrafficPolicy=null,extraInitContainers=null,\
-               extraObjects=null";
+               extraObjects=null,backup=null";
     let spoke = "--set=websocketCA=null,serviceAccountAnnotations=null,extraInitContainers=null,extraContainers=null,\
                  extraVolumes=null,extraVolumeMounts=null";
     let console = "--set=web.host=drover.example.com";
