@@ -1,0 +1,9 @@
+//! Follows each runbook from its guide's own text, once rightly and once with a likely slip, and checks the clusters.
+
+mod backup;
+mod old_disks;
+mod replicas;
+mod restore;
+
+const OPERATING: &str = "docs/guides/operating-the-hub.md";
+const DISASTER_RECOVERY: &str = "docs/guides/disaster-recovery.md";
