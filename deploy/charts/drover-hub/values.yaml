@@ -99,6 +99,8 @@ bootstrap:
   existingSecret: ""
   # Set to false to restore a backup instead of creating a new hub.
   createHub: true
+  # A Secret with `tls.crt` and `tls.key` of an intermediate CA, for a new hub. If empty, the CA is self-signed.
+  caSecret: ""
 
 persistence:
   size: 10Gi

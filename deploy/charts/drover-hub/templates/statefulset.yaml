@@ -70,10 +70,17 @@ spec:
         {{- if not .Values.bootstrap.createHub }}
         - --no-create
         {{- end }}
+        {{- if .Values.bootstrap.caSecret }}
+        - --ca-cert=/run/drover-hub/ca/tls.crt
+        - --ca-key=/run/drover-hub/ca/tls.key
+        {{- end }}
         volumeMounts:
         - {name: data, mountPath: /var/lib/drover-hub}
         - {name: tmp, mountPath: /tmp}
         - {name: bootstrap, mountPath: /run/drover-hub/bootstrap, readOnly: true}
+        {{- if .Values.bootstrap.caSecret }}
+        - {name: ca, mountPath: /run/drover-hub/ca, readOnly: true}
+        {{- end }}
       containers:
       - name: hub
         {{- include "hub.container" . | nindent 8 }}
@@ -190,6 +197,10 @@ spec:
       {{- if $secret }}
       - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}}
       {{- end }}
+      {{- end }}
+      {{- with .Values.bootstrap.caSecret }}
+      # Optional, because only the creation of the hub reads it.
+      - {name: ca, secret: {secretName: {{ quote . }}, defaultMode: 288, optional: true}}
       {{- end }}
       {{- with .Values.extraVolumes }}
       {{- toYaml . | nindent 6 }}

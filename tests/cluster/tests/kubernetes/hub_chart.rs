@@ -312,3 +312,19 @@ fn values_of_an_earlier_release_render_the_same_pods() -> Result<()> {
     assert_eq!(find(&objects, "Service", "drover-hub-websocket")?["spec"]["ports"][0]["port"], 8082);
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm"]
+fn only_the_init_container_gets_the_ca_secret() -> Result<()> {
+    let objects = render(CHART, &[REQUIRED, "--set=bootstrap.caSecret=acme"])?;
+    let spec = &find(&objects, "StatefulSet", "drover-hub")?["spec"]["template"]["spec"];
+    let volume = json!({"name": "ca", "secret": {"secretName": "acme", "defaultMode": 288, "optional": true}});
+    let mount = json!({"name": "ca", "mountPath": "/run/drover-hub/ca", "readOnly": true});
+    let bootstrap = &spec["initContainers"][0];
+    ensure!(has(&spec["volumes"], &volume) && has(&bootstrap["volumeMounts"], &mount), "{spec}");
+    ensure!(!has(&spec["containers"][0]["volumeMounts"], &mount), "{spec}");
+    for flag in ["--ca-cert=/run/drover-hub/ca/tls.crt", "--ca-key=/run/drover-hub/ca/tls.key"] {
+        ensure!(has(&bootstrap["args"], &json!(flag)), "{bootstrap}");
+    }
+    Ok(())
+}
