@@ -1,6 +1,7 @@
 //! Follows each runbook from its guide's own text, once rightly and once with a likely slip, and checks the clusters.
 
 mod backup;
+mod ca;
 mod old_disks;
 mod replicas;
 mod restore;
