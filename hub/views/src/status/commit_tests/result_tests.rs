@@ -56,6 +56,30 @@ fn later_commits_leave_a_success_alone() {
 }
 
 #[test]
+fn a_later_abort_leaves_a_success_alone_while_a_spoke_is_expected_back() {
+    let mut hub = Hub::new();
+    hub.commit(2, "two").settle().waves("", APPROVAL, "").commit(3, "three").settle().act(RolloutAction::Abort);
+    hub.fleet.edit_for_test().clusters.get_mut("c").unwrap().session = 1;
+    hub.replica.offline = vec!["c"];
+    hub.replica.has_just_started = true;
+    assert_eq!((hub.status(2).state, hub.status(3).state), (Succeeded, Failed));
+}
+
+#[test]
+fn an_outdated_hub_holds_every_deployment_and_names_recover() {
+    let (mut hub, mut index) = (Hub::new(), index::StatusIndex::default());
+    index.update(&hub.fleet, &hub.replica, &index::ReplicaChanges::default());
+    hub.queue.stop_planning();
+    hub.advance(0);
+    index.update(&hub.fleet, &hub.replica, &index::ReplicaChanges::default());
+    let counts = index.select(&index::Filter::default()).total();
+    assert_eq!(Vec::from_iter(counts.holds), [(HoldKind::Recovery, 3)]);
+    hub.commit(2, "two").offline(&["a"]);
+    let message = rollout_summaries(&hub.fleet, &hub.replica).remove(0).message;
+    assert_eq!(message.command(), "drover-hub recover --dir DIR");
+}
+
+#[test]
 fn a_cluster_that_came_later_leaves_a_success_alone() {
     let mut hub = Hub::empty(hub_desired::feature::LEVEL);
     hub.overrides.insert("c", "");
