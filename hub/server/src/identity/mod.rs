@@ -73,7 +73,7 @@ pub enum Error {
     BadHost(String),
     #[error("invalid name `{0}`: use letters, digits, `-`, `.` and `_`")]
     BadName(String),
-    #[error("cannot use the intermediate CA: {0}")]
+    #[error(transparent)]
     Unfit(#[from] authority::Unfit),
     #[error(
         "the hub's CA expired on {}, so nobody can connect; have its certificate renewed for the same key, store that as \

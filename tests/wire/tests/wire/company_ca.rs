@@ -107,7 +107,7 @@ fn an_unfit_intermediate_is_named_and_init_can_be_repeated() -> Result<()> {
         company(dir, P256, &extensions, 200)?;
         succeed(dir, slip)?;
         let (is_ok, output) = shell(dir, INIT)?;
-        ensure!(!is_ok && output.contains(cause), "{cause}: {output}");
+        ensure!(!is_ok && output.matches(cause).count() == 1, "{cause}: {output}");
         let key = fs::read_to_string(dir.join("ca.key"))?;
         ensure!(!key.lines().any(|line| line.len() == 64 && output.contains(line)), "{output}");
         ensure!(!dir.join("hub").exists() && !dir.join("admin.json").exists(), "{cause}");
