@@ -9,6 +9,7 @@ sources:
 clusters:
 - cluster: store-a
   connected: true
+  clock_skew_secs: 0
   generation: 7
   bundles:
   - bundle: main/platform
@@ -51,6 +52,7 @@ clusters:
   connection: connected
 - cluster: store-b
   connected: true
+  clock_skew_secs: 0
   generation: 7
   bundles:
   - bundle: main/platform
