@@ -186,7 +186,7 @@ features! {
         text: "verdicts and rollbacks across `dependsOn`, `watch` and `pauseAfterHooks`",
         fields: ["RolloutPolicy.watch", "RolloutPolicy.pauseAfterHooks"]
     }
-    Decisions { level: 12, text: "rollbacks to each cluster's newest good revision; slots and deadlines for catch-ups; holds for relabelled clusters; new renderings of withdrawn releases" }
+    Decisions { level: 12, text: "rollbacks to each cluster's newest good revision; slots and deadlines for catch-ups; holds for relabelled clusters; new renderings of withdrawn releases; receipts for a restored hub" }
     PostHooks { level: 12, rules: proto_model::variant::POST_HOOKS_RULES, text: "`postHooks`", fields: ["Bundle.postHooks"] }
     PrepullAfterApproval { level: 12, text: "`prepullAfterApproval`", fields: ["RolloutPolicy.waves.prepullAfterApproval"] }
     ApiVersionOverrides { level: 12, text: "`apiVersions` in an override", fields: ["Bundle.overrides.apiVersions"] }

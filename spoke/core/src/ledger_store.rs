@@ -336,7 +336,10 @@ impl LedgerStore {
         let is_idle = kind == WriteKind::Inventories && write == Write::default();
         let kind = if is_idle && self.receipts.is_unwritten() { WriteKind::Receipts } else { kind };
         match kind {
-            WriteKind::Receipts => write = self.receipts.take_write(),
+            WriteKind::Receipts => match self.receipts.take_record() {
+                Some(record) => write.puts.push((receipts::KEY.into(), record)),
+                None => write.deletes.push(receipts::KEY.into()),
+            },
             WriteKind::Everything => {
                 self.receipts.mark_unwritten();
                 let packs = self.contents.iter().chain(&self.spare).map(pack);

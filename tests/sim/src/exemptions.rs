@@ -88,7 +88,7 @@ exemptions! {
     "A good release does not fail" {
         /// Any cluster of the bundle was offline, also one that the release had not reached
         FailureBesideOfflineCluster,
-        /// A dependency broke the bundle around a hub restore, a rename or a new installation
+        /// A dependency broke the bundle around a rename, a new installation, or a hub restore to which no spoke that knew of it reports
         BlameWithoutBaseline,
         /// A bundle that it needs, and does not name in `dependsOn`, was down
         UndeclaredDependencyDown,

@@ -91,7 +91,7 @@ pub struct Blocker {
     pub reason: String,
     /// The cause and the next step.
     pub message: String,
-    /// Whether it makes the command exit 1; false for the pause after a restore.
+    /// Whether it makes the command exit 1; false for the pause after a restore, and for a team's source.
     pub fault: bool,
 }
 

@@ -75,6 +75,7 @@ pub use delivery::releases::relabels::Relabels;
 pub use delivery::releases::reverted_commits::RevertedChange;
 pub use delivery::releases::revisions::{Revision, Revisions};
 pub use delivery::restores::recalled::Recalled;
+pub(crate) use delivery::restores::recalled::is_only_claimed;
 pub use delivery::rollouts::application::{Application, Effect, Finding};
 pub use delivery::rollouts::approvals::ApprovalScope;
 pub use delivery::rollouts::catch_ups::CatchUps;

@@ -31,6 +31,7 @@ mod largest_fleet;
 mod metric_gates;
 mod prepull;
 mod proposal_queue;
+mod receipts;
 mod recovery;
 mod rollout;
 mod suspend_and_remove;

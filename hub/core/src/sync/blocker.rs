@@ -14,7 +14,7 @@ pub enum Blocker {
         "the leader cannot read source {name}, so no new commit of it is deployed: {cause}; fix that, or if only the \
          leader's machine is affected, restart the leader so that another replica takes over"
     )]
-    SourceUnavailable { name: String, cause: String },
+    SourceUnavailable { name: String, cause: String, is_root: bool },
     #[error(
         "replica {replica:016x} runs twice: a process at {address} uses a copy of its directory; stop that process and \
          delete the copy, and add replicas only with `drover hub add`"
@@ -47,9 +47,9 @@ impl Blocker {
         }
     }
 
-    /// False for an expected step of a runbook.
+    /// False for an expected step of a runbook, and for one team's repository, which holds no other.
     #[must_use]
     pub fn is_fault(&self) -> bool {
-        *self != Self::AwaitingResume
+        !matches!(self, Self::AwaitingResume | Self::SourceUnavailable { is_root: false, .. })
     }
 }

@@ -114,7 +114,7 @@ fn news(
         BTreeSet::from_iter(reported.iter().filter(|one| one.entry.assignment().is_some()).map(|one| &one.bundle));
     let is_complete = running.iter().all(|name| receipts.contains_key(*name));
     receipts.retain(|name, receipt| {
-        running.contains(name) && fleet.bundles().get(name).is_none_or(|bundle| bundle.predates(receipt))
+        running.contains(name) && fleet.bundles().get(name).is_none_or(|bundle| bundle.proofs.predate(receipt))
     });
     let is_missing = |pair: &Pair| {
         fleet.pairs().number(pair).is_none()

@@ -20,6 +20,7 @@ use super::notices::Notices;
 use super::receipts::{IssuedReceipts, Receipts};
 use super::target::Holding;
 use crate::planner::facts::InMemoryFacts;
+use crate::state::rollout::State;
 use crate::state::{Cluster, Fleet, Suspensions};
 use parts::ChangedBundle;
 
@@ -178,6 +179,8 @@ pub struct Session {
     awaits_receipts: bool,
     /// Those receipts, if they have arrived before the end of its assignments.
     returned: Option<Box<Returned>>,
+    /// Whether the spoke has sent nothing since the last probe.
+    is_probed: bool,
 }
 
 impl Session {
@@ -233,6 +236,7 @@ impl Session {
             receipts: hello.receipts.map(Receipts::new),
             awaits_receipts,
             returned: None,
+            is_probed: false,
         };
         session.advance();
         Ok(session)
@@ -295,7 +299,29 @@ impl Session {
         self.must_repeat_welcome = true;
     }
 
+    /// Asks a spoke for a sign of life while a wave judges its cluster. Returns `false` if it has not answered the last request.
+    pub fn probe(&mut self, fleet: &Fleet, known: &Cluster) -> bool {
+        // On a slow link, the request or its answer could be waiting behind a delta.
+        if self.in_flight.is_some() || self.held.is_none() {
+            self.is_probed = false;
+            return true;
+        }
+        if self.is_probed {
+            return false;
+        }
+        let mut rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_deref());
+        self.is_probed = rollouts.any(|rollout| {
+            rollout.state == State::Running
+                && rollout.members.contains(known.number)
+                && rollout.moved.contains(known.number)
+        });
+        // The smallest request that every spoke answers.
+        self.items.extend(self.is_probed.then_some(Item::ResumeRequest));
+        true
+    }
+
     pub fn receive(&mut self, message: ToHub) -> Option<SessionEvent> {
+        self.is_probed = false;
         match message {
             ToHub::Hello(_) => Some(SessionEvent::ProtocolError("second Hello in one session")),
             ToHub::Holding(entries) => {

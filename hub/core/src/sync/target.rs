@@ -10,7 +10,7 @@ use proto_model::assign::{self, Entry};
 use proto_model::delta::HeldEntry;
 use proto_model::{Assignment, Digest, Fence, Permit, Variables};
 
-use crate::state::{Cluster, Fleet};
+use crate::state::{Cluster, Fleet, is_only_claimed};
 
 /// The digests of a spoke's entries, sorted by bundle. Clones share them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -107,7 +107,7 @@ impl Target {
                 false if bundle.assignments.removing().contains(known.number) => None,
                 false => continue,
             };
-            if fleet.delivery().is_only_claimed(bundle, known.number) && !bundle.has_goal(known.number) {
+            if is_only_claimed(fleet.delivery(), bundle, known.number) && !bundle.has_goal(known.number) {
                 claimed.extend(pair.map(|pair| pair.variant));
             }
             let permit = bundle.assignments.permit(known.number);

@@ -19,6 +19,8 @@ pub struct Peer {
     pub not_after: SystemTime,
     /// The serial of the CA that issued it. [`Self::of`] leaves this to the caller.
     pub ca_serial: u32,
+    /// Whether its connection has asked for a long ping interval. Likewise left to the caller.
+    pub is_metered: bool,
 }
 
 impl Peer {
@@ -40,6 +42,7 @@ impl Peer {
             not_before: time_of(leaf.validity().not_before.timestamp()),
             not_after: time_of(leaf.validity().not_after.timestamp()),
             ca_serial: 0,
+            is_metered: false,
         })
     }
 

@@ -335,6 +335,8 @@ impl<'a> SpokeStream<'a> {
         let mut interrupted = WhenWoken::new(interrupted);
         let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
+        let period = Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS);
+        let mut probe_at = tokio::time::Instant::now() + period;
         loop {
             if let Err(end) = self.prepare() {
                 return end;
@@ -357,6 +359,10 @@ impl<'a> SpokeStream<'a> {
                 }
                 () = stream.changed.notified() => self.refresh(),
                 () = self.profile.due() => self.refresh(),
+                () = tokio::time::sleep_until(probe_at), if self.peer.is_metered => {
+                    probe_at = tokio::time::Instant::now() + period;
+                    self.probe()
+                }
                 permit = out.reserve(), if self.sending.is_some() => match permit {
                     Ok(permit) => self.send(permit),
                     Err(_) => Err(End::Disconnected),
@@ -369,6 +375,16 @@ impl<'a> SpokeStream<'a> {
             if let Err(end) = step {
                 return end;
             }
+        }
+    }
+
+    /// Keeps a long ping interval from letting a site that is cut off pass its wave.
+    fn probe(&mut self) -> Result<(), End> {
+        let state = self.server.log.state();
+        let known = state.fleet().clusters().get(self.cluster).filter(|_| self.sending.is_none());
+        match known.is_none_or(|known| self.session.probe(state.fleet(), known)) {
+            true => Ok(()),
+            false => Err(End::Disconnected),
         }
     }
 

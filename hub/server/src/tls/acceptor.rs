@@ -257,7 +257,7 @@ impl Acceptor {
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let peer = leaf.as_ref().and_then(|leaf| {
             let peer = Peer::of(std::slice::from_ref(leaf), trust.authority.hub_id())?;
-            Some(Arc::new(Peer { ca_serial: trust.serial_of(leaf), ..peer }))
+            Some(Arc::new(Peer { ca_serial: trust.serial_of(leaf), is_metered: keepalive.is_some(), ..peer }))
         });
         let is_spoke = peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Cluster(_)));
         let counted = peer.as_ref().filter(|_| is_spoke).map(|peer| self.per_spoke.add(peer));

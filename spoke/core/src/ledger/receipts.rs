@@ -6,8 +6,6 @@ use proto_model::limits;
 use proto_model::receipt::{self, SealedReceipts};
 use serde::{Deserialize, Serialize};
 
-use crate::port::Write;
-
 pub const KEY: &str = "receipts";
 
 const VERSION: u32 = 1;
@@ -58,17 +56,12 @@ impl KeptReceipts {
         self.is_unwritten |= !self.receipts.is_empty();
     }
 
-    pub(crate) fn take_write(&mut self) -> Write {
+    /// The record to write; `None` deletes it.
+    pub(crate) fn take_record(&mut self) -> Option<Vec<u8>> {
         self.is_unwritten = false;
-        let mut write = Write::default();
-        if self.receipts.is_empty() {
-            write.deletes.push(KEY.into());
-        } else {
-            let record = Record { version: VERSION, receipts: self.receipts.clone() };
-            // Serializing plain structs to memory cannot fail.
-            write.puts.push((KEY.into(), serde_json::to_vec(&record).unwrap_or_default()));
-        }
-        write
+        let record = Record { version: VERSION, receipts: self.receipts.clone() };
+        // Serializing plain structs to memory cannot fail.
+        (!self.receipts.is_empty()).then(|| serde_json::to_vec(&record).unwrap_or_default())
     }
 }
 
@@ -87,11 +80,11 @@ mod tests {
         let mut kept = KeptReceipts::default();
         kept.store(receipts(&[("main/a", 1), ("main/b", 2)]), true);
         kept.store(receipts(&[("main/b", u64::MAX)]), false);
-        let loaded = KeptReceipts::load(kept.take_write().puts.first().map(|(_, bytes)| bytes));
+        let loaded = KeptReceipts::load(kept.take_record().as_ref());
         assert_eq!(*loaded.all(), receipts(&[("main/a", 1), ("main/b", u64::MAX)]));
         assert_eq!((loaded.sum(), kept.is_unwritten()), (0, false));
         kept.store(SealedReceipts::new(), true);
-        assert_eq!(kept.take_write().deletes, [KEY]);
+        assert_eq!((kept.is_unwritten(), kept.take_record()), (true, None));
         assert!(KeptReceipts::load(Some(&b"{".to_vec())).all().is_empty());
     }
 }

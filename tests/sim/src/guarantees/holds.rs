@@ -19,10 +19,7 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
     match kind {
         "offline" | "suspended" | "frozen" => super::views::is_true(past, cluster, kind) == Some(true),
         "pinned" => past.was_pinned(bundle, past.now),
-        "paused" => {
-            let is_ordered = past.was_ordered(bundle, 0, |verb| verb == Verb::Pause);
-            rollout.state == "paused" && (is_ordered || was_found_by_restore(past, bundle, rollout.commit))
-        }
+        "paused" => rollout.state == "paused" && may_be_paused(past, bundle, rollout.commit),
         "skipped" => past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster)),
         "failed" if row.message.contains("before it was replaced") => {
             past.runs_in(cluster, bundle.app).any(|run| run.revision.cuts_off(cluster))
@@ -79,8 +76,11 @@ pub(super) fn is_true(past: &Past, views: &Views, row: &DeploymentRow, kind: &st
     }
 }
 
-/// Whether a cluster had its content of a commit when the hub was lost.
-fn was_found_by_restore(past: &Past, bundle: Bundle, commit: Option<usize>) -> bool {
+/// By an operator, or because a cluster had its content of the commit when the hub was lost.
+fn may_be_paused(past: &Past, bundle: Bundle, commit: Option<usize>) -> bool {
+    if past.was_ordered(bundle, 0, |verb| verb == Verb::Pause) {
+        return true;
+    }
     let (Some(restore), Some(commit)) = (past.restores.last(), commit) else { return false };
     past.runs.iter().any(|run| {
         run.bundle.app == bundle.app && run.from <= restore.at && past.commits_of(run).any(|push| push.number == commit)

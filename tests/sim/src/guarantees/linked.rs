@@ -75,7 +75,9 @@ impl Past {
                 |pair: &[Push]| pair[0].tree.renames != pair[1].tree.renames && during.contains(&pair[1].at);
             let is_join =
                 |period: &Period| period.condition == Condition::Joined(run.cluster) && during.contains(&period.from);
-            self.is_forgotten(run.from) || self.pushes.windows(2).any(is_rename) || self.periods.iter().any(is_join)
+            self.is_unreported(bundle, run.from)
+                || self.pushes.windows(2).any(is_rename)
+                || self.periods.iter().any(is_join)
         };
         self.exempts(Exemption::BlameWithoutBaseline, bundle.app == App::Web && breaking.any(lacks_baseline))
     }

@@ -174,7 +174,7 @@ impl World {
         self.script.prepulls.scheduler = PrepullScheduler::default();
         self.repair_hub();
         self.run_for(START_MILLIS);
-        self.publish_head();
+        self.publish_after_restore();
         for cluster in self.script.workloads.keys().copied().collect::<Vec<_>>() {
             if self.hub.committed.clusters().get(cluster).is_none_or(|known| known.key.is_none()) {
                 self.enroll(cluster);

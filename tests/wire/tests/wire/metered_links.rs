@@ -32,3 +32,18 @@ fn idle_site_with_a_long_keepalive_is_silent_and_still_gets_releases() -> Result
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn site_that_goes_silent_in_its_soak_is_noticed_before_its_next_ping() -> Result<()> {
+    let hub = LinkedHub::start(&[])?;
+    let site = hub.join("store", Transport::Tls, &["--keepalive=10m"])?;
+    hub.release("second", [&site])?;
+    let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{soak: 5m}]}\n";
+    hub.fleet.repo.write("policy.drover.yaml", policy)?;
+    hub.release("third", [&site])?;
+    let mut stop = std::process::Command::new("kill");
+    stop.args(["-STOP", &site.spoke.pid().to_string()]);
+    tests_tools::fleet::run(stop)?;
+    wait_for("the hub notices", || Ok(hub.fleet.cluster("store")?["connected"] == false))
+}

@@ -20,8 +20,10 @@ pub(super) struct Decider {
 }
 
 /// Whether a command asks a question that must be answered, or ends a rollout, whose successor then starts in the same entry.
-fn needs_decisions(command: &Command) -> bool {
+fn needs_decisions(fleet: &Fleet, command: &Command) -> bool {
     match command {
+        // Until the resume, a review is early enough to pause a rollout.
+        Command::Recount(_) => fleet.recovery().is_none(),
         Command::Publish(_) | Command::Operator(_) | Command::MetricGate(_) | Command::Review { .. } => true,
         Command::Move(moves) => moves.steps.iter().any(|step| matches!(step, Step::Stop(_) | Step::End)),
         _ => false,
@@ -30,7 +32,7 @@ fn needs_decisions(command: &Command) -> bool {
 
 impl Decider {
     pub(super) fn complete(&mut self, fleet: &Fleet, entry: Entry) -> Entry {
-        if entry.commands.iter().any(needs_decisions) {
+        if entry.commands.iter().any(|command| needs_decisions(fleet, command)) {
             return fleet.decide(entry);
         }
         self.is_review_due = true;

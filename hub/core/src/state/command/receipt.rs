@@ -49,8 +49,9 @@ pub struct BundleFacts {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Stop {
-    /// An operator has paused this release or, without one, it has failed.
-    Paused { release: Digest, by: Option<Attribution> },
+    /// An operator has paused this release or, without one, it has failed. `sample` is one cluster's goal, because a fix of
+    /// the values has the same release.
+    Paused { release: Digest, sample: Option<(String, Pair)>, by: Option<Attribution> },
     /// A rollback to this release is pinned, or has not ended.
     Rollback { release: Digest, commit: String, pinned_by: Option<Attribution> },
     /// A rollback has ended, and Git still asks for what it has undone.

@@ -15,7 +15,7 @@ use roaring::RoaringBitmap;
 
 use super::Fleet;
 use crate::state::backfill::BackfillRequest;
-use crate::state::command::{RestoreFinding, RolloutAction};
+use crate::state::command::{BundleFacts, ClusterFacts, RestoreFinding, RolloutAction};
 use crate::state::delivery::read_endings;
 use crate::state::delivery::releases::commit_results;
 use crate::state::rollout::Rollout;
@@ -264,6 +264,21 @@ impl Fleet {
     #[must_use]
     pub fn clusters_on_old_ca(&self) -> Vec<&str> {
         self.access.clusters_on_old_ca(&self.membership)
+    }
+
+    /// The part of a bundle's receipt that is the same in all clusters.
+    pub(crate) fn bundle_facts(&self, bundle: &Bundle) -> BundleFacts {
+        self.delivery_view().bundle_facts(bundle)
+    }
+
+    pub(crate) fn cluster_facts(&self, bundle: &Bundle, cluster: ClusterId) -> ClusterFacts {
+        self.delivery_view().cluster_facts(bundle, cluster)
+    }
+
+    /// The clusters whose receipt may have changed although their assignment has not. `then` is the bundle in `before`.
+    #[must_use]
+    pub fn changed_receipts(&self, now: &Bundle, before: &Self, then: &Bundle) -> RoaringBitmap {
+        self.delivery_view().changed_receipts(now, &before.delivery_view(), then)
     }
 
     /// Whether a spoke has reported the objects of a lost pair. Other lost pairs are only named, as by a withdrawal.

@@ -63,6 +63,7 @@ mod tests {
             not_before: SystemTime::UNIX_EPOCH,
             not_after,
             ca_serial: 0,
+            is_metered: false,
         });
         let mut request = Request::new(());
         request.extensions_mut().insert(Remote { address: ([127, 0, 0, 1], 0).into(), peer: peer.map(Arc::new) });

@@ -99,6 +99,12 @@ impl World {
         }
     }
 
+    /// A head that the backup does not have is an edit, however it is rendered.
+    pub(super) fn publish_after_restore(&mut self) {
+        self.script.source.has_new_renderer &= self.is_head_accepted();
+        self.publish_head();
+    }
+
     pub(super) fn publish_head(&mut self) {
         let parsed = self.script.source.parsed_head();
         self.approve_force_push();

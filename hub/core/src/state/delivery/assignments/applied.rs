@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::command::BundleHead;
 use crate::state::delivery::DeliveryHandler;
+use crate::state::is_only_claimed;
 use crate::state::{Assignments, Bundle, ClusterId, Column, Delivery, PairId};
 
 /// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
@@ -100,7 +101,7 @@ impl Delivery {
         let all = abandoned
             .chain(bundle.assignments.applied.earlier.get(&cluster))
             .chain(bundle.assignments.pairs.get(&cluster));
-        all.filter_map(|pair| self.pairs.pair(*pair)).filter(|_| !self.is_only_claimed(bundle, cluster)).collect()
+        all.filter_map(|pair| self.pairs.pair(*pair)).filter(|_| !is_only_claimed(self, bundle, cluster)).collect()
     }
 
     /// The content that a cluster has begun to apply since its last applied content, oldest first.

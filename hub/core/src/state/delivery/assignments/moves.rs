@@ -96,7 +96,7 @@ pub(in crate::state::delivery) fn apply_moves(
     }
     record_unrepaired(&mut bundle, &moves.clusters.0);
     if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || moves.steps.contains(&Step::End)) {
-        bundle.outdate_receipts();
+        bundle.proofs.outdate_receipts();
     }
     if let Some(rollout) = &mut bundle.rollout {
         record_baselines(handler, &moves.bundle, &known, rollout, &moves.clusters.0);

@@ -7,7 +7,7 @@
 //! | Does a stage take a candidate? | promote it |
 //! | Does a release start again, because a bundle that it failed with has a fix? | restart it |
 //! | Does a rollback start, and to what? | each cluster's target |
-//! | Does a recovered hub go on with a rollout? | pause it |
+//! | Does a recovered hub go on with a rollout? | pause it, or continue it |
 //!
 //! The leader applies an entry to a copy of its state, answers each question by [`CurrentRules`], and appends the answers.
 //! Replicas read those instead of the rules, so a change to the rules needs no fleet level. Entries of the levels
@@ -43,7 +43,7 @@ use crate::state::delivery::rollouts::joint_failures;
 use crate::state::delivery::rollouts::rollback::may_roll_back;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::tidy_bundle;
-use crate::state::rollout::Attribution;
+use crate::state::rollout::State;
 use crate::state::{Bundle, Candidate, ClusterId, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
@@ -142,7 +142,8 @@ impl DeliveryView<'_> {
 
     /// The bundles that have changed since `reviewed`, and for which the rules may have a new answer.
     pub(in crate::state) fn bundles_to_review(&self, reviewed: &OrdMap<String, Arc<Bundle>>) -> Vec<String> {
-        if !self.logs_decisions() || reviewed.ptr_eq(&self.delivery.bundles) {
+        // A cluster that reports what the backup says changes no bundle, but can still pause a rollout.
+        if !self.logs_decisions() || reviewed.ptr_eq(&self.delivery.bundles) && self.recovery.pending().is_none() {
             return Vec::new();
         }
         let mut due = Vec::new();
@@ -153,6 +154,7 @@ impl DeliveryView<'_> {
             // A stage's turn comes with a change to an earlier one.
             if is_changed && may_start_rollout
                 || restart::is_due(self, bundle)
+                || recovery::change(self, bundle).is_some()
                 || self.recovery.pending().is_none() && self.rules().promotion(self, bundle).is_some()
             {
                 due.push(name.clone());
@@ -201,9 +203,11 @@ impl DeliveryHandler<'_> {
         }
     }
 
-    pub(super) fn ask_to_pause(&mut self, bundle: &Bundle) -> Option<Attribution> {
-        match self.ask(|_, view| recovery::pause(view, bundle).map(Answer::Pause))? {
-            Answer::Pause(by) => Some(by),
+    /// `None` if the rollout stays as it is.
+    pub(super) fn ask_state_after_recovery(&mut self, bundle: &Bundle) -> Option<State> {
+        match self.ask(|_, view| recovery::change(view, bundle))? {
+            Answer::Pause(by) => Some(State::Paused(by)),
+            Answer::Continue => Some(State::Running),
             _ => self.answers.refuse(),
         }
     }

@@ -16,6 +16,7 @@ use super::target::{Newcomers, Targets};
 use super::{RollbackPlan, changes_to};
 use crate::state::delivery::DeliveryView;
 use crate::state::delivery::legacy::rollback_targets::target_without_revision;
+use crate::state::delivery::restores::recalled::has_lost_rollback;
 use crate::state::delivery::rollouts::rollback::revision_with;
 use crate::state::delivery::rollouts::rollback_target::failed_before;
 use crate::state::delivery::rollouts::shared_commits::lasting_pairs;
@@ -45,7 +46,7 @@ pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -
     {
         // The operator repeats a rollback that a restored hub has forgotten.
         Some(assigned) if bundle.may_be_rolled_back() => assigned == pair && bundle.proofs.gone_back.contains(cluster),
-        Some(assigned) if bundle.has_lost_rollback() => assigned == pair,
+        Some(assigned) if has_lost_rollback(bundle) => assigned == pair,
         Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &revision.commit),
         None => !bundle.goals.in_force.contains_key(&cluster),
     };

@@ -104,7 +104,21 @@ pub(super) fn inherited_rollout(handler: &DeliveryHandler<'_>, bundle: &Bundle) 
 /// Gives a bundle the revisions, rollouts and proofs of its former name.
 pub(in crate::state::delivery) fn with_past_of(mut bundle: Bundle, former: Bundle) -> Bundle {
     let Past { revisions, rollouts, charts, transfers, changes, .. } = former.past;
-    let Proofs { proven, rejected, rejected_in, track_record, .. } = former.proofs;
+    let Proofs { mut proven, mut rejected, mut rejected_in, mut track_record, .. } = former.proofs;
+    if bundle.proofs.recalled.is_some() {
+        // Spokes have returned receipts under the new name, which are newer.
+        proven.extend(bundle.proofs.proven.iter().map(|(cluster, pair)| (*cluster, *pair)));
+        rejected.append(&mut bundle.proofs.rejected);
+        rejected_in.extend(bundle.proofs.rejected_in.iter().copied());
+        for cluster in bundle.assignments.pairs.keys().copied() {
+            bundle
+                .proofs
+                .track_record
+                .failures_in(cluster)
+                .iter()
+                .for_each(|pair| track_record.add_failure(cluster, *pair));
+        }
+    }
     bundle.past = Past { revisions, rollouts, charts, transfers, changes, ..bundle.past };
     bundle.proofs = Proofs { proven, rejected, rejected_in, track_record, ..bundle.proofs };
     bundle.declaration.has_late_checks = former.declaration.has_late_checks;

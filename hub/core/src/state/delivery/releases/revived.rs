@@ -109,7 +109,7 @@ pub(super) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
         for (cluster, pair) in pairs {
             former.goals.in_force.insert(cluster, pair);
             former.proofs.proven.insert(cluster, pair);
-            former.edit_recalled(|recalled| recalled.newcomers.0.extend([cluster]));
+            former.proofs.edit_recalled(|recalled| recalled.newcomers.0.extend([cluster]));
             fill_revisions(handler.delivery, &mut former, &before, cluster, &BTreeMap::new());
         }
         handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(former));

@@ -26,7 +26,7 @@ use crate::state::delivery::rollouts::supersede::start_queued;
 use crate::state::delivery::rollouts::withdrawal::{record_wanted_withdrawal, refused};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::State;
-use crate::state::{Bundle, ClusterId, Delivery, PairId, stored_text};
+use crate::state::{Bundle, ClusterId, Delivery, PairId, Proofs};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,15 +53,15 @@ pub struct Recalled {
     is_outdated: bool,
 }
 
-impl Bundle {
+impl Proofs {
     /// `None` unless the hub was recovered, and has decided nothing about the bundle since.
     pub(in crate::state::delivery) fn recalled(&self) -> Option<&Recalled> {
-        self.proofs.recalled.as_deref().filter(|recalled| !recalled.is_outdated)
+        self.recalled.as_deref().filter(|recalled| !recalled.is_outdated)
     }
 
     /// Whether a receipt may say something that the recovered state does not.
-    pub(crate) fn predates(&self, receipt: &Receipt) -> bool {
-        self.proofs.recalled.as_ref().is_none_or(|recalled| recalled.backup < receipt.issued)
+    pub(crate) fn predate(&self, receipt: &Receipt) -> bool {
+        self.recalled.as_ref().is_none_or(|recalled| recalled.backup < receipt.issued)
     }
 
     pub(in crate::state::delivery) fn outdate_receipts(&mut self) {
@@ -71,30 +71,28 @@ impl Bundle {
     }
 
     pub(in crate::state::delivery) fn edit_recalled(&mut self, edit: impl FnOnce(&mut Recalled)) {
-        if let Some(recalled) = &mut self.proofs.recalled {
+        if let Some(recalled) = &mut self.recalled {
             edit(Arc::make_mut(recalled));
         }
     }
-
-    /// Whether the clusters have left the release in Git by a rollback that the recovered hub has no record of.
-    pub(in crate::state::delivery) fn has_lost_rollback(&self) -> bool {
-        let has_ended = self.recalled().is_some_and(|recalled| recalled.stop == Some(Stop::RolledBack))
-            && self.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused());
-        let has_unknown_target = self.proofs.recalled.as_ref().is_some_and(|recalled| recalled.stop.is_some())
-            && self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback && rollout.revision.is_none());
-        has_ended || has_unknown_target || self.may_be_rolled_back()
-    }
 }
 
-impl Delivery {
-    /// Whether the hub has only the spoke's word for a cluster's assignment, or lacks its content.
-    pub(crate) fn is_only_claimed(&self, bundle: &Bundle, cluster: ClusterId) -> bool {
-        let is_vouched = || {
-            bundle.proofs.recalled.as_ref().is_some_and(|recalled| recalled.vouched.contains(cluster))
-                && self.assigned(bundle, cluster).is_some_and(|pair| !self.lost.contains_key(&pair))
-        };
-        bundle.assignments.discovered.contains(cluster) && !is_vouched()
-    }
+/// Whether the clusters have left the release in Git by a rollback that the recovered hub has no record of.
+pub(in crate::state::delivery) fn has_lost_rollback(bundle: &Bundle) -> bool {
+    let has_ended = bundle.proofs.recalled().is_some_and(|recalled| recalled.stop == Some(Stop::RolledBack))
+        && bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused());
+    let has_unknown_target = bundle.proofs.recalled.as_ref().is_some_and(|recalled| recalled.stop.is_some())
+        && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback && rollout.revision.is_none());
+    has_ended || has_unknown_target || bundle.may_be_rolled_back()
+}
+
+/// Whether the hub has only the spoke's word for a cluster's assignment, or lacks its content.
+pub(crate) fn is_only_claimed(delivery: &Delivery, bundle: &Bundle, cluster: ClusterId) -> bool {
+    let is_vouched = || {
+        bundle.proofs.recalled.as_ref().is_some_and(|recalled| recalled.vouched.contains(cluster))
+            && delivery.assigned(bundle, cluster).is_some_and(|pair| !delivery.lost.contains_key(&pair))
+    };
+    bundle.assignments.discovered.contains(cluster) && !is_vouched()
 }
 
 impl DeliveryView<'_> {
@@ -129,19 +127,13 @@ impl DeliveryHandler<'_> {
             return;
         }
         for (name, known) in &self.delivery.bundles.clone() {
-            let Some(recalled) = known.recalled().filter(|_| !known.goals.stale) else { continue };
+            let Some(recalled) = known.proofs.recalled().filter(|_| !known.goals.stale) else { continue };
             if !recalled.unrendered.is_empty() {
                 let mut bundle = Bundle::clone(known);
                 prove_rendered(self.delivery, &mut bundle, &recalled.unrendered.0);
                 self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
             }
-            let Some(rollout) = known.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { continue };
-            let is_own_pause = matches!(&rollout.state, State::Paused(by) if by.actor == stored_text::RECOVERY);
-            if rollout.state != State::Running && !is_own_pause {
-                continue;
-            }
-            let state = self.ask_to_pause(known).map_or(State::Running, State::Paused);
-            if state != rollout.state {
+            if let Some(state) = self.ask_state_after_recovery(known) {
                 self.delivery.edit(name, |bundle| set_state(bundle, state));
             }
         }
@@ -158,7 +150,7 @@ fn prove_rendered(delivery: &Delivery, bundle: &mut Bundle, clusters: &RoaringBi
     let is_stored = |pair: &PairId| delivery.pairs.pair(*pair).is_some_and(|pair| !delivery.lost.contains_key(&pair));
     let assigned = clusters.iter().filter_map(|cluster| Some((cluster, *bundle.assignments.pairs.get(&cluster)?)));
     bundle.proofs.proven.extend(Vec::from_iter(assigned.filter(|(_, pair)| is_stored(pair))));
-    bundle.edit_recalled(|recalled| recalled.unrendered.0.clear());
+    bundle.proofs.edit_recalled(|recalled| recalled.unrendered.0.clear());
     update_exemptions(delivery, bundle);
 }
 
@@ -197,16 +189,16 @@ impl Found<'_> {
         }
         let assigned = handler.delivery.assigned(bundle, cluster);
         if assigned.is_some() && [own.assigned, own.passed].contains(&assigned) {
-            bundle.edit_recalled(|recalled| recalled.vouched.0.extend([cluster]));
+            bundle.proofs.edit_recalled(|recalled| recalled.vouched.0.extend([cluster]));
         }
-        let Some(recalled) = bundle.recalled() else { return };
+        let Some(recalled) = bundle.proofs.recalled() else { return };
         let (is_newest, lifted) = (recalled.newest <= *issued, recalled.lifted);
         if !shared.has_withdrawals {
-            bundle.edit_recalled(|recalled| recalled.lifted = lifted.max(*issued));
+            bundle.proofs.edit_recalled(|recalled| recalled.lifted = lifted.max(*issued));
         }
         if is_newest {
             adopt_stop(handler, bundle, shared);
-            bundle.edit_recalled(|recalled| {
+            bundle.proofs.edit_recalled(|recalled| {
                 recalled.newest = *issued;
                 recalled.stop.clone_from(&shared.stop);
                 recalled.passed_commit.clone_from(&shared.passed_commit);
@@ -254,7 +246,7 @@ impl Found<'_> {
         }
         if is_assigned {
             bundle.proofs.unproven.0.remove(cluster);
-            bundle.edit_recalled(|recalled| {
+            bundle.proofs.edit_recalled(|recalled| {
                 recalled.passed.0.insert(cluster);
                 recalled.unrendered.0.extend((!is_stored).then_some(cluster));
             });
@@ -266,7 +258,7 @@ impl Found<'_> {
     /// A cluster that the rollback had yet to reach gets its target, if the hub has that. All others keep what they run.
     fn adopt_target(&self, delivery: &mut Delivery, bundle: &mut Bundle) {
         let (cluster, stop) = (self.cluster, &self.receipt.bundle.stop);
-        if *stop == Some(Stop::Following) && bundle.recalled().is_some_and(|recalled| recalled.stop == *stop) {
+        if *stop == Some(Stop::Following) && bundle.proofs.recalled().is_some_and(|recalled| recalled.stop == *stop) {
             bundle.proofs.gone_back.0.insert(cluster);
         }
         let Some(Stop::Rollback { release, .. }) = stop else { return };

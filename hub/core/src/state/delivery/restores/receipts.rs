@@ -6,35 +6,35 @@ use imbl::ordset::DiffItem;
 use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleFacts, ClusterFacts, Stop, Withdrawn};
+use crate::state::delivery::DeliveryView;
 use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, ClusterId, Fleet, Outcome, PairId, stored_text};
+use crate::state::{Bundle, ClusterId, Outcome, PairId, stored_text};
 
 /// The length of each list in a receipt.
 const LISTED_MAX: usize = 4;
 
-impl Fleet {
-    #[must_use]
-    pub fn bundle_facts(&self, bundle: &Bundle) -> BundleFacts {
+impl DeliveryView<'_> {
+    pub(in crate::state) fn bundle_facts(&self, bundle: &Bundle) -> BundleFacts {
         let wanted = bundle.goals.wanted().0;
         let mut samples = bundle.proofs.withdrawal.iter().flat_map(|withdrawal| &withdrawal.samples);
         let sample = samples.find(|one| {
             wanted.get(&one.cluster) == Some(&one.pair) && bundle.proofs.rejected_in.contains(&(one.cluster, one.pair))
         });
-        let named =
-            |cluster: ClusterId, pair| Some((self.names().get(&cluster)?.clone(), self.withdrawn(bundle, pair)?));
+        let named = |cluster: ClusterId, pair| {
+            Some((self.membership.names().get(&cluster)?.clone(), self.withdrawn(bundle, pair)?))
+        };
         let completed = bundle.past.revisions.completed().next();
         let completed = completed.filter(|_| bundle.goals.promoted_from().is_some() && is_proof_complete(bundle));
         BundleFacts {
-            stop: stop_of(bundle),
+            stop: self.stop_of(bundle),
             has_withdrawals: !bundle.proofs.rejected_in.is_empty(),
             withdrawn_goal: sample.and_then(|one| named(one.cluster, one.pair)),
             passed_commit: completed.map(|revision| revision.commit.clone()).unwrap_or_default(),
         }
     }
 
-    #[must_use]
-    pub fn cluster_facts(&self, bundle: &Bundle, cluster: ClusterId) -> ClusterFacts {
+    pub(in crate::state) fn cluster_facts(&self, bundle: &Bundle, cluster: ClusterId) -> ClusterFacts {
         let assigned = bundle.assigned().get(&cluster);
         let is_on_trial = |pair: &&PairId| Some(*pair) == assigned && bundle.proofs.unproven.contains(cluster);
         let passed = bundle.proofs.proven.get(&cluster).filter(|pair| !is_on_trial(pair) && is_proof_complete(bundle));
@@ -46,19 +46,22 @@ impl Fleet {
         let trying =
             bundle.rollout.iter().filter(|rollout| rollout.is_in_progress() && rollout.moved.contains(cluster));
         ClusterFacts {
-            assigned: self.pair_of(assigned.copied()),
-            passed: self.pair_of(passed.copied()).filter(|pair| !pair.is_withheld()),
+            assigned: self.delivery.pair_of(assigned.copied()),
+            passed: self.delivery.pair_of(passed.copied()).filter(|pair| !pair.is_withheld()),
             has_missed: bundle.proofs.missed.contains(cluster),
-            target: self.pair_of(bundle.goal().get(&cluster).copied().filter(|_| bundle.is_rolling_back())),
+            target: self.delivery.pair_of(bundle.goal().get(&cluster).copied().filter(|_| bundle.is_rolling_back())),
             withdrawn: withdrawn.into_iter().filter_map(|pair| self.withdrawn(bundle, pair)).take(LISTED_MAX).collect(),
-            failed: failed.filter_map(|pair| self.pair_of(Some(*pair))).collect(),
+            failed: failed.filter_map(|pair| self.delivery.pair_of(Some(*pair))).collect(),
             unready_before: trying.flat_map(|one| one.application.unready_in(cluster)).take(LISTED_MAX).collect(),
         }
     }
 
-    /// The clusters whose receipt may have changed although their assignment has not. `then` is the bundle in `before`.
-    #[must_use]
-    pub fn changed_receipts(&self, now: &Bundle, before: &Self, then: &Bundle) -> RoaringBitmap {
+    pub(in crate::state) fn changed_receipts(
+        &self,
+        now: &Bundle,
+        before: &DeliveryView<'_>,
+        then: &Bundle,
+    ) -> RoaringBitmap {
         if self.bundle_facts(now) != before.bundle_facts(then) || is_proof_complete(now) != is_proof_complete(then) {
             return now.assigned().key_set();
         }
@@ -71,8 +74,33 @@ impl Fleet {
         changed
     }
 
+    fn stop_of(&self, bundle: &Bundle) -> Option<Stop> {
+        let rollout = bundle.rollout.as_deref()?;
+        let abridged = |by: &Attribution| Attribution::abridged(&by.actor, &by.reason);
+        let release = rollout.release;
+        let paused = |by: Option<Attribution>| {
+            let cluster = rollout.failed.0.min().or(rollout.moved.0.min()).or(rollout.members.0.min());
+            let named =
+                |one: ClusterId| Some((self.membership.names().get(&one)?.clone(), self.delivery.goal(bundle, one)?));
+            Some(Stop::Paused { release, sample: cluster.and_then(named), by })
+        };
+        match &rollout.state {
+            _ if bundle.followed_rollback().is_some() => Some(Stop::Following),
+            _ if rollout.is_rollback => {
+                let pinned_by = bundle.goals.pinned.as_ref().map(|(_, by)| abridged(by));
+                Some(Stop::Rollback { release, commit: rollout.commit.clone(), pinned_by })
+            }
+            State::Paused(by) => paused((by.actor != stored_text::RECOVERY).then(|| abridged(by))),
+            State::Failed(_) => paused(None),
+            state if state.is_refused() => {
+                bundle.past.rollouts.back().filter(|last| last.is_rollback).map(|_| Stop::RolledBack)
+            }
+            _ => None,
+        }
+    }
+
     fn withdrawn(&self, bundle: &Bundle, pair: PairId) -> Option<Withdrawn> {
-        let pair = self.pair_of(Some(pair)).filter(|pair| !pair.is_withheld())?;
+        let pair = self.delivery.pair_of(Some(pair)).filter(|pair| !pair.is_withheld())?;
         Some(Withdrawn { pair, with_variant: bundle.proofs.rejected.contains(&pair.variant) })
     }
 }
@@ -83,24 +111,4 @@ fn is_proof_complete(bundle: &Bundle) -> bool {
     let is_untried =
         has_ended && bundle.current_candidate().is_some_and(|candidate| candidate.outcome != Outcome::Proven);
     !is_untried && !has_unapproved_proof(bundle)
-}
-
-fn stop_of(bundle: &Bundle) -> Option<Stop> {
-    let rollout = bundle.rollout.as_deref()?;
-    let abridged = |by: &Attribution| Attribution::abridged(&by.actor, &by.reason);
-    let release = rollout.release;
-    match &rollout.state {
-        _ if bundle.followed_rollback().is_some() => Some(Stop::Following),
-        _ if rollout.is_rollback => {
-            let pinned_by = bundle.goals.pinned.as_ref().map(|(_, by)| abridged(by));
-            Some(Stop::Rollback { release, commit: rollout.commit.clone(), pinned_by })
-        }
-        State::Paused(by) if by.actor == stored_text::RECOVERY => Some(Stop::Paused { release, by: None }),
-        State::Paused(by) => Some(Stop::Paused { release, by: Some(abridged(by)) }),
-        State::Failed(_) => Some(Stop::Paused { release, by: None }),
-        state if state.is_refused() => {
-            bundle.past.rollouts.back().filter(|last| last.is_rollback).map(|_| Stop::RolledBack)
-        }
-        _ => None,
-    }
 }

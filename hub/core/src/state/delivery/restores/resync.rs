@@ -70,7 +70,7 @@ pub(in crate::state::delivery) fn apply_resync(
     for name in &reported.gone {
         let mut bundle = handler.delivery.bundle_or_new(name);
         bundle.mark_removed(number);
-        if bundle.is_rolling_back() && bundle.recalled().is_some_and(|recalled| recalled.stop.is_some()) {
+        if bundle.is_rolling_back() && bundle.proofs.recalled().is_some_and(|recalled| recalled.stop.is_some()) {
             // A recalled rollback began with the assignments of the backup.
             bundle.goals.in_force.remove(&number);
         }

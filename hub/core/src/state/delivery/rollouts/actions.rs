@@ -135,7 +135,7 @@ pub(in crate::state::delivery) fn execute_rollout_action(
         forget_origin_of(handler, withdrawal.as_deref());
     }
     if !matches!(action, RolloutAction::Skip { .. } | RolloutAction::Pause | RolloutAction::Approve { .. }) {
-        handler.delivery.edit(name, Bundle::outdate_receipts);
+        handler.delivery.edit(name, |bundle| bundle.proofs.outdate_receipts());
     }
     // The action may have brought the bundle to its goal, which activates the goal's guard.
     tidy_bundle(handler, name);

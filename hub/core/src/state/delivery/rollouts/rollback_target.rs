@@ -10,6 +10,7 @@ use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
 use crate::state::delivery::legacy::releases::find_old_release;
+use crate::state::delivery::restores::recalled::has_lost_rollback;
 use crate::state::{Bundle, ClusterId, Delivery, PairId, Revision};
 
 /// As in Git. A shorter number is never taken for the start of a hash alone.
@@ -133,7 +134,7 @@ impl<'a> DeliveryView<'a> {
             self.membership.by_number(*cluster).is_some_and(|(_, one)| self.header.is_resynced(one))
         };
         let is_unread = bundle.goals.stale && bundle.goals.promoted_from().is_none();
-        if bundle.recalled().is_some()
+        if bundle.proofs.recalled().is_some()
             && !bundle.assigned().is_empty()
             && (is_unread || !bundle.assigned().keys().any(has_reported))
         {
@@ -143,7 +144,7 @@ impl<'a> DeliveryView<'a> {
                     .into(),
             );
         }
-        if bundle.has_lost_rollback()
+        if has_lost_rollback(bundle)
             && (found.is_none() || bundle.is_rolling_back())
             && last_rollback_target(bundle).is_none()
         {

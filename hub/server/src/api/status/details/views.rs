@@ -161,8 +161,11 @@ impl Views {
         let has_failure = self.status.source_names().iter().any(|name| self.status.source_error(name).is_some());
         if has_failure && *self.replicas.leader().borrow() != Leader::Unknown {
             let failing = self.sources(caller).into_iter().filter(|source| !source.error.is_empty());
-            blockers
-                .extend(failing.map(|source| Blocker::SourceUnavailable { name: source.name, cause: source.error }));
+            blockers.extend(failing.map(|source| Blocker::SourceUnavailable {
+                is_root: source.name == crate::ROOT_SOURCE,
+                name: source.name,
+                cause: source.error,
+            }));
         }
         let to_wire = |blocker: Blocker| wire::Blocker {
             reason: blocker.reason().into(),

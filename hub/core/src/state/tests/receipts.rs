@@ -1,0 +1,203 @@
+//! Tests of what a recovered hub learns from the receipts and suspensions that spokes return.
+
+use proto_model::Permit;
+
+use super::rollout::{CANARY, RolloutFixture};
+use super::*;
+use crate::state::command::{
+    Moment, Receipt, ResyncedBundle, ResyncedCluster, Returned, ReturnedSuspension, RolloutAction,
+};
+use crate::state::rollout::{Attribution, State};
+
+const ALL: [&str; 3] = ["a", "b", "c"];
+const WEB: &str = "main/web";
+
+/// Publishes a release, and lets every cluster that gets it report it as healthy, until it has passed.
+fn ship(fixture: &mut RolloutFixture, commit: &str, objects: usize) -> Pair {
+    let pair = fixture.publish(commit, objects);
+    settle(fixture, pair);
+    pair
+}
+
+fn settle(fixture: &mut RolloutFixture, pair: Pair) {
+    for _ in 0..3 {
+        for cluster in Vec::from_iter(fixture.clusters_with(pair).into_iter().map(str::to_owned)) {
+            fixture.report_healthy(&cluster, pair);
+        }
+        fixture.advance(10);
+    }
+}
+
+/// Replaces the hub with its backup, and returns the lost state.
+fn restore(fixture: &mut RolloutFixture, backup: &Fleet) -> Fleet {
+    fixture.hub.queue = ProposalQueue::new();
+    std::mem::replace(&mut fixture.hub.fleet, backup.clone().recovered(fixture.hub.now + 5_000))
+}
+
+/// What a spoke reports that has last heard from the hub in the state `heard`.
+fn report_of(fixture: &RolloutFixture, cluster: &str, heard: &Fleet) -> ResyncedCluster {
+    let (known, bundle) = (&heard.clusters()[cluster], &heard.bundles()[WEB]);
+    let receipt = Receipt {
+        issued: Moment { epoch: heard.epoch(), revision: heard.revision() },
+        bundle: heard.bundle_facts(bundle),
+        cluster: heard.cluster_facts(bundle, known.number),
+    };
+    assert_eq!(Receipt::decode(&receipt.encode()).as_ref(), Some(&receipt));
+    let run = heard.assigned(bundle, known.number);
+    let is_known = run == fixture.hub.fleet.assigned(&fixture.hub.bundle("web"), known.number);
+    let held =
+        (!is_known).then(|| ResyncedBundle { bundle: WEB.into(), run, permit: Permit::default(), objects: None });
+    ResyncedCluster {
+        cluster: cluster.into(),
+        session: known.session,
+        generation: known.generation,
+        held: Vec::from_iter(held),
+        gone: Vec::new(),
+        is_last: true,
+        returned: Some(Returned { is_complete: true, receipts: [(WEB.into(), receipt)].into(), ..Returned::default() }),
+    }
+}
+
+fn resync(fixture: &mut RolloutFixture, clusters: &[&str], heard: &Fleet) {
+    for cluster in clusters {
+        let reported = report_of(fixture, cluster, heard);
+        fixture.hub.queue.push(Command::Recount(reported));
+        fixture.hub.run();
+    }
+}
+
+fn resume(fixture: &mut RolloutFixture) {
+    fixture.hub.queue.push(operator("resume", OperatorAction::ResumeHub));
+    fixture.advance(0);
+}
+
+fn canary(fixture: &RolloutFixture, pair: Pair) -> String {
+    let [name] = fixture.clusters_with(pair)[..] else { panic!("not one canary") };
+    name.to_owned()
+}
+
+#[test]
+fn an_abort_is_recalled_in_any_order_and_without_the_canary() {
+    for reads_git_first in [false, true] {
+        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let backup = fixture.hub.fleet.clone();
+        let aborted = fixture.publish("c2", 3);
+        let canary = canary(&fixture, aborted);
+        fixture.act(RolloutAction::Abort).unwrap();
+        let lost = restore(&mut fixture, &backup);
+        if reads_git_first {
+            fixture.publish("c2", 3);
+        }
+        resync(&mut fixture, &Vec::from_iter(ALL.into_iter().filter(|name| *name != canary)), &lost);
+        fixture.publish("c2", 3);
+        resume(&mut fixture);
+        settle(&mut fixture, aborted);
+        assert!(fixture.clusters_with(aborted).is_empty() && fixture.rollout().state.is_refused());
+    }
+}
+
+#[test]
+fn a_retry_outranks_the_abort_that_an_offline_site_remembers() {
+    for order in [["a", "b", "c"], ["c", "b", "a"]] {
+        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let backup = fixture.hub.fleet.clone();
+        let release = fixture.publish("c2", 3);
+        fixture.act(RolloutAction::Abort).unwrap();
+        let aborted = fixture.hub.fleet.clone();
+        fixture.act(RolloutAction::Retry { cluster: None }).unwrap();
+        let offline = ALL.into_iter().rfind(|name| *name != canary(&fixture, release)).unwrap();
+        let lost = restore(&mut fixture, &backup);
+        fixture.publish("c2", 3);
+        order.iter().for_each(|name| resync(&mut fixture, &[name], if *name == offline { &aborted } else { &lost }));
+        resume(&mut fixture);
+        assert!(matches!(fixture.rollout().state, State::Paused(_)), "only the canary has it");
+        settle(&mut fixture, release);
+        assert_eq!(fixture.clusters_with(release).len(), 1);
+        fixture.act(RolloutAction::Resume).unwrap();
+        settle(&mut fixture, release);
+        assert_eq!(fixture.clusters_with(release), ALL);
+    }
+}
+
+#[test]
+fn a_release_that_has_passed_is_neither_soaked_nor_paused() {
+    let (mut fixture, _) = RolloutFixture::new(CANARY);
+    let backup = fixture.hub.fleet.clone();
+    let passed = ship(&mut fixture, "c2", 3);
+    let lost = restore(&mut fixture, &backup);
+    fixture.publish("c2", 3);
+    resync(&mut fixture, &ALL, &lost);
+    resume(&mut fixture);
+    let bundle = fixture.hub.bundle("web");
+    assert_eq!(fixture.rollout().state, State::Done);
+    assert!(bundle.proofs.proven().values().all(|pair| fixture.hub.fleet.pair_of(Some(*pair)) == Some(passed)));
+    assert!(!bundle.may_be_rolled_back());
+}
+
+#[test]
+fn a_pin_comes_back_and_repeating_the_rollback_changes_nothing() {
+    for is_target_in_backup in [true, false] {
+        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        ship(&mut fixture, "c1b", 5);
+        let mut backup = fixture.hub.fleet.clone();
+        let target = ship(&mut fixture, "c2", 3);
+        if is_target_in_backup {
+            backup = fixture.hub.fleet.clone();
+        }
+        ship(&mut fixture, "c3", 4);
+        let default = |fixture: &RolloutFixture| fixture.hub.fleet.find_rollback_target(&fixture.hub.bundle("web"), "");
+        fixture.act(RolloutAction::RollBack { to: default(&fixture).unwrap() }).unwrap();
+        settle(&mut fixture, target);
+        let lost = restore(&mut fixture, &backup);
+        fixture.publish("c3", 4);
+        assert!(default(&fixture).unwrap_err().contains("does not know yet"));
+        resync(&mut fixture, &ALL, &lost);
+        resume(&mut fixture);
+        match default(&fixture) {
+            Ok(to) => assert!(fixture.act(RolloutAction::RollBack { to }).unwrap().contains("already pinned")),
+            Err(refusal) => assert!(!is_target_in_backup && refusal.contains("rolled back already"), "{refusal}"),
+        }
+        let fix = ship(&mut fixture, "c4", 6);
+        assert_eq!(fixture.clusters_with(target), ALL);
+        fixture.act(RolloutAction::Unpin).unwrap();
+        settle(&mut fixture, fix);
+        assert_eq!(fixture.clusters_with(fix), ALL);
+    }
+}
+
+#[test]
+fn a_suspension_outlasts_the_resume() {
+    let (mut fixture, old) = RolloutFixture::new(CANARY);
+    let backup = fixture.hub.fleet.clone();
+    let lost = restore(&mut fixture, &backup);
+    let mut reported = report_of(&fixture, "c", &lost);
+    let suspension =
+        ReturnedSuspension { id: 90, remaining_millis: 86_400_000, by: Attribution::abridged("ann", "repair") };
+    reported.returned.as_mut().unwrap().suspensions.insert(proto_model::suspend::CLUSTER.into(), suspension);
+    fixture.hub.queue.push(Command::Recount(reported));
+    resync(&mut fixture, &["a", "b"], &lost);
+    resume(&mut fixture);
+    let new = ship(&mut fixture, "c2", 3);
+    assert_eq!((fixture.clusters_with(new), fixture.clusters_with(old)), (vec!["a", "b"], vec!["c"]));
+    let sent = fixture.hub.fleet.suspensions_to_send("c").unwrap();
+    assert_eq!(Vec::from_iter(sent.values().map(|one| (one.id, &*one.actor))), [(90, "ann")]);
+}
+
+#[test]
+fn only_a_receipt_lets_a_spoke_get_lost_content_again() {
+    for has_receipt in [true, false] {
+        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let backup = fixture.hub.fleet.clone();
+        let release = ship(&mut fixture, "c2", 3);
+        let lost = restore(&mut fixture, &backup);
+        let mut reported = report_of(&fixture, "a", &lost);
+        reported.returned.take_if(|_| !has_receipt);
+        fixture.hub.queue.push(Command::Recount(reported));
+        fixture.hub.run();
+        let (fleet, bundle) = (&fixture.hub.fleet, fixture.hub.bundle("web"));
+        assert_eq!(
+            fleet.delivery().received_pairs(&bundle, fleet.clusters()["a"].number).contains(&release),
+            has_receipt
+        );
+    }
+}
