@@ -137,6 +137,7 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
 
 fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, pair: &Pair) -> bool {
     !pair.is_withheld()
+        && !fleet.lost().contains_key(pair)
         && facts.has_all_variables(pair)
         && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
         && guard::missing_backend(fleet, facts, cluster, &pair.variant).is_none()

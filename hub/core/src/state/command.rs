@@ -33,7 +33,9 @@ pub use freeze::{FreezeAction, FreezeCommand, FreezePhase};
 pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
 pub use push::{Push, PushedCommit};
-pub use receipt::{BundleFacts, ClusterFacts, Moment, Receipt, Returned, ReturnedSuspension, Stop, Withdrawn};
+pub use receipt::{
+    BundleFacts, ClusterFacts, Moment, PassedRelease, Receipt, Returned, ReturnedSuspension, Stop, Withdrawn,
+};
 pub use restore::RestoreFinding;
 
 pub const FORMAT: u8 = 1;

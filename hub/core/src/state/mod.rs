@@ -76,6 +76,7 @@ pub use delivery::releases::reverted_commits::RevertedChange;
 pub use delivery::releases::revisions::{Revision, Revisions};
 pub use delivery::restores::recalled::Recalled;
 pub(crate) use delivery::restores::recalled::is_only_claimed;
+pub(crate) use delivery::restores::receipts::passed_release;
 pub use delivery::rollouts::application::{Application, Effect, Finding};
 pub use delivery::rollouts::approvals::ApprovalScope;
 pub use delivery::rollouts::catch_ups::CatchUps;

@@ -7,7 +7,7 @@ use hub_desired::feature::Feature;
 use proto_model::receipt;
 
 use crate::state::command::{Moment, Receipt};
-use crate::state::{Cluster, Fleet};
+use crate::state::{Cluster, Fleet, passed_release};
 
 /// Receipts for the server to seal and send.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,11 +41,11 @@ impl Receipts {
         let issued = Moment { epoch: fleet.epoch(), revision: fleet.revision() };
         let own = fleet.bundles().iter().filter(|(_, bundle)| bundle.assigned().contains_key(&known.number));
         let mut current = Vec::from_iter(own.map(|(name, bundle)| {
-            let (bundle, cluster) = (fleet.bundle_facts(bundle), fleet.cluster_facts(bundle, known.number));
+            let facts = (fleet.bundle_facts(bundle), fleet.cluster_facts(bundle, known.number));
             // Another version may hash differently, and then only sends the receipts again.
             let mut hasher = DefaultHasher::new();
-            (name, &bundle, &cluster).hash(&mut hasher);
-            (hasher.finish(), name, Receipt { issued, bundle, cluster })
+            (name, &facts).hash(&mut hasher);
+            (hasher.finish(), name, bundle, facts)
         }));
         current.sort_unstable_by_key(|(id, ..)| *id);
         let ids: Box<[u64]> = current.iter().map(|(id, ..)| *id).collect();
@@ -59,7 +59,8 @@ impl Receipts {
         if is_complete {
             self.unsent = Some(Box::new(IssuedReceipts { is_complete, ..IssuedReceipts::default() }));
         }
-        for (id, name, receipt) in current {
+        for (id, name, state, (bundle, cluster)) in current {
+            let receipt = Receipt { issued, bundle, cluster, passed: passed_release(state) };
             self.unsent.get_or_insert_default().receipts.insert(name.clone(), (id, receipt));
         }
     }

@@ -96,6 +96,7 @@ pub(super) async fn run(service: Arc<SourceService>, spec: SourceConfig, fetcher
 /// Spares an idle hub the search of every bundle's clusters.
 fn has_same_requests(before: &Fleet, now: &Fleet) -> bool {
     before.bundles().ptr_eq(now.bundles())
+        && before.lost().ptr_eq(now.lost())
         && before.clusters().ptr_eq(now.clusters())
         && (before.level(), before.recovery()) == (now.level(), now.recovery())
 }
@@ -155,7 +156,12 @@ impl Job<'_> {
         let mut peers = Vec::from_iter(assignable(self.fleet, &compiled.catalog));
         let mut clusters = Vec::from_iter(peers.extract_if(.., |cluster| newcomers.contains_key(&cluster.number)));
         peers.retain(|peer| known.contains_key(&peer.number));
-        let witnesses = commit.witnesses(&clusters, &peers);
+        // A receipt has the digests of the release that it names, so that needs no peer.
+        let is_recalled = goal.id == GoalId::Passed;
+        let witnesses = commit.witnesses(&clusters, &peers).filter(|_| !is_recalled);
+        if is_recalled {
+            self.remember(&clusters, &known);
+        }
         peers.retain(|peer| witnesses.iter().flatten().any(|(_, witness)| *witness == peer.number));
         self.remember(&peers, &known);
         clusters.extend(peers);

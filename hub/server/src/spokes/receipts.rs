@@ -44,7 +44,8 @@ mod tests {
     fn a_receipt_counts_only_for_its_hub_cluster_and_bundle() {
         let [mac, other_hub] = [1, 2].map(|byte| Mac::new(&Zeroizing::new(vec![byte; 32])));
         let issued = Moment { epoch: 1, revision: 9 };
-        let receipt = Receipt { issued, bundle: BundleFacts::default(), cluster: ClusterFacts::default() };
+        let receipt =
+            Receipt { issued, bundle: BundleFacts::default(), cluster: ClusterFacts::default(), passed: None };
         let all = IssuedReceipts { receipts: [("main/web".into(), (5, receipt.clone()))].into(), is_complete: true };
         let ToSpoke::Receipts { receipts, .. } = seal(&mac, "oslo", all) else { unreachable!() };
         let returned = Returned { receipts, ..Returned::default() };

@@ -48,8 +48,8 @@ fn a_renamed_cluster_keeps_its_password() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.use_renderers()?;
     fleet.env([("DROVER_SPOKE_IMAGE".to_owned(), "registry.example.com/drover-spoke".to_owned())]);
-    let mut commit = declare(&fleet, "store-berlin", "db")?;
     let mut runbook = Runbook::new(Replicas::start_in(fleet, 3, &HUB_ARGS)?)?;
+    let mut commit = declare(&runbook.hub.fleet, "store-berlin", "db")?;
     let config: Json = admin_config(&cluster)?;
     std::fs::write(runbook.folder().join("berlin.yaml"), config.to_string())?;
     let wait = |commit: &str| format!("drover wait --commit {commit} --timeout 2m");

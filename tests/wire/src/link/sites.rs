@@ -57,7 +57,16 @@ impl LinkedHub {
         let link = Link::bind()?;
         link.forward_to(port.trim().rsplit(':').next().context("no port")?.parse()?, Shape::FAST)?;
         let address = format!("{scheme}{}", link.address()?);
-        let token = self.fleet.drover(&["cluster", "join-token", "--cluster", name, "--label", "tier=store"])?;
+        let token = self.fleet.drover(&[
+            "cluster",
+            "join-token",
+            "--cluster",
+            name,
+            "--label",
+            "tier=store",
+            "--label",
+            &format!("site={name}"),
+        ])?;
         let token = JoinToken { addresses: vec![address.clone()], ..JoinToken::parse(&token)? };
         let spoke = self.start_spoke(name, args, [("DROVER_TOKEN".to_owned(), token.encode())])?;
         Ok(LinkedSite { name: name.to_owned(), address, link, spoke })

@@ -38,8 +38,10 @@ fn idle_site_with_a_long_keepalive_is_silent_and_still_gets_releases() -> Result
 fn site_that_goes_silent_in_its_soak_is_noticed_before_its_next_ping() -> Result<()> {
     let hub = LinkedHub::start(&[])?;
     let site = hub.join("store", Transport::Tls, &["--keepalive=10m"])?;
-    hub.release("second", [&site])?;
-    let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{soak: 5m}]}\n";
+    let later = hub.join("later", Transport::Tls, &[])?;
+    hub.release("second", [&site, &later])?;
+    let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
+                  spec: {waves: [{soak: 5m, selector: {matchLabels: {site: store}}}, {}]}\n";
     hub.fleet.repo.write("policy.drover.yaml", policy)?;
     hub.release("third", [&site])?;
     let mut stop = std::process::Command::new("kill");

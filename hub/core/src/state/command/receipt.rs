@@ -26,6 +26,17 @@ pub struct Receipt {
     #[serde(default, skip_serializing_if = "is_default")]
     pub bundle: BundleFacts,
     pub cluster: ClusterFacts,
+    /// As of `issued`. A release that changes nothing in the cluster is no reason for a new receipt.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub passed: Option<PassedRelease>,
+}
+
+/// The last release that has passed all waves of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PassedRelease {
+    pub commit: String,
+    pub release: Digest,
 }
 
 /// The part that is the same in all clusters.
@@ -40,9 +51,6 @@ pub struct BundleFacts {
     /// If Git asks for a withdrawn release: one cluster that it was withdrawn from. That cluster may never report again.
     #[serde(skip_serializing_if = "is_default")]
     pub withdrawn_goal: Option<(String, Withdrawn)>,
-    /// For a later stage, the last commit that has passed all its waves.
-    #[serde(skip_serializing_if = "is_default")]
-    pub passed_commit: String,
 }
 
 /// Why the release in Git does not go on.

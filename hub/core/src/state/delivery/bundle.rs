@@ -110,6 +110,9 @@ impl Bundle {
         self.deletions.deleted.remove(&cluster);
         self.deletions.emptied.remove(&cluster);
         self.proofs.track_record.forget(cluster);
+        self.proofs.edit_recalled(|recalled| {
+            recalled.awaited.remove(&cluster);
+        });
         forget_passed(self, cluster);
         Arc::make_mut(&mut self.past.behind_since).remove(&[cluster].into());
     }

@@ -293,11 +293,12 @@ impl Fleet {
         clusters.map(|(name, _)| &**name)
     }
 
-    /// The suspensions to send to a spoke. `None` until a recovered hub is resumed: it may have forgotten some, and the
-    /// spoke must keep honouring them.
+    /// The suspensions to send to a spoke. `None` until a recovered hub is resumed and the spoke has reported: the hub may
+    /// have forgotten some, and the spoke must keep honouring them.
     #[must_use]
     pub fn suspensions_to_send(&self, cluster: &str) -> Option<Suspensions> {
-        self.recovery().is_none().then(|| self.holds.suspensions_of(cluster))
+        let has_reported = self.clusters().get(cluster).is_none_or(|known| self.is_resynced(known));
+        (self.recovery().is_none() && has_reported).then(|| self.holds.suspensions_of(cluster))
     }
 
     /// The bodies that garbage collection must keep, excluding the objects listed in variants.

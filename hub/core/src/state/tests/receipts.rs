@@ -11,6 +11,14 @@ use crate::state::rollout::{Attribution, State};
 
 const ALL: [&str; 3] = ["a", "b", "c"];
 const WEB: &str = "main/web";
+const ROLLS_BACK: &str = r#"{"onFailure": "rollback", "waves": [{"take": 1, "soak": "10m"}, {}]}"#;
+
+fn start() -> (RolloutFixture, Pair) {
+    let (mut fixture, first) = RolloutFixture::new(CANARY);
+    fixture.hub.queue.push(Command::Level(LEVEL));
+    fixture.advance(0);
+    (fixture, first)
+}
 
 /// Publishes a release, and lets every cluster that gets it report it as healthy, until it has passed.
 fn ship(fixture: &mut RolloutFixture, commit: &str, objects: usize) -> Pair {
@@ -41,6 +49,7 @@ fn report_of(fixture: &RolloutFixture, cluster: &str, heard: &Fleet) -> Resynced
         issued: Moment { epoch: heard.epoch(), revision: heard.revision() },
         bundle: heard.bundle_facts(bundle),
         cluster: heard.cluster_facts(bundle, known.number),
+        passed: passed_release(bundle),
     };
     assert_eq!(Receipt::decode(&receipt.encode()).as_ref(), Some(&receipt));
     let run = heard.assigned(bundle, known.number);
@@ -79,7 +88,7 @@ fn canary(fixture: &RolloutFixture, pair: Pair) -> String {
 #[test]
 fn an_abort_is_recalled_in_any_order_and_without_the_canary() {
     for reads_git_first in [false, true] {
-        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let (mut fixture, _) = start();
         let backup = fixture.hub.fleet.clone();
         let aborted = fixture.publish("c2", 3);
         let canary = canary(&fixture, aborted);
@@ -99,7 +108,7 @@ fn an_abort_is_recalled_in_any_order_and_without_the_canary() {
 #[test]
 fn a_retry_outranks_the_abort_that_an_offline_site_remembers() {
     for order in [["a", "b", "c"], ["c", "b", "a"]] {
-        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let (mut fixture, _) = start();
         let backup = fixture.hub.fleet.clone();
         let release = fixture.publish("c2", 3);
         fixture.act(RolloutAction::Abort).unwrap();
@@ -121,7 +130,7 @@ fn a_retry_outranks_the_abort_that_an_offline_site_remembers() {
 
 #[test]
 fn a_release_that_has_passed_is_neither_soaked_nor_paused() {
-    let (mut fixture, _) = RolloutFixture::new(CANARY);
+    let (mut fixture, _) = start();
     let backup = fixture.hub.fleet.clone();
     let passed = ship(&mut fixture, "c2", 3);
     let lost = restore(&mut fixture, &backup);
@@ -137,7 +146,7 @@ fn a_release_that_has_passed_is_neither_soaked_nor_paused() {
 #[test]
 fn a_pin_comes_back_and_repeating_the_rollback_changes_nothing() {
     for is_target_in_backup in [true, false] {
-        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let (mut fixture, _) = start();
         ship(&mut fixture, "c1b", 5);
         let mut backup = fixture.hub.fleet.clone();
         let target = ship(&mut fixture, "c2", 3);
@@ -153,10 +162,8 @@ fn a_pin_comes_back_and_repeating_the_rollback_changes_nothing() {
         assert!(default(&fixture).unwrap_err().contains("does not know yet"));
         resync(&mut fixture, &ALL, &lost);
         resume(&mut fixture);
-        match default(&fixture) {
-            Ok(to) => assert!(fixture.act(RolloutAction::RollBack { to }).unwrap().contains("already pinned")),
-            Err(refusal) => assert!(!is_target_in_backup && refusal.contains("rolled back already"), "{refusal}"),
-        }
+        let repeated = fixture.act(RolloutAction::RollBack { to: default(&fixture).unwrap() }).unwrap();
+        assert!(repeated.contains("already pinned"), "{repeated}");
         let fix = ship(&mut fixture, "c4", 6);
         assert_eq!(fixture.clusters_with(target), ALL);
         fixture.act(RolloutAction::Unpin).unwrap();
@@ -167,16 +174,18 @@ fn a_pin_comes_back_and_repeating_the_rollback_changes_nothing() {
 
 #[test]
 fn a_suspension_outlasts_the_resume() {
-    let (mut fixture, old) = RolloutFixture::new(CANARY);
+    let (mut fixture, old) = start();
     let backup = fixture.hub.fleet.clone();
     let lost = restore(&mut fixture, &backup);
     let mut reported = report_of(&fixture, "c", &lost);
     let suspension =
         ReturnedSuspension { id: 90, remaining_millis: 86_400_000, by: Attribution::abridged("ann", "repair") };
     reported.returned.as_mut().unwrap().suspensions.insert(proto_model::suspend::CLUSTER.into(), suspension);
-    fixture.hub.queue.push(Command::Recount(reported));
     resync(&mut fixture, &["a", "b"], &lost);
     resume(&mut fixture);
+    assert_eq!(fixture.hub.fleet.suspensions_to_send("c"), None, "c has yet to report");
+    fixture.hub.queue.push(Command::Recount(reported));
+    fixture.hub.run();
     let new = ship(&mut fixture, "c2", 3);
     assert_eq!((fixture.clusters_with(new), fixture.clusters_with(old)), (vec!["a", "b"], vec!["c"]));
     let sent = fixture.hub.fleet.suspensions_to_send("c").unwrap();
@@ -186,7 +195,7 @@ fn a_suspension_outlasts_the_resume() {
 #[test]
 fn only_a_receipt_lets_a_spoke_get_lost_content_again() {
     for has_receipt in [true, false] {
-        let (mut fixture, _) = RolloutFixture::new(CANARY);
+        let (mut fixture, _) = start();
         let backup = fixture.hub.fleet.clone();
         let release = ship(&mut fixture, "c2", 3);
         let lost = restore(&mut fixture, &backup);
@@ -199,5 +208,37 @@ fn only_a_receipt_lets_a_spoke_get_lost_content_again() {
             fleet.delivery().received_pairs(&bundle, fleet.clusters()["a"].number).contains(&release),
             has_receipt
         );
+    }
+}
+
+#[test]
+fn a_failure_returns_to_the_release_after_the_backup_only_if_it_renders_the_same() {
+    for renders_the_same in [true, false] {
+        let (mut fixture, _) = start();
+        fixture.hub.policy = Some(Arc::new(serde_json::from_str(ROLLS_BACK).unwrap()));
+        let in_backup = ship(&mut fixture, "c1b", 5);
+        let backup = fixture.hub.fleet.clone();
+        let passed = ship(&mut fixture, "c2", 3);
+        let lost = restore(&mut fixture, &backup);
+        let bad = fixture.publish("c3", 4);
+        for cluster in ALL {
+            let mut reported = report_of(&fixture, cluster, &lost);
+            reported.held[0].objects = Some(Digest::of(b"its objects"));
+            reported.returned.as_mut().unwrap().missing.insert(passed);
+            fixture.hub.queue.push(Command::Recount(reported));
+            fixture.hub.run();
+        }
+        let [request] = &fixture.hub.fleet.backfill_requests("main")[..] else { panic!("not one request") };
+        assert_eq!(request.goals[0].commit, "c2");
+        let rendered = if renders_the_same { passed } else { bad };
+        request.commands(|_, _| Some(rendered)).into_iter().for_each(|command| fixture.hub.queue.push(command));
+        fixture.hub.run();
+        assert_eq!(fixture.hub.fleet.backfill_requests("main"), []);
+        resume(&mut fixture);
+        let canary = canary(&fixture, bad);
+        fixture.advance(20);
+        let target = if renders_the_same { passed } else { in_backup };
+        assert!(fixture.clusters_with(target).contains(&&*canary) && fixture.clusters_with(bad).is_empty());
+        assert_eq!(fixture.clusters_with(passed).len(), if renders_the_same { 3 } else { 2 });
     }
 }

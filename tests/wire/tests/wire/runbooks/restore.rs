@@ -99,7 +99,8 @@ fn lose_the_hub() -> Result<Runbook> {
     // A spoke has the receipts from before a release by the time that it applies that.
     push(&runbook, "passed", 3)?;
     wait_for_trail(&runbook, &["lab", "store"], "passed", &[1, 2, 3])?;
-    runbook.until("drover status repair -o json", 0, "SuspendedAtHub")?;
+    let spoke = format!("drover-spoke status --dir {}", runbook.hub.fleet.spoke_dir("repair").display());
+    runbook.until(&spoke, 0, "by admin at the hub: repair")?;
     for number in 1..=3 {
         runbook.hub.kill(number);
         fs::remove_dir_all(runbook.hub.dir(number))?;

@@ -98,6 +98,12 @@ pub(in crate::state::delivery) fn apply_moves(
     if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || moves.steps.contains(&Step::End)) {
         bundle.proofs.outdate_receipts();
     }
+    if moves.steps.contains(&Step::End)
+        && bundle.rollout.as_ref().is_some_and(|one| !one.is_rollback && !one.moved.is_empty())
+    {
+        // A newer release has passed.
+        bundle.proofs.edit_recalled(|recalled| recalled.awaited.clear());
+    }
     if let Some(rollout) = &mut bundle.rollout {
         record_baselines(handler, &moves.bundle, &known, rollout, &moves.clusters.0);
         advance_rollout(handler, Arc::make_mut(rollout), &known, moves);

@@ -186,7 +186,9 @@ fn ways_back(
     let own_name = bundle.past.revisions.iter().rev().take_while(|revision| revision.release != Digest::default());
     let own_name = BTreeSet::from_iter(own_name.map(|revision| revision.id));
     let mut differing = BTreeMap::new();
-    for (cluster, pair) in clusters.iter().filter_map(|cluster| Some((cluster, delivery.pair_of(own(cluster))?))) {
+    // A recovered hub cannot send what only the cluster had.
+    let stored = |cluster: ClusterId| delivery.pair_of(own(cluster)).filter(|pair| !delivery.lost.contains_key(pair));
+    for (cluster, pair) in clusters.iter().filter_map(|cluster| Some((cluster, stored(cluster)?))) {
         match found.get(&cluster).filter(|found| own_name.contains(&found.revision.id)) {
             Some(found) if found.pair == pair => None,
             Some(_) => differing.insert(cluster, pair),

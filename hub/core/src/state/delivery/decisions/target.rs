@@ -92,6 +92,7 @@ impl<'a> Targets<'a> {
         let has_run =
             || self.delivery.pairs.number(&pair).is_some_and(is_own) && !self.standings.has_failed(&revision.id);
         !is_ruled_out(self.delivery, bundle, cluster, pair)
+            && (!self.delivery.lost.contains_key(&pair) || self.delivery.assigned(bundle, cluster) == Some(pair))
             && (self.standings.offers(&revision.id, cluster) || has_run())
     }
 

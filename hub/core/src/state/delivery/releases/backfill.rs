@@ -26,6 +26,7 @@ use crate::state::command::Command;
 use crate::state::delivery::decisions::outside_wave::partly_passed;
 use crate::state::delivery::releases::promotion::advance::is_force_pushed;
 use crate::state::delivery::releases::rename::inherited_rollout;
+use crate::state::delivery::restores::passed_release;
 use crate::state::delivery::rollouts::approvals::{has_unapproved_proof, update_exemptions};
 use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
@@ -49,6 +50,8 @@ pub enum GoalId {
     Candidate(u64),
     /// The last completed commit of a bundle that clusters run, and that the hub has no revision of. From level 12.
     Revived,
+    /// The release that a recovered hub knows only from receipts, for the clusters that have run it. From level 12.
+    Passed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,6 +137,12 @@ impl Delivery {
                 .keys()
                 .filter_map(|cluster| Some((*cluster, self.assigned(bundle, *cluster)?)))
                 .collect(),
+            // For the values that charts have generated.
+            GoalId::Passed => {
+                let latest = bundle.goals.latest_goal().iter();
+                let pairs = latest.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
+                pairs.filter(|(_, pair)| !pair.is_withheld() && !self.lost.contains_key(pair)).collect()
+            }
             GoalId::Revision(id) => {
                 self.goal_at(bundle, &id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair)).collect()
             }
@@ -277,13 +286,14 @@ pub(in crate::state::delivery) fn fill_revisions(
 
 impl DeliveryView<'_> {
     pub(in crate::state) fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
-        if self.recovery.pending().is_some() {
-            return Vec::new();
-        }
-        let own = self.delivery.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
-        own.filter_map(|(name, bundle)| match self.accepts_backfill(bundle) {
+        let for_newcomers = |name: &str, bundle: &Bundle| match self.accepts_backfill(bundle) {
+            _ if self.recovery.pending().is_some() => None,
             true => revived::request(self, name, bundle).or_else(|| self.backfill_request(name, bundle)),
             false => revived::request_after_recovery(self, name, bundle),
+        };
+        let own = self.delivery.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        own.filter_map(|(name, bundle)| {
+            for_newcomers(name, bundle).or_else(|| passed_release::request(self.delivery, name, bundle))
         })
         .collect()
     }
@@ -342,6 +352,9 @@ impl DeliveryView<'_> {
 
 /// Leaves out what has become outdated since the request, which then comes again.
 pub(in crate::state::delivery) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
+    if command.goals == [GoalId::Passed] {
+        return passed_release::backfill(handler.delivery, command);
+    }
     if command.goals == [GoalId::Revived] {
         return revived::backfill(handler, command);
     }

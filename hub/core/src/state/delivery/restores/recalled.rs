@@ -15,18 +15,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_desired::goal::{Bits, Pair};
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::command::{BundleFacts, ClusterFacts, Moment, Receipt, Stop, Withdrawn};
+use crate::state::command::{BundleFacts, ClusterFacts, Moment, PassedRelease, Receipt, Stop, Withdrawn};
+use crate::state::delivery::restores::passed_release;
 use crate::state::delivery::rollouts::actions::clear_rejected;
-use crate::state::delivery::rollouts::approvals::update_exemptions;
 use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
 use crate::state::delivery::rollouts::supersede::start_queued;
 use crate::state::delivery::rollouts::withdrawal::{record_wanted_withdrawal, refused};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::State;
-use crate::state::{Bundle, ClusterId, Delivery, PairId, Proofs};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Proofs};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -40,14 +41,16 @@ pub struct Recalled {
     /// As in the newest receipt.
     pub(in crate::state::delivery) stop: Option<Stop>,
     /// As in the newest receipt.
-    pub(in crate::state::delivery) passed_commit: String,
+    pub(in crate::state::delivery) release: Option<PassedRelease>,
+    /// The newest revision of the recovered state.
+    pub(super) last_revision: Option<Digest>,
     /// The clusters that were found with content that a receipt confirms.
     vouched: Bits,
     /// Those whose content has passed all waves.
     pub(in crate::state::delivery) passed: Bits,
-    /// Those whose content has passed, and that Git's head may yet render.
-    unrendered: Bits,
-    /// The new clusters that have their content of `passed_commit`.
+    /// Each cluster's content of `release`, until the hub has it and a revision for it.
+    pub(in crate::state::delivery) awaited: Column<PairId>,
+    /// The new clusters that have their content of `release`.
     pub(in crate::state::delivery) newcomers: Bits,
     /// Whether an operator or a rollout has decided anything about the bundle since the recovery.
     is_outdated: bool,
@@ -98,13 +101,13 @@ pub(crate) fn is_only_claimed(delivery: &Delivery, bundle: &Bundle, cluster: Clu
 impl DeliveryView<'_> {
     /// The commit that a later stage runs, if it has promoted nothing since the recovery and is healthy somewhere.
     pub(in crate::state::delivery) fn recalled_commit<'b>(&self, bundle: &'b Bundle) -> Option<&'b str> {
-        let recalled = bundle.proofs.recalled.as_ref().filter(|recalled| !recalled.passed_commit.is_empty())?;
+        let recalled = bundle.proofs.recalled.as_ref()?;
         let is_healthy = |cluster: ClusterId| {
             self.membership.by_number(cluster).is_some_and(|(_, known)| self.is_healthy(bundle, known))
         };
         let is_waiting =
             bundle.goals.stale && bundle.goals.promoted_from().is_some() && bundle.published_goal().is_some();
-        (is_waiting && recalled.passed.0.iter().any(is_healthy)).then_some(&*recalled.passed_commit)
+        (is_waiting && recalled.passed.0.iter().any(is_healthy)).then_some(&*recalled.release.as_ref()?.commit)
     }
 }
 
@@ -115,9 +118,12 @@ impl DeliveryHandler<'_> {
         if !self.view().logs_decisions() || self.recovery.pending().is_some() {
             return;
         }
-        let recalled = Arc::new(Recalled { backup: self.header.moment(), ..Recalled::default() });
+        let backup = self.header.moment();
         for name in self.delivery.bundles.clone().keys() {
-            self.delivery.edit(name, |bundle| bundle.proofs.recalled = Some(Arc::clone(&recalled)));
+            self.delivery.edit(name, |bundle| {
+                let last_revision = bundle.past.revisions.newest().map(|newest| newest.id);
+                bundle.proofs.recalled = Some(Arc::new(Recalled { backup, last_revision, ..Recalled::default() }));
+            });
         }
     }
 
@@ -127,12 +133,10 @@ impl DeliveryHandler<'_> {
             return;
         }
         for (name, known) in &self.delivery.bundles.clone() {
-            let Some(recalled) = known.proofs.recalled().filter(|_| !known.goals.stale) else { continue };
-            if !recalled.unrendered.is_empty() {
-                let mut bundle = Bundle::clone(known);
-                prove_rendered(self.delivery, &mut bundle, &recalled.unrendered.0);
-                self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+            if known.proofs.recalled.is_none() || known.goals.stale {
+                continue;
             }
+            passed_release::place(self, name, known);
             if let Some(state) = self.ask_state_after_recovery(known) {
                 self.delivery.edit(name, |bundle| set_state(bundle, state));
             }
@@ -144,14 +148,6 @@ fn set_state(bundle: &mut Bundle, state: State) {
     if let Some(rollout) = &mut bundle.rollout {
         Arc::make_mut(rollout).state = state;
     }
-}
-
-fn prove_rendered(delivery: &Delivery, bundle: &mut Bundle, clusters: &RoaringBitmap) {
-    let is_stored = |pair: &PairId| delivery.pairs.pair(*pair).is_some_and(|pair| !delivery.lost.contains_key(&pair));
-    let assigned = clusters.iter().filter_map(|cluster| Some((cluster, *bundle.assignments.pairs.get(&cluster)?)));
-    bundle.proofs.proven.extend(Vec::from_iter(assigned.filter(|(_, pair)| is_stored(pair))));
-    bundle.proofs.edit_recalled(|recalled| recalled.unrendered.0.clear());
-    update_exemptions(delivery, bundle);
 }
 
 /// For a bundle that the recovered state lacks, or that is from a level without receipts.
@@ -183,7 +179,7 @@ impl Found<'_> {
 
     /// `bundle` has adopted the cluster's assignment.
     pub(super) fn adopt(&self, handler: &mut DeliveryHandler<'_>, bundle: &mut Bundle) {
-        let (cluster, Receipt { issued, bundle: shared, cluster: own }) = (self.cluster, self.receipt);
+        let (cluster, Receipt { issued, bundle: shared, cluster: own, passed }) = (self.cluster, self.receipt);
         for pair in &own.failed {
             bundle.proofs.track_record.add_failure(cluster, self.intern(handler.delivery, *pair));
         }
@@ -201,7 +197,7 @@ impl Found<'_> {
             bundle.proofs.edit_recalled(|recalled| {
                 recalled.newest = *issued;
                 recalled.stop.clone_from(&shared.stop);
-                recalled.passed_commit.clone_from(&shared.passed_commit);
+                recalled.release.clone_from(passed);
             });
         }
         if lifted < *issued {
@@ -237,21 +233,28 @@ impl Found<'_> {
 
     fn adopt_proof(&self, delivery: &mut Delivery, bundle: &mut Bundle, own: &ClusterFacts) {
         let cluster = self.cluster;
-        let Some(pair) = own.passed else { return };
-        let (is_assigned, is_stored) =
-            (delivery.assigned(bundle, cluster) == Some(pair), self.is_stored(delivery, pair));
-        if is_stored {
-            bundle.proofs.proven.insert(cluster, delivery.pairs.intern(pair));
+        // Until an operator's rollback ends, `passed` is what it undoes.
+        let is_target = |commit: &String| self.receipt.passed.as_ref().is_some_and(|passed| passed.commit == *commit);
+        let passed = match &self.receipt.bundle.stop {
+            Some(Stop::Rollback { commit, pinned_by: Some(_), .. }) if is_target(commit) => own.target,
+            _ => own.passed,
+        };
+        let Some(pair) = passed else { return };
+        let id = self.intern(delivery, pair);
+        if bundle.proofs.rejected_in.contains(&(cluster, id)) {
+            return;
+        }
+        let is_assigned = bundle.assignments.pairs.get(&cluster) == Some(&id);
+        if self.is_stored(delivery, pair) {
+            bundle.proofs.proven.insert(cluster, id);
             bundle.proofs.missed.0.extend((own.has_missed && !is_assigned).then_some(cluster));
         }
+        bundle.proofs.edit_recalled(|recalled| {
+            recalled.awaited.insert(cluster, id);
+            recalled.passed.0.extend(is_assigned.then_some(cluster));
+        });
         if is_assigned {
             bundle.proofs.unproven.0.remove(cluster);
-            bundle.proofs.edit_recalled(|recalled| {
-                recalled.passed.0.insert(cluster);
-                recalled.unrendered.0.extend((!is_stored).then_some(cluster));
-            });
-        } else if own.has_missed {
-            update_exemptions(delivery, bundle);
         }
     }
 

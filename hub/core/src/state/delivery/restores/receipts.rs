@@ -5,7 +5,7 @@
 use imbl::ordset::DiffItem;
 use roaring::RoaringBitmap;
 
-use crate::state::command::{BundleFacts, ClusterFacts, Stop, Withdrawn};
+use crate::state::command::{BundleFacts, ClusterFacts, PassedRelease, Stop, Withdrawn};
 use crate::state::delivery::DeliveryView;
 use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::rollout::{Attribution, State};
@@ -24,13 +24,10 @@ impl DeliveryView<'_> {
         let named = |cluster: ClusterId, pair| {
             Some((self.membership.names().get(&cluster)?.clone(), self.withdrawn(bundle, pair)?))
         };
-        let completed = bundle.past.revisions.completed().next();
-        let completed = completed.filter(|_| bundle.goals.promoted_from().is_some() && is_proof_complete(bundle));
         BundleFacts {
             stop: self.stop_of(bundle),
             has_withdrawals: !bundle.proofs.rejected_in.is_empty(),
             withdrawn_goal: sample.and_then(|one| named(one.cluster, one.pair)),
-            passed_commit: completed.map(|revision| revision.commit.clone()).unwrap_or_default(),
         }
     }
 
@@ -111,4 +108,9 @@ fn is_proof_complete(bundle: &Bundle) -> bool {
     let is_untried =
         has_ended && bundle.current_candidate().is_some_and(|candidate| candidate.outcome != Outcome::Proven);
     !is_untried && !has_unapproved_proof(bundle)
+}
+
+pub(crate) fn passed_release(bundle: &Bundle) -> Option<PassedRelease> {
+    let revision = bundle.past.revisions.completed().next().filter(|revision| !revision.commit.is_empty())?;
+    is_proof_complete(bundle).then(|| PassedRelease { commit: revision.commit.clone(), release: revision.release })
 }

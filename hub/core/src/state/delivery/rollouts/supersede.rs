@@ -202,11 +202,13 @@ pub(super) fn begin_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, 
     drop_unproven_variants(handler, bundle);
     let revision = bundle.past.revisions.newest().map(|newest| newest.id);
     let has_unproven = bundle.proofs.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
+    let has_passed_since_backup = bundle.proofs.recalled().is_some_and(|recalled| !recalled.passed.is_empty());
     // Otherwise a reverted rollout would run through its empty waves, and be recorded as done.
     let replaces_last = bundle.rollout.as_ref().is_some_and(|last| match last.is_rollback {
         // The rollback has not taken the content out, but only a retry lifts its block.
         true => handler.delivery.is_rejected(bundle, &bundle.goals.in_force),
-        false => last.state != State::Done && last.revision != revision,
+        // After a recovery, a finished one would be shown in place of the release that has passed since.
+        false => (last.state != State::Done || has_passed_since_backup) && last.revision != revision,
     });
     let is_withdrawn = bundle.goals.policy.is_none() && handler.delivery.is_rejected(bundle, &bundle.goals.in_force);
     let policy = bundle.goals.policy.clone().or_else(|| is_withdrawn.then(single_wave));

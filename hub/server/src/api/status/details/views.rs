@@ -162,7 +162,7 @@ impl Views {
         if has_failure && *self.replicas.leader().borrow() != Leader::Unknown {
             let failing = self.sources(caller).into_iter().filter(|source| !source.error.is_empty());
             blockers.extend(failing.map(|source| Blocker::SourceUnavailable {
-                is_root: source.name == crate::ROOT_SOURCE,
+                is_root: source.name == ROOT_SOURCE,
                 name: source.name,
                 cause: source.error,
             }));

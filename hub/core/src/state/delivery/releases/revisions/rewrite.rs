@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
+use proto_model::Digest;
 
-use super::{Content, Revisions};
+use super::{Content, Revision, Revisions, Undo};
 use crate::state::{Bundle, ClusterId, Delivery};
 
 impl Delivery {
@@ -26,12 +27,23 @@ impl Delivery {
 }
 
 impl Revisions {
-    /// The inverse of [`Delivery::contents_of`]. The last content must be the cluster's goal from Git.
-    pub(in crate::state::delivery::releases) fn set_contents(
+    /// Adds a revision with its predecessor's content, after `after` but before the newest. Returns those that follow it.
+    pub(in crate::state::delivery) fn insert(
         &mut self,
-        cluster: ClusterId,
-        contents: &[Option<(Pair, &str)>],
-    ) {
+        after: Option<Digest>,
+        id: Digest,
+        commit: &str,
+        release: Digest,
+    ) -> Option<Vec<Digest>> {
+        let newest = self.list.len().checked_sub(1)?;
+        let at = self.list.iter().position(|one| Some(one.id) == after).map_or(newest, |at| newest.min(at + 1));
+        let later = self.list.iter().skip(at).map(|one| one.id).collect();
+        self.list.insert(at, Arc::new(Revision { id, commit: commit.into(), release, undo: Undo::default() }));
+        Some(later)
+    }
+
+    /// The inverse of [`Delivery::contents_of`]. The last content must be the cluster's goal from Git.
+    pub(in crate::state::delivery) fn set_contents(&mut self, cluster: ClusterId, contents: &[Option<(Pair, &str)>]) {
         let steps = contents.iter().zip(contents.iter().skip(1));
         for (revision, (earlier, later)) in self.list.iter_mut().skip(1).zip(steps) {
             Arc::make_mut(revision).undo.set(cluster, *earlier, *later);

@@ -1,0 +1,131 @@
+//! Gives a recovered hub back the last release that had passed, if that is neither in its backup nor at Git's head. From level 12.
+//!
+//! Example: the backup has release 1, the clusters run 2, and Git has 3. If 3 fails, they must return to 2.
+//!
+//! | step | |
+//! |---|---|
+//! | a receipt names 2 and its commit | `recalled` notes the cluster as awaiting it |
+//! | the hub lacks that content | a backfill renders the commit again, and counts only if it gives the same digests |
+//! | the bundle has its goal from Git | 2 becomes a completed revision between 1 and 3 |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_desired::goal::Pair;
+use proto_model::Digest;
+
+use crate::state::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal};
+use crate::state::command::PassedRelease;
+use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::restores::evidence::identify_adopted;
+use crate::state::delivery::rollouts::approvals::update_exemptions;
+use crate::state::{Bundle, ClusterId, Delivery, PairId};
+
+/// The clusters that await the release, each with its content.
+fn awaited<'a>(delivery: &'a Delivery, bundle: &'a Bundle) -> impl Iterator<Item = (ClusterId, PairId, Pair)> {
+    let all = bundle.proofs.recalled.iter().flat_map(|recalled| &recalled.awaited);
+    all.filter_map(|(cluster, id)| Some((*cluster, *id, delivery.pairs.pair(*id)?)))
+}
+
+pub(in crate::state::delivery) fn request(delivery: &Delivery, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
+    let commit = bundle.proofs.recalled.as_ref()?.release.as_ref()?.commit.clone();
+    let lost = awaited(delivery, bundle).filter(|(.., pair)| delivery.lost.contains_key(pair));
+    let clusters = BTreeMap::from_iter(lost.map(|(cluster, _, pair)| (cluster, pair)));
+    let goals = vec![RetainedGoal { id: GoalId::Passed, commit, is_required: false }];
+    (!clusters.is_empty()).then(|| BackfillRequest { bundle: name.into(), clusters, goals })
+}
+
+/// A cluster whose content has come out differently no longer awaits it.
+pub(in crate::state::delivery) fn backfill(delivery: &mut Delivery, command: &Backfill) {
+    for one in &command.newcomers {
+        if one.pairs == [Some(one.latest)] {
+            delivery.lost.remove(&one.latest);
+        } else {
+            delivery.edit(&command.bundle, |bundle| {
+                bundle.proofs.edit_recalled(|recalled| {
+                    recalled.awaited.remove(&one.cluster);
+                });
+            });
+        }
+    }
+}
+
+/// Proves the awaited content that the hub has by now. The bundle's goal must not be stale.
+pub(super) fn place(handler: &mut DeliveryHandler<'_>, name: &str, known: &Bundle) {
+    let delivery = &*handler.delivery;
+    let stored = Vec::from_iter(awaited(delivery, known).filter(|(.., pair)| !delivery.lost.contains_key(pair)));
+    if stored.is_empty() {
+        return;
+    }
+    let mut bundle = known.clone();
+    bundle.proofs.proven.extend(stored.iter().map(|(cluster, id, _)| (*cluster, *id)));
+    bundle.proofs.edit_recalled(|recalled| {
+        for (cluster, ..) in &stored {
+            recalled.awaited.remove(cluster);
+        }
+    });
+    let is_unknown = |(cluster, _, pair): &(ClusterId, PairId, Pair)| {
+        delivery.contents_of(known, *cluster).into_iter().flatten().all(|(content, _)| content != *pair)
+    };
+    if let Some(release) = known.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref()) {
+        let id = Digest::of_parts([b"recalled".as_slice(), release.commit.as_bytes()]);
+        if bundle.past.revisions.get(&id).is_some() {
+            set_contents(delivery, &mut bundle, id, &Vec::from_iter(stored.iter().map(|(cluster, ..)| *cluster)));
+        } else if stored.iter().any(is_unknown) && add_revision(&mut bundle, id, release) {
+            let proven = Vec::from_iter(bundle.proofs.proven.keys().copied());
+            set_contents(delivery, &mut bundle, id, &proven);
+        }
+        continue_rollback(delivery, &mut bundle, id, release);
+    }
+    identify_adopted(handler, &mut bundle);
+    update_exemptions(handler.delivery, &mut bundle);
+    handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+}
+
+/// Returns `false` if the bundle has no revision that it could precede.
+fn add_revision(bundle: &mut Bundle, id: Digest, release: &PassedRelease) -> bool {
+    let after = bundle.proofs.recalled.as_ref().and_then(|recalled| recalled.last_revision);
+    let Some(later) = Arc::make_mut(&mut bundle.past.revisions).insert(after, id, &release.commit, release.release)
+    else {
+        return false;
+    };
+    let mut completed =
+        Vec::from_iter(bundle.past.revisions.completed().map(|one| one.id).filter(|id| later.contains(id)));
+    completed.push(id);
+    completed.into_iter().rev().for_each(|id| bundle.past.mark_completed(id));
+    true
+}
+
+/// Gives the revision the proven content of these clusters.
+fn set_contents(delivery: &Delivery, bundle: &mut Bundle, id: Digest, clusters: &[ClusterId]) {
+    let before = bundle.clone();
+    let Some((at, revision)) = before.past.revisions.iter().enumerate().find(|(_, one)| one.id == id) else { return };
+    for &cluster in clusters {
+        let proven =
+            before.proofs.proven.get(&cluster).filter(|id| !before.proofs.rejected_in.contains(&(cluster, **id)));
+        let mut contents = delivery.contents_of(&before, cluster);
+        if let (Some(pair), Some(content)) = (delivery.pair_of(proven.copied()), contents.get_mut(at))
+            && content.is_none_or(|(known, _)| known != pair)
+        {
+            *content = Some((pair, &revision.commit));
+            Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
+        }
+    }
+}
+
+/// A recalled rollback to the release now reaches the clusters that still run what it undoes.
+fn continue_rollback(delivery: &Delivery, bundle: &mut Bundle, id: Digest, release: &PassedRelease) {
+    if bundle.rollout.as_ref().is_none_or(|rollout| !rollout.is_rollback || rollout.commit != release.commit) {
+        return;
+    }
+    let is_withdrawn = |cluster: &ClusterId| {
+        bundle.goals.in_force.get(cluster).is_some_and(|pair| bundle.proofs.rejected_in.contains(&(*cluster, *pair)))
+    };
+    let stranded = bundle.assignments.unrestored.keys().filter(|cluster| is_withdrawn(cluster));
+    let targets = Vec::from_iter(stranded.filter_map(|cluster| Some((*cluster, *bundle.proofs.proven.get(cluster)?))));
+    bundle.goals.in_force.extend(targets);
+    let (goal, revision) = (delivery.goal_digest(bundle), bundle.past.revisions.get(&id).map(|one| one.id));
+    for rollback in bundle.rollout.iter_mut().map(Arc::make_mut) {
+        (rollback.goal, rollback.revision) = (goal, rollback.revision.or(revision));
+    }
+}
