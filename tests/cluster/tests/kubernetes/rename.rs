@@ -22,12 +22,14 @@ stringData:
 
 fn declare(fleet: &Fleet, cluster: &str, host: &str) -> Result<String> {
     let head = "apiVersion: drover.dev/v1alpha1";
+    let policy =
+        format!("{head}\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{waves: [{{name: all}}]}}\n");
     let declarations = format!(
-        "{head}\nkind: Cluster\nmetadata: {{name: {cluster}}}\n---\n{head}\nkind: RolloutPolicy\nmetadata: {{name: default}}\n\
-         spec: {{waves: [{{name: all}}]}}\n---\n{head}\nkind: Bundle\nmetadata: {{name: db}}\n\
+        "{head}\nkind: Cluster\nmetadata: {{name: {cluster}}}\n---\n{head}\nkind: Bundle\nmetadata: {{name: db}}\n\
          spec: {{path: db, namespace: default, targets: [{{selector: {{}}}}]}}\n"
     );
     fleet.repo.write("drover.yaml", &declarations)?;
+    fleet.repo.write("rollout.drover.yaml", &policy)?;
     fleet.repo.write("db/Chart.yaml", "apiVersion: v2\nname: db\nversion: 1.0.0\n")?;
     fleet.repo.write("db/values.yaml", &format!("host: {host}\n"))?;
     fleet.repo.write("db/templates/secret.yaml", SECRET)?;

@@ -42,7 +42,7 @@ fn site_that_goes_silent_in_its_soak_is_noticed_before_its_next_ping() -> Result
     hub.release("second", [&site, &later])?;
     let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
                   spec: {waves: [{soak: 5m, selector: {matchLabels: {site: store}}}, {}]}\n";
-    hub.fleet.repo.write("policy.drover.yaml", policy)?;
+    hub.fleet.repo.write("rollout.drover.yaml", policy)?;
     hub.release("third", [&site])?;
     let mut stop = std::process::Command::new("kill");
     stop.args(["-STOP", &site.spoke.pid().to_string()]);

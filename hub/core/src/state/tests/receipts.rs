@@ -7,6 +7,7 @@ use super::*;
 use crate::state::command::{
     Moment, Receipt, ResyncedBundle, ResyncedCluster, Returned, ReturnedSuspension, RolloutAction,
 };
+use crate::state::not_rolled_back;
 use crate::state::rollout::{Attribution, State};
 
 const ALL: [&str; 3] = ["a", "b", "c"];
@@ -17,6 +18,11 @@ fn start() -> (RolloutFixture, Pair) {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     fixture.hub.queue.push(Command::Level(LEVEL));
     fixture.advance(0);
+    apply(&mut fixture.hub.fleet, Command::Token(Token { names: vec!["*".into()], ..token(9) })).unwrap();
+    for cluster in ALL {
+        let key = Digest::of(cluster.as_bytes());
+        apply(&mut fixture.hub.fleet, Command::Enrol { cluster: cluster.into(), token: "t".into(), key }).unwrap();
+    }
     (fixture, first)
 }
 
@@ -169,6 +175,45 @@ fn a_pin_comes_back_and_repeating_the_rollback_changes_nothing() {
         fixture.act(RolloutAction::Unpin).unwrap();
         settle(&mut fixture, fix);
         assert_eq!(fixture.clusters_with(fix), ALL);
+    }
+}
+
+#[test]
+fn a_site_that_has_missed_a_rollback_is_not_restored_until_it_has_gone_back() {
+    for (is_undone_in_backup, before_resume) in
+        [true, false].into_iter().flat_map(|has| [&["c", "a", "b"][..], &ALL, &["a", "b"]].map(|order| (has, order)))
+    {
+        let (mut fixture, _) = start();
+        let target = ship(&mut fixture, "c2", 3);
+        let mut backup = fixture.hub.fleet.clone();
+        let undone = ship(&mut fixture, "c3", 4);
+        let before = fixture.hub.fleet.clone();
+        if is_undone_in_backup {
+            backup = before.clone();
+        }
+        let to = fixture.hub.fleet.find_rollback_target(&fixture.hub.bundle("web"), "").unwrap();
+        fixture.act(RolloutAction::RollBack { to }).unwrap();
+        settle(&mut fixture, target);
+        let lost = restore(&mut fixture, &backup);
+        fixture.publish("c3", 4);
+        for name in before_resume {
+            resync(&mut fixture, &[name], if *name == "c" { &before } else { &lost });
+        }
+        let c = fixture.hub.fleet.clusters()["c"].number;
+        let is_restored = |fixture: &RolloutFixture| !not_rolled_back(&fixture.hub.bundle("web")).contains(c);
+        assert!(!is_restored(&fixture), "{is_undone_in_backup} {before_resume:?}");
+        resume(&mut fixture);
+        if !before_resume.contains(&"c") {
+            ["a", "b"].into_iter().for_each(|name| fixture.report_healthy(name, target));
+            fixture.advance(10);
+            assert!(!is_restored(&fixture), "{is_undone_in_backup}");
+            resync(&mut fixture, &["c"], &before);
+        }
+        settle(&mut fixture, target);
+        assert_eq!(fixture.hub.fleet.goal(&fixture.hub.bundle("web"), c), Some(target));
+        // The guard holds the deletion of an object that the hub has only found in the cluster.
+        assert_eq!(fixture.clusters_with(undone).is_empty(), is_undone_in_backup, "{before_resume:?}");
+        assert_eq!(is_restored(&fixture), is_undone_in_backup);
     }
 }
 

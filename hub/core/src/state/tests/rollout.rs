@@ -165,9 +165,9 @@ impl RolloutFixture {
         let next = self.hub.queue.next(&self.hub.fleet, &self.hub.facts, &Guard::default(), self.hub.now).unwrap();
         let answers = self.hub.fleet.apply(&next.entry)?;
         self.hub.run();
-        match &answers[..] {
-            [.., CommandOutput::Operator { message, .. }] => Ok(message.clone()),
-            other => panic!("{other:?}"),
+        match answers.iter().rfind(|answer| matches!(answer, CommandOutput::Operator { .. })) {
+            Some(CommandOutput::Operator { message, .. }) => Ok(message.clone()),
+            _ => panic!("{answers:?}"),
         }
     }
 }

@@ -146,7 +146,7 @@ fn restore_a_backup() -> Result<()> {
     let mut runbook = lose_the_hub()?;
     restore(&mut runbook)?;
     let steps = commands(DISASTER_RECOVERY, RESUME)?;
-    let is_complete = |text: &String| text.contains("main/unseen") && !text.contains("have not reported");
+    let is_complete = |text: &String| text.contains("main/unseen in lab") && !text.contains("have not reported");
     let listed = wait_for_value("all reports", || Ok(runbook.run(find(&steps, "--dry-run")?)?.stderr), is_complete)?;
     for line in [
         "main/aborted in store: stay, because the release in Git",

@@ -105,6 +105,7 @@ fn set_contents(delivery: &Delivery, bundle: &mut Bundle, id: Digest, clusters: 
             before.proofs.proven.get(&cluster).filter(|id| !before.proofs.rejected_in.contains(&(cluster, **id)));
         let mut contents = delivery.contents_of(&before, cluster);
         if let (Some(pair), Some(content)) = (delivery.pair_of(proven.copied()), contents.get_mut(at))
+            && !before.proofs.rejected.contains(&pair.variant)
             && content.is_none_or(|(known, _)| known != pair)
         {
             *content = Some((pair, &revision.commit));

@@ -20,7 +20,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::{BundleFacts, ClusterFacts, Moment, PassedRelease, Receipt, Stop, Withdrawn};
-use crate::state::delivery::restores::passed_release;
+use crate::state::delivery::restores::{missed_rollback, passed_release};
 use crate::state::delivery::rollouts::actions::clear_rejected;
 use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
 use crate::state::delivery::rollouts::supersede::start_queued;
@@ -52,8 +52,18 @@ pub struct Recalled {
     pub(in crate::state::delivery) awaited: Column<PairId>,
     /// The new clusters that have their content of `release`.
     pub(in crate::state::delivery) newcomers: Bits,
+    /// The number of a recalled rollback, and the clusters whose part in it is still open.
+    pub(super) untold: Option<(u64, Bits)>,
     /// Whether an operator or a rollout has decided anything about the bundle since the recovery.
     is_outdated: bool,
+}
+
+impl Recalled {
+    pub(super) fn tell(&mut self, cluster: ClusterId) {
+        if let Some((_, untold)) = &mut self.untold {
+            untold.0.remove(cluster);
+        }
+    }
 }
 
 impl Proofs {
@@ -137,6 +147,7 @@ impl DeliveryHandler<'_> {
                 continue;
             }
             passed_release::place(self, name, known);
+            missed_rollback::follow(self, name);
             if let Some(state) = self.ask_state_after_recovery(known) {
                 self.delivery.edit(name, |bundle| set_state(bundle, state));
             }
@@ -187,7 +198,14 @@ impl Found<'_> {
         if assigned.is_some() && [own.assigned, own.passed].contains(&assigned) {
             bundle.proofs.edit_recalled(|recalled| recalled.vouched.0.extend([cluster]));
         }
-        let Some(recalled) = bundle.proofs.recalled() else { return };
+        let Some(recalled) = bundle.proofs.recalled() else {
+            // The recalled rollback may have ended before this receipt, and must not take the cluster back again.
+            let is_later = |recalled: &Recalled| recalled.newest < *issued && recalled.stop != shared.stop;
+            if bundle.proofs.recalled.as_deref().is_some_and(is_later) {
+                bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster));
+            }
+            return;
+        };
         let (is_newest, lifted) = (recalled.newest <= *issued, recalled.lifted);
         if !shared.has_withdrawals {
             bundle.proofs.edit_recalled(|recalled| recalled.lifted = lifted.max(*issued));
@@ -270,6 +288,7 @@ impl Found<'_> {
         let target = self.receipt.cluster.target.filter(|pair| self.is_stored(delivery, *pair));
         let target = target.map_or(assigned, |pair| delivery.pairs.intern(pair));
         bundle.goals.in_force.insert(cluster, target);
+        bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster));
         if target != assigned || bundle.proofs.rejected_in.contains(&(cluster, assigned)) {
             bundle.assignments.unrestored.insert(cluster, Some(assigned));
         } else {
@@ -292,6 +311,7 @@ fn adopt_stop(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, shared: &Bundl
             if !last.is_rollback || last.release != *release {
                 let revision = bundle.past.revisions.iter().rfind(|one| !commit.is_empty() && one.commit == *commit);
                 let (revision, goal) = (revision.map(|revision| revision.id), bundle.assignments.pairs.clone());
+                let everyone = goal.key_set();
                 replace_goal_for_rollback(handler, bundle, &last, goal, revision, &RoaringBitmap::new());
                 // The bundles that have followed it have receipts of their own.
                 bundle.edit_turns(|turns| turns.is_unlinked = false);
@@ -299,6 +319,8 @@ fn adopt_stop(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, shared: &Bundl
                     (rollback.release, rollback.commit) = (*release, commit.clone());
                     rollback.requested_by.clone_from(pinned_by);
                 }
+                let untold = bundle.rollout.as_ref().map(|rollback| (rollback.number, Bits(everyone)));
+                bundle.proofs.edit_recalled(|recalled| recalled.untold = untold);
             }
             bundle.goals.pinned = pinned_by.clone().map(|by| (*release, by));
         }
