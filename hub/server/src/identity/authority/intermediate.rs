@@ -70,6 +70,8 @@ pub enum Unfit {
          DNS names {SERVER_NAME} and localhost, and constrains neither URIs nor directory names"
     )]
     NameConstraints(String),
+    #[error("`{ca}` has the critical extension {oid}, which Drover cannot enforce; ask for one without it")]
+    CriticalExtension { ca: String, oid: String },
     #[error("TLS rejects the certificates that `{ca}` issues ({reason}); ask for one with only the usual extensions")]
     Rejected { ca: String, reason: String },
     #[error("the hub's current CA has the same key; ask for an intermediate for a new key")]
@@ -169,6 +171,11 @@ impl Link<'_> {
         }
         if now < millis(validity.not_before) {
             return Err(Unfit::NotYetValid { ca: self.name(), unix_millis: millis(validity.not_before) });
+        }
+        // TLS reads no such extension of a trust anchor, and would ignore the restriction.
+        let mut critical = self.certificate.extensions().iter().filter(|extension| extension.critical);
+        if let Some(unknown) = critical.find(|extension| extension.parsed_extension().unsupported()) {
+            return Err(Unfit::CriticalExtension { ca: self.name(), oid: unknown.oid.to_id_string() });
         }
         // OpenSSL does not take `anyExtendedKeyUsage` for either.
         match self.certificate.extended_key_usage() {

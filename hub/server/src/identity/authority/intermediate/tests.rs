@@ -168,6 +168,18 @@ fn an_unfit_intermediate_is_refused_with_its_cause() {
 }
 
 #[test]
+fn an_unknown_extension_is_refused_only_if_it_is_critical() {
+    let with_extension = |is_critical| {
+        let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 32473, 1], vec![5, 0]);
+        extension.set_criticality(is_critical);
+        issue(&root(|_| ()), |params| params.custom_extensions.push(extension))
+    };
+    assert!(adopt(&with_extension(false)).is_ok());
+    let unfit = Unfit::CriticalExtension { ca: "CN=Acme Drover".into(), oid: "1.3.6.1.4.1.32473.1".into() };
+    assert_eq!(refusal(&with_extension(true)), unfit);
+}
+
+#[test]
 fn wrong_files_are_refused_without_quoting_them() {
     let root = root(|_| ());
     let Intermediate { certificates, key } = issue(&root, |_| ());
