@@ -7,15 +7,15 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::ResumeHub;
 use proto_wire::control::execute_request::Command;
-use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails, RolloutPhase};
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails, RolloutPhase, SourceDetails};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::short;
 use crate::output::{self, Output};
 
-/// Further clusters with the same change are only counted.
-const CLUSTERS_SHOWN: usize = 5;
+/// Further names in a list are only counted.
+const NAMES_SHOWN: usize = 5;
 
 /// The only list of what a restore forgets. The manual quotes it.
 const FORGOTTEN: &str = "\
@@ -108,22 +108,49 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
         }
     });
     for (Change { bundle, action }, clusters) in changes {
-        let named: Vec<&str> = clusters.iter().copied().take(CLUSTERS_SHOWN).collect();
-        let more = match clusters.len() - named.len() {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
+        let _ = writeln!(text, "  {bundle} in {}: {action}", abridge(&clusters));
     }
     if let Some(count) = status.recovery.map(|recovery| recovery.unreported_clusters).filter(|count| *count > 0) {
         let _ = writeln!(text, "Clusters that have not reported yet, and are shown as in the backup: {count}.");
     }
+    let unread = Vec::from_iter(status.sources.iter().filter(|source| !is_read(source)).map(|source| &*source.name));
+    if !unread.is_empty() {
+        let _ =
+            writeln!(text, "Sources whose head the hub has not read yet, so more may change: {}.", abridge(&unread));
+    }
     text + FORGOTTEN
+}
+
+fn is_read(source: &SourceDetails) -> bool {
+    source.error.is_empty() && source.fetch_time.is_some() && source.fetched_commit == source.commit
+}
+
+fn abridge(names: &[&str]) -> String {
+    let shown = names[..names.len().min(NAMES_SHOWN)].join(", ");
+    match names.len().saturating_sub(NAMES_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_the_sources_that_are_not_read_yet() {
+        let source = |name: &str, fetched_commit: &str| SourceDetails {
+            name: name.into(),
+            commit: "c1".into(),
+            fetched_commit: fetched_commit.into(),
+            fetch_time: (!fetched_commit.is_empty()).then(Default::default),
+            ..Default::default()
+        };
+        let down = SourceDetails { error: "timed out".into(), ..source("down", "c1") };
+        let sources = vec![down, source("loading", "c2"), source("read", "c1"), source("unfetched", "")];
+        let text = describe_changes(&FleetStatus { sources, ..Default::default() }, &[]);
+        assert!(text.contains("so more may change: down, loading, unfetched.\n"), "{text}");
+    }
 
     #[test]
     fn guide_quotes_the_list_that_is_printed() {
