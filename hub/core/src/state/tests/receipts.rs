@@ -218,6 +218,44 @@ fn a_site_that_has_missed_a_rollback_is_not_restored_until_it_has_gone_back() {
 }
 
 #[test]
+fn a_site_that_has_missed_a_rollback_to_a_release_after_the_backup_goes_no_further_back() {
+    for before_resume in [&["c", "a", "b"][..], &ALL, &["a", "b"]] {
+        let (mut fixture, _) = start();
+        let in_backup = ship(&mut fixture, "c1b", 5);
+        let backup = fixture.hub.fleet.clone();
+        let target = ship(&mut fixture, "c2", 4);
+        let undone = ship(&mut fixture, "c3", 3);
+        let before = fixture.hub.fleet.clone();
+        let to = fixture.hub.fleet.find_rollback_target(&fixture.hub.bundle("web"), "").unwrap();
+        fixture.act(RolloutAction::RollBack { to }).unwrap();
+        settle(&mut fixture, target);
+        let lost = restore(&mut fixture, &backup);
+        fixture.publish("c3", 3);
+        for name in before_resume {
+            resync(&mut fixture, &[name], if *name == "c" { &before } else { &lost });
+        }
+        resume(&mut fixture);
+        if !before_resume.contains(&"c") {
+            settle(&mut fixture, target);
+            resync(&mut fixture, &["c"], &before);
+        }
+        [target, undone].into_iter().for_each(|pair| settle(&mut fixture, pair));
+        let c = fixture.hub.fleet.clusters()["c"].number;
+        assert_eq!((fixture.clusters_with(in_backup), fixture.clusters_with(undone)), (vec![], vec!["c"]));
+        assert!(not_rolled_back(&fixture.hub.bundle("web")).contains(c), "{before_resume:?}");
+
+        let [request] = &fixture.hub.fleet.backfill_requests("main")[..] else { panic!("not one request") };
+        assert_eq!((&*request.goals[0].commit, Vec::from_iter(request.clusters.keys())), ("c2", vec![&c]));
+        request.commands(|_, _| Some(target)).into_iter().for_each(|command| fixture.hub.queue.push(command));
+        fixture.hub.run();
+        settle(&mut fixture, target);
+        assert_eq!(fixture.clusters_with(target), ALL, "{before_resume:?}");
+        assert!(not_rolled_back(&fixture.hub.bundle("web")).is_empty());
+        assert_eq!(fixture.hub.fleet.backfill_requests("main"), []);
+    }
+}
+
+#[test]
 fn a_suspension_outlasts_the_resume() {
     let (mut fixture, old) = start();
     let backup = fixture.hub.fleet.clone();

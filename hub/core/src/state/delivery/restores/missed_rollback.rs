@@ -5,28 +5,49 @@
 //! | `c` | the rollback |
 //! |---|---|
 //! | has not reported yet | counts it as not rolled back |
-//! | runs 2, and the hub has its content of 1 | goes on to it |
-//! | runs 2, and the hub lacks that | counts it as not rolled back |
+//! | runs 2, and 1 is in the backup | goes on to it |
+//! | runs 2, and 1 is from after the backup | counts it as not rolled back, until a backfill has rendered 1 for it |
 //! | runs 1, or something older | leaves it alone |
 
 use std::sync::Arc;
 
+use hub_desired::goal::Pair;
+use roaring::RoaringBitmap;
+
 use crate::state::delivery::DeliveryHandler;
+use crate::state::delivery::restores::passed_release;
 use crate::state::rollout::Rollout;
 use crate::state::{Bundle, ClusterId, Delivery, PairId};
+
+/// The recalled rollback, while it is the bundle's rollout, and the clusters whose part in it is open.
+fn open_rollback(bundle: &Bundle) -> Option<(&Rollout, &RoaringBitmap)> {
+    let (number, untold) = bundle.proofs.recalled.as_ref()?.untold.as_ref()?;
+    let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.number == *number && !untold.is_empty())?;
+    Some((rollback, &untold.0))
+}
+
+/// Such a revision has only a guess for the clusters whose receipts do not name it.
+fn has_recalled_target(rollback: &Rollout) -> bool {
+    rollback.revision == Some(passed_release::revision_id(&rollback.commit))
+}
+
+/// The clusters that have reported, and whose target must be rendered. Others have confirmed that its commit renders as before.
+pub(super) fn unrendered(bundle: &Bundle) -> RoaringBitmap {
+    let release = bundle.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref());
+    let Some((_, untold)) = open_rollback(bundle).filter(|(rollback, _)| {
+        has_recalled_target(rollback) && release.is_some_and(|release| release.commit == rollback.commit)
+    }) else {
+        return RoaringBitmap::new();
+    };
+    untold.iter().filter(|cluster| bundle.assignments.unrestored.get(cluster).is_some_and(Option::is_some)).collect()
+}
 
 /// The bundle's goal must not be stale.
 pub(super) fn follow(handler: &mut DeliveryHandler<'_>, name: &str) {
     let Some(known) = handler.delivery.bundles.get(name).cloned() else { return };
-    let Some((number, untold)) = known.proofs.recalled.as_ref().and_then(|recalled| recalled.untold.as_ref()) else {
-        return;
-    };
-    let Some(rollback) = known.rollout.as_deref().filter(|rollout| rollout.number == *number && !untold.is_empty())
-    else {
-        return;
-    };
+    let Some((rollback, untold)) = open_rollback(&known) else { return };
     let mut bundle = Bundle::clone(&known);
-    for cluster in &untold.0 {
+    for cluster in untold {
         let has_reported = handler.membership.by_number(cluster).map(|(_, one)| handler.header.is_resynced(one));
         match (has_reported, bundle.assignments.pairs.get(&cluster).copied()) {
             (Some(false), Some(_)) => {
@@ -34,28 +55,77 @@ pub(super) fn follow(handler: &mut DeliveryHandler<'_>, name: &str) {
                     bundle.assignments.unrestored.insert(cluster, None);
                 }
             }
-            (Some(true), Some(assigned)) => settle(handler.delivery, &mut bundle, rollback, cluster, assigned),
+            (Some(true), Some(assigned)) if rollback.revision.is_none() || has_recalled_target(rollback) => {
+                await_target(handler.delivery, &mut bundle, rollback, cluster, assigned);
+            }
+            (Some(true), Some(assigned)) => {
+                let target = content_of_target(handler.delivery, &bundle, rollback, cluster);
+                settle(handler.delivery, &mut bundle, rollback, (cluster, assigned), target);
+            }
             _ => bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster)),
         }
     }
     if bundle != *known {
-        let goal = handler.delivery.goal_digest(&bundle);
-        bundle.rollout = Some(Arc::new(Rollout { goal, ..rollback.clone() }));
-        handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
+        store(handler.delivery, name, bundle);
     }
 }
 
-fn settle(delivery: &Delivery, bundle: &mut Bundle, rollback: &Rollout, cluster: ClusterId, assigned: PairId) {
-    let is_withdrawn = |id: PairId| {
-        bundle.proofs.rejected_in.iter().any(|(_, pair)| *pair == id)
-            || delivery.pairs.pair(id).is_some_and(|pair| bundle.proofs.rejected.contains(&pair.variant))
-    };
-    let target = content_of_target(delivery, bundle, rollback, cluster)
-        .filter(|id| !is_withdrawn(*id) && !bundle.proofs.track_record.has_failed(cluster, *id));
-    let is_ahead_of_pin = bundle.goals.pinned.is_some()
-        && target.is_some_and(|target| target != assigned)
-        && !bundle.is_older_than(cluster, &rollback.commit);
-    let is_undone = is_withdrawn(assigned) || is_ahead_of_pin;
+/// Takes the targets that a backfill has rendered for [`unrendered`] clusters.
+pub(super) fn fill(delivery: &mut Delivery, name: &str, rendered: &[(ClusterId, Pair)]) {
+    let Some(known) = delivery.bundles.get(name).cloned().filter(|_| !rendered.is_empty()) else { return };
+    let Some((rollback, _)) = open_rollback(&known) else { return };
+    let mut bundle = Bundle::clone(&known);
+    for &(cluster, pair) in rendered {
+        let Some(&assigned) = known.assignments.pairs.get(&cluster) else { continue };
+        delivery.lost.remove(&pair);
+        let target = delivery.pairs.intern(pair);
+        passed_release::set_content(delivery, &mut bundle, &rollback.commit, cluster, pair);
+        settle(delivery, &mut bundle, rollback, (cluster, assigned), Some(target));
+    }
+    store(delivery, name, bundle);
+}
+
+fn store(delivery: &mut Delivery, name: &str, mut bundle: Bundle) {
+    let goal = delivery.goal_digest(&bundle);
+    bundle.rollout.iter_mut().for_each(|rollback| Arc::make_mut(rollback).goal = goal);
+    delivery.bundles.insert(name.into(), Arc::new(bundle));
+}
+
+fn is_withdrawn(delivery: &Delivery, bundle: &Bundle, id: PairId) -> bool {
+    bundle.proofs.rejected_in.iter().any(|(_, pair)| *pair == id)
+        || delivery.pairs.pair(id).is_some_and(|pair| bundle.proofs.rejected.contains(&pair.variant))
+}
+
+fn may_be_ahead_of_pin(bundle: &Bundle, rollback: &Rollout, cluster: ClusterId) -> bool {
+    bundle.goals.pinned.is_some() && !bundle.is_older_than(cluster, &rollback.commit)
+}
+
+/// The cluster keeps what it runs.
+fn await_target(delivery: &Delivery, bundle: &mut Bundle, rollback: &Rollout, cluster: ClusterId, assigned: PairId) {
+    bundle.goals.in_force.insert(cluster, assigned);
+    let is_withdrawn = is_withdrawn(delivery, bundle, assigned);
+    if is_withdrawn {
+        bundle.proofs.reject_in(cluster, assigned);
+    }
+    if is_withdrawn || may_be_ahead_of_pin(bundle, rollback, cluster) {
+        bundle.assignments.unrestored.insert(cluster, Some(assigned));
+    } else {
+        bundle.assignments.unrestored.remove(&cluster);
+    }
+}
+
+fn settle(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    rollback: &Rollout,
+    (cluster, assigned): (ClusterId, PairId),
+    content: Option<PairId>,
+) {
+    let target = content
+        .filter(|id| !is_withdrawn(delivery, bundle, *id) && !bundle.proofs.track_record.has_failed(cluster, *id));
+    let is_ahead_of_pin =
+        content.is_some_and(|content| content != assigned) && may_be_ahead_of_pin(bundle, rollback, cluster);
+    let is_undone = is_withdrawn(delivery, bundle, assigned) || is_ahead_of_pin;
     bundle.goals.in_force.insert(cluster, target.filter(|_| is_undone).unwrap_or(assigned));
     if is_undone {
         bundle.proofs.reject_in(cluster, assigned);
@@ -67,10 +137,7 @@ fn settle(delivery: &Delivery, bundle: &mut Bundle, rollback: &Rollout, cluster:
     } else {
         bundle.assignments.unrestored.remove(&cluster);
     }
-    // A backfill may still bring the target.
-    if target.is_some() || rollback.revision.is_some() {
-        bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster));
-    }
+    bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster));
 }
 
 /// Only of a revision that has passed all waves, because the cluster's approvals are forgotten.

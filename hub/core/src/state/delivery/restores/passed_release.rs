@@ -18,6 +18,7 @@ use crate::state::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal};
 use crate::state::command::PassedRelease;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::restores::evidence::identify_adopted;
+use crate::state::delivery::restores::missed_rollback;
 use crate::state::delivery::rollouts::approvals::update_exemptions;
 use crate::state::{Bundle, ClusterId, Delivery, PairId};
 
@@ -30,15 +31,21 @@ fn awaited<'a>(delivery: &'a Delivery, bundle: &'a Bundle) -> impl Iterator<Item
 pub(in crate::state::delivery) fn request(delivery: &Delivery, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
     let commit = bundle.proofs.recalled.as_ref()?.release.as_ref()?.commit.clone();
     let lost = awaited(delivery, bundle).filter(|(.., pair)| delivery.lost.contains_key(pair));
-    let clusters = BTreeMap::from_iter(lost.map(|(cluster, _, pair)| (cluster, pair)));
+    let mut clusters = BTreeMap::from_iter(lost.map(|(cluster, _, pair)| (cluster, pair)));
+    let missed = missed_rollback::unrendered(bundle).into_iter();
+    clusters.extend(missed.filter_map(|cluster| Some((cluster, delivery.assigned(bundle, cluster)?))));
     let goals = vec![RetainedGoal { id: GoalId::Passed, commit, is_required: false }];
     (!clusters.is_empty()).then(|| BackfillRequest { bundle: name.into(), clusters, goals })
 }
 
 /// A cluster whose content has come out differently no longer awaits it.
 pub(in crate::state::delivery) fn backfill(delivery: &mut Delivery, command: &Backfill) {
+    let missed = delivery.bundles.get(&command.bundle).map(|bundle| missed_rollback::unrendered(bundle));
+    let mut targets = Vec::new();
     for one in &command.newcomers {
-        if one.pairs == [Some(one.latest)] {
+        let has_missed = missed.as_ref().is_some_and(|missed| missed.contains(one.cluster));
+        targets.extend(one.pairs.iter().flatten().filter(|_| has_missed).map(|pair| (one.cluster, *pair)));
+        if !has_missed && one.pairs == [Some(one.latest)] {
             delivery.lost.remove(&one.latest);
         } else {
             delivery.edit(&command.bundle, |bundle| {
@@ -48,6 +55,11 @@ pub(in crate::state::delivery) fn backfill(delivery: &mut Delivery, command: &Ba
             });
         }
     }
+    missed_rollback::fill(delivery, &command.bundle, &targets);
+}
+
+pub(super) fn revision_id(commit: &str) -> Digest {
+    Digest::of_parts([b"recalled".as_slice(), commit.as_bytes()])
 }
 
 /// Proves the awaited content that the hub has by now. The bundle's goal must not be stale.
@@ -68,14 +80,15 @@ pub(super) fn place(handler: &mut DeliveryHandler<'_>, name: &str, known: &Bundl
         delivery.contents_of(known, *cluster).into_iter().flatten().all(|(content, _)| content != *pair)
     };
     if let Some(release) = known.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref()) {
-        let id = Digest::of_parts([b"recalled".as_slice(), release.commit.as_bytes()]);
+        let id = revision_id(&release.commit);
+        let placed = Vec::from_iter(stored.iter().map(|(cluster, ..)| *cluster));
         if bundle.past.revisions.get(&id).is_some() {
-            set_contents(delivery, &mut bundle, id, &Vec::from_iter(stored.iter().map(|(cluster, ..)| *cluster)));
+            set_proven_contents(delivery, &mut bundle, &release.commit, &placed);
         } else if stored.iter().any(is_unknown) && add_revision(&mut bundle, id, release) {
             let proven = Vec::from_iter(bundle.proofs.proven.keys().copied());
-            set_contents(delivery, &mut bundle, id, &proven);
+            set_proven_contents(delivery, &mut bundle, &release.commit, &proven);
         }
-        continue_rollback(delivery, &mut bundle, id, release);
+        continue_rollback(delivery, &mut bundle, release, &placed);
     }
     identify_adopted(handler, &mut bundle);
     update_exemptions(handler.delivery, &mut bundle);
@@ -96,36 +109,43 @@ fn add_revision(bundle: &mut Bundle, id: Digest, release: &PassedRelease) -> boo
     true
 }
 
-/// Gives the revision the proven content of these clusters.
-fn set_contents(delivery: &Delivery, bundle: &mut Bundle, id: Digest, clusters: &[ClusterId]) {
-    let before = bundle.clone();
-    let Some((at, revision)) = before.past.revisions.iter().enumerate().find(|(_, one)| one.id == id) else { return };
+fn set_proven_contents(delivery: &Delivery, bundle: &mut Bundle, commit: &str, clusters: &[ClusterId]) {
     for &cluster in clusters {
         let proven =
-            before.proofs.proven.get(&cluster).filter(|id| !before.proofs.rejected_in.contains(&(cluster, **id)));
-        let mut contents = delivery.contents_of(&before, cluster);
-        if let (Some(pair), Some(content)) = (delivery.pair_of(proven.copied()), contents.get_mut(at))
-            && !before.proofs.rejected.contains(&pair.variant)
-            && content.is_none_or(|(known, _)| known != pair)
+            bundle.proofs.proven.get(&cluster).filter(|id| !bundle.proofs.rejected_in.contains(&(cluster, **id)));
+        if let Some(pair) = delivery.pair_of(proven.copied())
+            && !bundle.proofs.rejected.contains(&pair.variant)
         {
-            *content = Some((pair, &revision.commit));
-            Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
+            set_content(delivery, bundle, commit, cluster, pair);
         }
     }
 }
 
-/// A recalled rollback to the release now reaches the clusters that still run what it undoes.
-fn continue_rollback(delivery: &Delivery, bundle: &mut Bundle, id: Digest, release: &PassedRelease) {
+/// Stores a cluster's content in the revision that was added for `commit`.
+pub(super) fn set_content(delivery: &Delivery, bundle: &mut Bundle, commit: &str, cluster: ClusterId, pair: Pair) {
+    let (before, id) = (bundle.clone(), revision_id(commit));
+    let Some(at) = before.past.revisions.iter().position(|one| one.id == id) else { return };
+    let mut contents = delivery.contents_of(&before, cluster);
+    if let Some(content) = contents.get_mut(at).filter(|content| content.is_none_or(|(known, _)| known != pair)) {
+        *content = Some((pair, commit));
+        Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
+    }
+}
+
+/// A recalled rollback to the release now reaches those of the `placed` clusters that still run what it undoes. What the
+/// others have proven is older than the release.
+fn continue_rollback(delivery: &Delivery, bundle: &mut Bundle, release: &PassedRelease, placed: &[ClusterId]) {
     if bundle.rollout.as_ref().is_none_or(|rollout| !rollout.is_rollback || rollout.commit != release.commit) {
         return;
     }
     let is_withdrawn = |cluster: &ClusterId| {
         bundle.goals.in_force.get(cluster).is_some_and(|pair| bundle.proofs.rejected_in.contains(&(*cluster, *pair)))
     };
-    let stranded = bundle.assignments.unrestored.keys().filter(|cluster| is_withdrawn(cluster));
+    let stranded = placed.iter().filter(|one| bundle.assignments.unrestored.contains_key(one) && is_withdrawn(one));
     let targets = Vec::from_iter(stranded.filter_map(|cluster| Some((*cluster, *bundle.proofs.proven.get(cluster)?))));
     bundle.goals.in_force.extend(targets);
-    let (goal, revision) = (delivery.goal_digest(bundle), bundle.past.revisions.get(&id).map(|one| one.id));
+    let (goal, revision) =
+        (delivery.goal_digest(bundle), bundle.past.revisions.get(&revision_id(&release.commit)).map(|one| one.id));
     for rollback in bundle.rollout.iter_mut().map(Arc::make_mut) {
         (rollback.goal, rollback.revision) = (goal, rollback.revision.or(revision));
     }
