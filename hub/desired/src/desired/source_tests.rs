@@ -195,6 +195,19 @@ fn reports_each_source_over_the_limit() {
     assert!(parsed.defects[0].message.contains(&limits::SOURCES_MAX.to_string()), "{:?}", parsed.defects);
 }
 
+#[test]
+fn more_sources_than_an_older_replica_reads_wait_for_its_upgrade() {
+    let feature = crate::feature::Feature::ManyTeams;
+    for (count, waits) in [(limits::SOURCES_BEFORE_UPGRADE_MAX, false), (limits::SOURCES_BEFORE_UPGRADE_MAX + 1, true)]
+    {
+        let text: String =
+            (0..count).map(|at| document("Source", &format!("s{at}"), "{url: \"https://h/x\"}")).collect();
+        let catalog = parse(&snapshot(&[("drover.yaml", &text)]), "main", None, &mut Cache::default()).catalog;
+        assert_eq!(catalog.features_above(feature.level() - 1).contains(&feature), waits, "{count}");
+        assert_eq!(catalog.features_above(feature.level()), []);
+    }
+}
+
 /// Each bundle has its own folder with `files` files, and depends on the previous bundle.
 fn monorepo(bundles: usize, files: usize) -> Snapshot {
     let mut all = BTreeMap::new();

@@ -13,6 +13,7 @@ pub(super) mod staging;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use hub_desired::feature::Feature;
 use hub_desired::goal::UnrenderedGap;
 use imbl::{OrdMap, Vector};
 use proto_model::live_fields::FieldDefinitions;
@@ -164,11 +165,12 @@ impl SourceHandler<'_> {
         name::check_source(source).map_err(|error| Refused::Invalid(error.to_string()))?;
         let known = self.sources.by_name.get(source);
         let same = known.is_some_and(|one| one.url == url && one.reference == reference && one.path == path);
-        if known.is_none() && self.sources.by_name.len() > limits::SOURCES_MAX {
-            return Err(Refused::Invalid(format!(
-                "a hub can follow at most {} additional sources",
-                limits::SOURCES_MAX
-            )));
+        let max = match self.header.supports(Feature::ManyTeams) {
+            true => limits::SOURCES_MAX,
+            false => limits::SOURCES_BEFORE_UPGRADE_MAX,
+        };
+        if known.is_none() && self.sources.by_name.len() > max {
+            return Err(Refused::Invalid(format!("a hub can follow at most {max} additional sources")));
         }
         if !same {
             if let Some(head) = known.and_then(|one| one.head.as_ref()) {

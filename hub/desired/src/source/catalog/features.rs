@@ -32,6 +32,12 @@ impl Catalog {
             let is_in_text = |feature: &Feature| match feature {
                 Feature::Profiles => !self.used_facts().is_empty(),
                 Feature::PathVariables => self.bundles.values().any(|item| !item.spec.path_variables().is_empty()),
+                // It would drop the declarations past its limits, and remove the bundles of such a source.
+                Feature::ManyTeams => {
+                    self.sources.len() > crate::limits::SOURCES_BEFORE_UPGRADE_MAX
+                        || self.receivers.len() > crate::limits::RECEIVERS_BEFORE_UPGRADE_MAX
+                        || self.role_bindings.len() > crate::limits::ROLE_BINDINGS_BEFORE_UPGRADE_MAX
+                }
                 _ => false,
             };
             features.retain(|feature| is_in_text(feature) || feature.fields().iter().any(|field| uses(&stored, field)));
