@@ -13,6 +13,7 @@ mod lost_bodies;
 mod membership;
 mod metric_gates;
 mod monitor;
+mod publish_queue;
 mod publisher;
 mod pushes;
 mod relay;

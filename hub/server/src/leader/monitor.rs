@@ -2,7 +2,7 @@
 //!
 //! The leader shares the result with the other replicas, so that each of them can explain why a cluster is waiting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use hub_core::leader::proposals::ProposalQueue;
 use hub_core::leader::wall_clock::{SKEW_MILLIS_MAX, is_log_ahead};
 use hub_core::planner::{self, Maintenance};
 use hub_core::state::command::{Command, Departure, LastSeen};
-use hub_core::state::{Bundle, Cluster, Fleet};
+use hub_core::state::{Bundle, Cluster, Fleet, Source};
 use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Catalog;
 use hub_views::status::{Connection, StatusSource as _};
@@ -52,6 +52,8 @@ pub(super) struct RolloutMonitor {
     /// `None` after a change of clusters or catalogs.
     maintenance: Option<Arc<Maintenance>>,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
+    /// The sources when `catalogs` was last complete.
+    loaded_sources: OrdMap<String, Source>,
     /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
     idle: BTreeMap<String, Arc<Bundle>>,
     was_impaired: bool,
@@ -222,13 +224,20 @@ impl RolloutMonitor {
 
     /// Loads the current catalogs from the body store, which works while Git is unreachable.
     fn load_catalogs(&mut self, fleet: &Fleet, bodies: &BodyCache) {
-        let heads = || fleet.sources().values().filter_map(|source| Some(source.head.as_ref()?.catalog));
-        if self.catalogs.extract_if(.., |digest, _| heads().all(|head| head != *digest)).count() > 0 {
+        if fleet.sources().ptr_eq(&self.loaded_sources) {
+            return;
+        }
+        let heads = fleet.sources().values().filter_map(|source| Some(source.head.as_ref()?.catalog));
+        let heads: BTreeSet<Digest> = heads.collect();
+        if self.catalogs.extract_if(.., |digest, _| !heads.contains(digest)).count() > 0 {
             self.maintenance = None;
         }
-        for digest in heads().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
-            self.catalogs.extend(bodies.catalog(&digest).map(|catalog| (digest, catalog)));
+        for digest in heads.iter().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
+            self.catalogs.extend(bodies.catalog(digest).map(|catalog| (*digest, catalog)));
             self.maintenance = None;
+        }
+        if self.catalogs.len() == heads.len() {
+            self.loaded_sources = fleet.sources().clone();
         }
     }
 

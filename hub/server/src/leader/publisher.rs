@@ -5,7 +5,6 @@
 //! that the leader keeps proposing other entries.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +22,7 @@ use tracing::{debug, debug_span, error, info};
 use super::CommandError;
 use super::cluster_changes::ClusterChanges;
 use super::goals::{GoalInputs, Planned, RENDERINGS_PER_COMMAND, plan};
+use super::publish_queue::PublishQueue;
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
 use crate::runtime::panicked;
@@ -82,7 +82,9 @@ pub(super) struct Publisher {
     metrics: Arc<Metrics>,
     guard: Guard,
     heads: BTreeMap<String, Arc<PreparedCommit>>,
-    dirty: BTreeSet<String>,
+    /// Sources whose discarded commit has affected the others, which must follow their next one.
+    moved: BTreeSet<String>,
+    dirty: PublishQueue,
     /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
     /// Sources whose commit uses declarations that not all replicas support yet.
@@ -95,8 +97,6 @@ pub(super) struct Publisher {
     has_new_freezes: bool,
     /// Whether stored freezes may be gone from it.
     has_old_freezes: bool,
-    /// The source served last, for round-robin order.
-    last_served: String,
     clusters: ClusterChanges,
     planning: Option<Planning>,
     /// The source whose commands are in flight, and how many remain.
@@ -124,14 +124,14 @@ impl Publisher {
             metrics,
             guard,
             heads: BTreeMap::new(),
-            dirty: BTreeSet::new(),
+            moved: BTreeSet::new(),
+            dirty: PublishQueue::default(),
             failed: BTreeSet::new(),
             awaiting_level: BTreeSet::new(),
             has_stale_bindings: false,
             bindings_level: 0,
             has_new_freezes: false,
             has_old_freezes: false,
-            last_served: String::new(),
             clusters: ClusterChanges::default(),
             planning: None,
             in_flight: None,
@@ -152,18 +152,17 @@ impl Publisher {
             self.status.update_source(&source, |state| state.unpublished = Some(reason));
         }
         let before = self.heads.insert(source.clone(), Arc::clone(&prepared));
-        self.clusters.watch_for(self.heads.values().map(|head| &*head.catalog));
-        let is_same = |before: &PreparedCommit| {
-            before.catalog.clusters == prepared.catalog.clusters
-                && before.catalog.variable_sets == prepared.catalog.variable_sets
-                && before.catalog.health_checks == prepared.catalog.health_checks
-                && before.catalog.policies == prepared.catalog.policies
-        };
-        // Clusters, variable sets, health checks and policies affect the bundles of every source.
-        if before.is_some_and(|before| is_same(&before)) {
-            self.dirty.insert(source);
-        } else {
+        let none = Catalog::default();
+        let (old, new) = (before.as_ref().map_or(&none, |before| &before.catalog), &*prepared.catalog);
+        if old.used_facts() != new.used_facts() || old.variable_sets != new.variable_sets {
+            self.clusters.watch_for(self.heads.values().map(|head| &*head.catalog));
+        }
+        if self.moved.remove(&source) || affects_other_sources(old, new) {
             self.dirty.extend(self.heads.keys().cloned());
+        }
+        match before.is_some_and(|before| before.commit != prepared.commit) {
+            true => self.dirty.add_pushed(source),
+            false => self.dirty.extend([source]),
         }
     }
 
@@ -172,7 +171,9 @@ impl Publisher {
         if let Some(planning) = &mut self.planning {
             planning.source.take_if(|own| own == source);
         }
-        self.heads.remove(source);
+        if self.heads.remove(source).is_some_and(|head| affects_other_sources(&head.catalog, &Catalog::default())) {
+            self.moved.insert(source.to_owned());
+        }
         self.last.remove(source);
         self.dirty.remove(source);
         self.failed.remove(source);
@@ -181,7 +182,7 @@ impl Publisher {
     }
 
     pub(super) fn retry(&mut self) {
-        self.dirty.append(&mut self.failed);
+        self.dirty.extend(std::mem::take(&mut self.failed));
     }
 
     /// The next commands to propose, if any.
@@ -213,8 +214,7 @@ impl Publisher {
         // At a higher level, a defect may hold only some clusters, and a head can say more about its bundle.
         let outdated = self.last.extract_if(.., |_, last| last.level != state.fleet().level());
         self.dirty.extend(outdated.map(|(source, _)| source));
-        while let Some(source) = self.ready() {
-            self.last_served.clone_from(&source);
+        while let Some(source) = self.take_ready() {
             self.planning = self.start_planning(source, state);
             if self.planning.is_some() {
                 return Ok(None);
@@ -275,15 +275,13 @@ impl Publisher {
 
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
     /// variables.
-    fn ready(&self) -> Option<String> {
+    fn take_ready(&mut self) -> Option<String> {
         let has_root = self.heads.contains_key(ROOT_SOURCE) && !self.awaiting_level.contains(ROOT_SOURCE);
-        let is_ready = |source: &&String| *source == ROOT_SOURCE || has_root;
-        round_robin(&self.dirty, &self.last_served).find(is_ready).cloned()
+        self.dirty.pop(|source| source == ROOT_SOURCE || has_root)
     }
 
     /// `None` if the source has nothing that can be published.
     fn start_planning(&mut self, source: String, state: &FleetState) -> Option<Planning> {
-        self.dirty.remove(&source);
         let head = self.heads.get(&source).cloned()?;
         if let Some(feature) = missing_feature(state.fleet(), &head) {
             let reason = format!(
@@ -314,7 +312,7 @@ impl Publisher {
         match planned {
             Ok(Planned::Declaration(command)) => {
                 // Goals follow once the clusters have their numbers.
-                self.dirty.insert(source.clone());
+                self.dirty.extend([source.clone()]);
                 self.in_flight = Some((source, 1));
                 Some(vec![*command])
             }
@@ -419,10 +417,17 @@ impl Publisher {
     }
 }
 
-/// Round-robin order, starting after `last`, so that a busy source cannot starve the others.
-fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterator<Item = &'a String> {
-    let after = (Bound::Excluded(last), Bound::Unbounded);
-    sources.range::<str, _>(after).chain(sources.range::<str, _>((Bound::Unbounded, Bound::Included(last))))
+/// Whether a source's new catalog changes what the bundles of every source get. Other sources can use all of the
+/// root's policies, and only the default of any other.
+fn affects_other_sources(old: &Catalog, new: &Catalog) -> bool {
+    let has_shared_policies = |catalog: &Catalog| {
+        !catalog.policies.is_empty()
+            && (catalog.may.is_none() || desired::SharedDeclarations::of([catalog]).default_policy().is_some())
+    };
+    old.clusters != new.clusters
+        || old.variable_sets != new.variable_sets
+        || old.health_checks != new.health_checks
+        || old.policies != new.policies && [old, new].into_iter().any(has_shared_policies)
 }
 
 fn is_publish_command(command: &Command) -> bool {
@@ -431,19 +436,4 @@ fn is_publish_command(command: &Command) -> bool {
         || matches!(command, Command::Freeze(_)) && !command.is_leader_generated()
         || matches!(command, Command::RoleBinding { .. } | Command::PermitPolicies { .. })
         || matches!(command, Command::LiveFields { .. } | Command::Fill { .. })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn serves_sources_round_robin() {
-        let sources: BTreeSet<String> = ["a", "b", "main"].map(str::to_owned).into();
-        let order = |last: &str| round_robin(&sources, last).map(|name| &**name).collect::<Vec<_>>().join(" ");
-        assert_eq!(order(""), "a b main");
-        assert_eq!(order("a"), "b main a");
-        assert_eq!(order("main"), "a b main");
-        assert_eq!(order("gone"), "main a b");
-    }
 }

@@ -1,6 +1,7 @@
 //! Delivers one receiver's queue in order, and removes the messages that are done from the log.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hub_core::state::Fleet;
@@ -17,7 +18,6 @@ use crate::limits;
 use crate::metrics::notifications::Outcome;
 use crate::rate_limit::random_below;
 use crate::runtime::{panicked, unix_millis};
-use crate::storage::state_machine;
 
 pub(super) struct Delivery {
     receiver: String,
@@ -48,18 +48,20 @@ impl Delivery {
         }
     }
 
-    /// Runs until the log stops.
-    pub(super) async fn run(mut self) {
-        let mut applied = self.queues.log.subscribe();
+    /// Runs until it is dropped.
+    pub(super) async fn run(mut self, queued: Arc<tokio::sync::Notify>, checks: Arc<tokio::sync::Mutex<()>>) {
         // Report unusable credentials when the receiver is declared, not at its first message.
+        let turn = tokio::select! {
+            turn = checks.lock() => Some(turn),
+            () = queued.notified() => None,
+        };
         if let Err(reason) = self.client().await {
             warn!(receiver = self.receiver, reason, "cannot use the receiver");
         }
+        drop(turn);
         loop {
-            let has_messages =
-                |fleet: &Fleet| fleet.recovery().is_none() && fleet.notifications().queues.contains_key(&self.receiver);
-            if applied.wait_for(|now| has_messages(state_machine::fleet(now))).await.is_err() {
-                return;
+            while !self.has_messages(self.queues.log.state().fleet()) {
+                queued.notified().await;
             }
             let (done, delay) = self.send_batch().await;
             if let Some(through) = done {
@@ -69,6 +71,10 @@ impl Delivery {
             }
             tokio::time::sleep(delay).await;
         }
+    }
+
+    fn has_messages(&self, fleet: &Fleet) -> bool {
+        fleet.recovery().is_none() && fleet.notifications().queues.contains_key(&self.receiver)
     }
 
     /// Returns the number of the last message that is done, and how long to wait before the next batch.

@@ -144,7 +144,16 @@ impl Notifier {
 #[derive(Default)]
 struct Deliveries {
     tasks: JoinSet<()>,
-    running: BTreeMap<String, (ReceiverSpec, AbortHandle)>,
+    running: BTreeMap<String, Running>,
+    /// Receivers check their credentials one at a time, because each check reads the system's CAs.
+    checks: Arc<tokio::sync::Mutex<()>>,
+}
+
+struct Running {
+    spec: ReceiverSpec,
+    task: AbortHandle,
+    /// Signals that its queue has messages. Watching the log would wake every receiver for each entry.
+    queued: Arc<tokio::sync::Notify>,
 }
 
 impl Deliveries {
@@ -152,7 +161,7 @@ impl Deliveries {
     fn reconcile(&mut self, receivers: &BTreeMap<String, ReceiverSpec>, notifier: &Notifier, state: &FleetState) {
         let metrics = &notifier.queues.metrics.notifications;
         while self.tasks.try_join_next().is_some() {}
-        self.running.retain(|name, (spec, task)| {
+        self.running.retain(|name, Running { spec, task, .. }| {
             let is_current = receivers.get(name) == Some(spec) && !task.is_finished();
             if !is_current {
                 task.abort();
@@ -161,11 +170,16 @@ impl Deliveries {
             is_current
         });
         for (name, spec) in receivers {
-            metrics.set_queued(name, state.fleet().notifications().queues.get(name).map_or(0, imbl::Vector::len));
-            self.running.entry(name.clone()).or_insert_with(|| {
-                let delivery = Delivery::new(name, spec, notifier);
-                (spec.clone(), self.tasks.spawn(delivery.run()))
+            let length = state.fleet().notifications().queues.get(name).map_or(0, imbl::Vector::len);
+            metrics.set_queued(name, length);
+            let running = self.running.entry(name.clone()).or_insert_with(|| {
+                let (delivery, queued) = (Delivery::new(name, spec, notifier), Arc::default());
+                let task = self.tasks.spawn(delivery.run(Arc::clone(&queued), Arc::clone(&self.checks)));
+                Running { spec: spec.clone(), task, queued }
             });
+            if length > 0 {
+                running.queued.notify_one();
+            }
         }
     }
 }

@@ -47,19 +47,13 @@ pub(super) async fn supervise(service: Arc<SourceService>, dirs: SourceDirs, fet
         retired: BTreeSet::new(),
     };
     loop {
-        applied.mark_unchanged();
-        let before = RelevantState::of(supervisor.service.log.state().fleet());
-        let succeeded = supervisor.reconcile().await.unwrap_or_else(|reason| {
+        let before = supervisor.relevant_state(supervisor.service.log.state().fleet());
+        if let Err(reason) = supervisor.reconcile().await {
             warn!(reason = reason.to_string(), "cannot read the declared sources; keeping the current ones");
-            false
-        });
-        // After a failure, wait for a relevant change. Waking on any entry would loop on this task's own rejected
-        // entries.
+        }
+        // Waking on any entry would compare all sources each time, and loop on this task's own rejected entries.
         let changed = async {
-            match succeeded {
-                true => applied.changed().await.is_ok(),
-                false => applied.wait_for(|now| RelevantState::of(state_machine::fleet(now)) != before).await.is_ok(),
-            }
+            applied.wait_for(|now| supervisor.relevant_state(state_machine::fleet(now)) != before).await.is_ok()
         };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -76,16 +70,9 @@ pub(super) async fn supervise(service: Arc<SourceService>, dirs: SourceDirs, fet
 #[derive(PartialEq)]
 struct RelevantState {
     catalog: Option<Digest>,
-    /// Each source, and whether it still has bundles.
-    sources: Vec<(String, bool)>,
-}
-
-impl RelevantState {
-    fn of(fleet: &Fleet) -> Self {
-        let root = fleet.sources().get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
-        let sources = fleet.sources().keys().map(|name| (name.clone(), has_bundles(fleet, name))).collect();
-        Self { catalog: root.map(|head| head.catalog), sources }
-    }
+    sources: usize,
+    /// The retired sources whose last bundle is gone.
+    emptied: Vec<String>,
 }
 
 struct Supervisor {
@@ -149,8 +136,8 @@ fn steps(
         None => Step::Follow(Box::new(spec.clone())),
     });
     let mut steps = Vec::new();
-    let is_wanted = |name: &String| name == ROOT_SOURCE || wanted.iter().any(|spec| spec.name == *name);
-    for name in fleet.sources().keys().filter(|name| !is_wanted(name)) {
+    let names: BTreeSet<&str> = wanted.iter().map(|spec| &*spec.name).chain([ROOT_SOURCE]).collect();
+    for name in fleet.sources().keys().filter(|name| !names.contains(name.as_str())) {
         if !retired.contains(name) {
             steps.push(Step::Retire(name.clone()));
         } else if !has_bundles(fleet, name) {
@@ -175,12 +162,17 @@ fn has_bundles(fleet: &Fleet, source: &str) -> bool {
 }
 
 impl Supervisor {
-    /// Returns whether every step succeeded.
-    async fn reconcile(&mut self) -> Result<bool, SourceError> {
+    fn relevant_state(&self, fleet: &Fleet) -> RelevantState {
+        let root = fleet.sources().get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
+        let emptied = self.retired.iter().filter(|name| !has_bundles(fleet, name)).cloned().collect();
+        RelevantState { catalog: root.map(|head| head.catalog), sources: fleet.sources().len(), emptied }
+    }
+
+    async fn reconcile(&mut self) -> Result<(), SourceError> {
         let state = self.service.log.state();
         // Until the root has been read, its declarations are unknown, so nothing is stopped.
         let root = state.fleet().sources().get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
-        let Some(digest) = root.map(|head| head.catalog) else { return Ok(true) };
+        let Some(digest) = root.map(|head| head.catalog) else { return Ok(()) };
         if self.catalog != Some(digest) {
             self.declared = self.read(digest).await?;
             self.catalog = Some(digest);
@@ -197,17 +189,15 @@ impl Supervisor {
         self.service.status.retain_sources(|name| {
             name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources().contains_key(name)
         });
-        let mut succeeded = true;
         for step in steps(state.fleet(), &wanted, &running, &self.retired) {
             let name = step.source().to_owned();
             if let Err(reason) = self.execute(step, state.fleet()).await {
                 // Continue with the other sources; this one is retried later.
                 warn!(source = name, reason = reason.to_string(), "cannot start or stop a declared source");
                 self.service.status.update_source(&name, |state| state.error = Some(reason.to_string()));
-                succeeded = false;
             }
         }
-        Ok(succeeded)
+        Ok(())
     }
 
     async fn execute(&mut self, step: Step, fleet: &Fleet) -> Result<(), SourceError> {
