@@ -1,5 +1,6 @@
 //! Reads and validates a token file, or the files of a folder laid out like a mounted Kubernetes Secret.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -98,6 +99,8 @@ pub struct Credentials {
     /// Output of ssh-keyscan.
     pub known_hosts: Option<Secret>,
     pub tls: Tls,
+    /// Equal for folders with the same CAs and client certificate; 0 if there are none.
+    pub tls_fingerprint: u64,
     /// Whether the folder has the files of a GitHub App.
     pub has_app: bool,
     /// Whether `login` is that app's installation token.
@@ -157,6 +160,7 @@ impl Folder<'_> {
             ssh_key: self.read_any(SSH_KEY, true)?.map(|(path, bytes)| ssh_key(&path, &bytes)).transpose()?,
             known_hosts: self.read_any(KNOWN_HOSTS, false)?.map(|(_, bytes)| bytes),
             tls: self.tls()?,
+            tls_fingerprint: self.tls_fingerprint()?,
             has_app: self.has_app(),
             uses_app: false,
         })
@@ -220,6 +224,12 @@ impl Folder<'_> {
         let authorities = self.read_any(CA, false)?.map(|(path, bytes)| authorities(&path, &bytes)).transpose()?;
         let identity = self.client()?.map(|(path, certificate, key)| identity(&path, &certificate, &key));
         Ok(Tls { authorities, identity: identity.transpose()? })
+    }
+
+    fn tls_fingerprint(&self) -> Result<u64, Error> {
+        let (authorities, client) = (self.read_any(CA, false)?, self.client()?);
+        let files = [authorities.as_ref().map(|(_, pem)| &pem[..]), client.as_ref().map(|(_, pem, _)| &pem[..])];
+        Ok(if files == [None; 2] { 0 } else { BuildHasherDefault::<DefaultHasher>::new().hash_one(files) })
     }
 
     /// Returns the client certificate's path, the certificate and its key.

@@ -20,7 +20,7 @@ use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 use crate::github_app::{AppTokens, GitHubApp, Permission};
 use crate::rate_limit::RateLimits;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
-use crate::{limits, local, mirror, ssh};
+use crate::{limits, local, mirror, probe, ssh};
 
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
@@ -40,6 +40,7 @@ pub struct Fetcher {
     private: Option<PathBuf>,
     app_tokens: AppTokens,
     rate_limits: RateLimits,
+    probe_clients: probe::Clients,
     budget: Arc<Budget>,
 }
 
@@ -66,6 +67,7 @@ impl Fetcher {
             private,
             app_tokens: AppTokens::default(),
             rate_limits: RateLimits::default(),
+            probe_clients: probe::Clients::default(),
             budget: Arc::default(),
         }
     }
@@ -145,6 +147,14 @@ impl Fetcher {
 
     pub(crate) fn rate_limits(&self) -> &RateLimits {
         &self.rate_limits
+    }
+
+    pub(crate) fn probe_clients(&self) -> &probe::Clients {
+        &self.probe_clients
+    }
+
+    pub(crate) fn probe_timeout(&self) -> Duration {
+        self.deadline.min(Duration::from_secs(limits::PROBE_SECS_MAX))
     }
 
     pub(crate) fn app_tokens(&self) -> &AppTokens {

@@ -16,6 +16,12 @@ pub const PULL_REQUEST_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const PULL_REQUEST_SECS_MAX: u64 = 60;
 
 pub const FETCH_SECS_MAX: u64 = 300;
+/// The request that asks whether a ref has moved. A fetch waits as long for each response.
+pub const PROBE_SECS_MAX: u64 = 30;
+/// Its response, which also lists the refs whose names only start alike.
+pub const PROBE_BYTES_MAX: usize = 64 * 1024;
+/// Connections to one server that stay open between such requests.
+pub const PROBE_IDLE_CONNECTIONS_MAX: usize = 8;
 /// SSH connect timeout and keepalive interval.
 pub const SSH_CONNECT_SECS_MAX: u64 = 20;
 /// One request to GitHub's API for an app's installation or token.

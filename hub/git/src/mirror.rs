@@ -74,7 +74,7 @@ pub(crate) fn head_commit(repository: &gix::Repository) -> Option<ObjectId> {
 }
 
 /// The commit or tag object that the most recently fetched ref points to.
-fn head_object(repository: &gix::Repository) -> Option<ObjectId> {
+pub(crate) fn head_object(repository: &gix::Repository) -> Option<ObjectId> {
     repository.try_find_reference(HEAD).ok()??.target().try_id().map(ToOwned::to_owned)
 }
 

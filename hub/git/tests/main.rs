@@ -7,6 +7,7 @@ mod faults;
 mod hosts;
 mod images;
 mod local;
+mod probe;
 mod pushed;
 mod read;
 mod remote;

@@ -306,7 +306,11 @@ pub const BOOTSTRAP_RETRY_MILLIS: u64 = 1_000;
 /// The bootstrap listener's public key allows offline guessing, so the secret must be long and random.
 pub const BOOTSTRAP_SECRET_BYTES_MIN: usize = 32;
 
-/// Concurrent source fetches, not counting the root source. Also the concurrent chart fetches of one source.
+/// The least time between the starts of two polls of remote sources, other than the root.
+pub const POLL_SPACING_MILLIS: u64 = 20;
+/// How long a source is polled by fetches after its server has left a probe unanswered.
+pub const PROBE_PAUSE_SECS: u64 = 600;
+/// Concurrent source fetches in each queue, not counting the root source. Also the concurrent chart fetches of one source.
 pub const FETCHES_MAX: usize = 16;
 /// Concurrent fetches from one host.
 pub const FETCHES_PER_HOST_MAX: usize = 4;

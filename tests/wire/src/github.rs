@@ -4,10 +4,9 @@
 //! Its port is also an HTTP proxy, and it rejects clients that bypass that proxy. Its certificate is from a private CA.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Seek as _, Write as _};
+use std::io::{BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -20,6 +19,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde_json::{Value as Json, json};
+
+use crate::git_http::Request;
 
 pub const APP_ID: &str = "7";
 pub const INSTALLATION_ID: &str = "42";
@@ -211,51 +212,5 @@ fn git(request: &Request, state: &Mutex<State>) -> Result<(u16, String, Vec<u8>)
     }
     let root = state.repositories.get(name).context("no repository")?.join(".git");
     drop(state);
-    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let mut body = tempfile::tempfile()?;
-    body.write_all(&request.body)?;
-    body.rewind()?;
-    let mut backend = Command::new("git");
-    backend.arg("http-backend").stdin(body).env("GIT_PROJECT_ROOT", root).env("GIT_HTTP_EXPORT_ALL", "1");
-    backend.envs([("GIT_CONFIG_GLOBAL", "/dev/null"), ("PATH_INFO", path), ("QUERY_STRING", query)]);
-    backend.env("REQUEST_METHOD", &request.method).env("CONTENT_TYPE", request.header("content-type"));
-    let output = backend.env("GIT_PROTOCOL", request.header("git-protocol")).output()?.stdout;
-    let end = output.windows(4).position(|part| part == b"\r\n\r\n").context("no CGI headers")?;
-    Ok((200, String::from_utf8(output[..end].to_vec())?, output[end + 4..].to_vec()))
-}
-
-struct Request {
-    method: String,
-    /// With the query.
-    path: String,
-    headers: BTreeMap<String, String>,
-    body: Vec<u8>,
-}
-
-impl Request {
-    fn read(reader: &mut impl BufRead) -> Result<Self> {
-        let head: Vec<String> = reader.lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-        let [method, path, _] = head.first().context("no request")?.split(' ').collect::<Vec<_>>()[..] else {
-            bail!("not HTTP")
-        };
-        let headers = head.iter().filter_map(|line| line.split_once(": "));
-        let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
-        let mut request = Self { method: method.to_owned(), path: path.to_owned(), headers, body: Vec::new() };
-        request.body = vec![0; request.header("content-length").parse().unwrap_or(0)];
-        reader.read_exact(&mut request.body)?;
-        while request.header("transfer-encoding") == "chunked" {
-            let length = usize::from_str_radix(&reader.lines().next().context("no chunk")??, 16)?;
-            let mut chunk = vec![0; length + 2];
-            reader.read_exact(&mut chunk)?;
-            request.body.extend(&chunk[..length]);
-            if length == 0 {
-                break;
-            }
-        }
-        Ok(request)
-    }
-
-    fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", String::as_str)
-    }
+    request.run_backend(&root, rest)
 }

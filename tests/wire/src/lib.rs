@@ -4,6 +4,7 @@
 pub mod access;
 pub mod drill;
 pub mod faults;
+pub mod git_http;
 pub mod github;
 pub mod history;
 pub mod hub;

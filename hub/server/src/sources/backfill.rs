@@ -200,7 +200,7 @@ impl Job<'_> {
         let source = self.spec.git_source(None).map_err(hub_git::FetchError::from)?;
         // The signature was verified when the commit was the head, and may have been that of a tag.
         let source = hub_git::Source { reference: commit.to_owned(), dir: dir.clone(), signers: None, ..source };
-        let permit = self.service.fetches.acquire(&hub_git::host(&self.spec.url)).await;
+        let permit = self.service.fetches.routine.acquire(&hub_git::host(&self.spec.url)).await;
         self.fetcher.fetch(&source).await?;
         drop(permit);
         self.compile(commit, dir).await

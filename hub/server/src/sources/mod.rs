@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** only the leader reads sources. All tasks here start with a term and are aborted when it ends.
 
+mod admission;
 mod backfill;
 mod compile;
 mod error;
@@ -24,7 +25,6 @@ use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
 
-use crate::fetch_limiter::FetchLimiter;
 use crate::leader::LeaderHandle;
 use crate::metrics::Metrics;
 use crate::rendering::RenderService;
@@ -33,6 +33,7 @@ use crate::status::StatusStore;
 use crate::storage::{BodyCache, LogReader};
 use crate::traces::Tracer;
 
+use admission::FetchQueues;
 use error::SourceError;
 pub(crate) use images::ImageScheduler;
 pub(crate) use root::{check_root, run};
@@ -47,8 +48,7 @@ pub(crate) struct SourceService {
     leader: LeaderHandle,
     metrics: Arc<Metrics>,
     stop: StopSignal,
-    /// Limits Git fetches, except those of the root source.
-    fetches: FetchLimiter,
+    fetches: FetchQueues,
     triggers: Arc<Triggers>,
     tracer: Tracer,
 }
@@ -63,7 +63,7 @@ impl SourceService {
         metrics: Arc<Metrics>,
         stop: StopSignal,
     ) -> Self {
-        let (fetches, triggers) = (FetchLimiter::default(), Arc::default());
+        let (fetches, triggers) = (FetchQueues::default(), Arc::default());
         Self { rendering, log, bodies, status, leader, metrics, stop, fetches, triggers, tracer: Tracer::default() }
     }
 

@@ -10,9 +10,9 @@ use hub_desired::feature::Feature;
 use hub_git::{FetchError, Fetcher, ReadError, Schedule};
 use tracing::{Instrument as _, Span, debug, debug_span, info, warn};
 
+use super::admission::{Admission, Admitted};
 use super::prepare::Preparer;
 use super::{SourceConfig, SourceError, SourceService, Trigger};
-use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, RenderRequest};
 use crate::rate_limit::random_below;
 use crate::runtime::{sleep_until_some, unix_millis};
@@ -27,6 +27,11 @@ struct Poller {
     preparer: Preparer,
     /// The commit last submitted to the leader.
     submitted: Option<String>,
+    admission: Admission,
+    /// Whether the next poll is for a webhook, a refresh or an approval.
+    is_requested: bool,
+    /// Only then does it watch the log, because each entry would wake every poller.
+    awaits_approval: bool,
 }
 
 /// Why the poller woke up.
@@ -50,7 +55,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
         (service.stop.clone(), service.log.subscribe(), service.leader.missing());
     let trigger = service.triggers.register(&spec);
     let mut schedule = schedule(&spec);
-    let mut poller = Poller { service, spec, fetcher, preparer, submitted: None };
+    let mut poller = Poller::new(service, spec, fetcher, preparer);
     let start = Instant::now();
     let millis = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
     let (mut last_approved, name) = (None, poller.spec.name.clone());
@@ -63,6 +68,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
             () = sleep_until_some(poller.preparer.due()) => Wakeup::Retry,
             () = poller.preparer.wait_for_results() => Wakeup::LateResults,
             () = trigger.fired() => {
+                poller.is_requested = true;
                 schedule.on_webhook();
                 // Webhook fetches are rate-limited, so one may not be due yet.
                 continue;
@@ -73,7 +79,8 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
             // Fetch once per approval; if that fails, the schedule decides when to retry.
             Ok(now) = applied.wait_for(|now| {
                 approved(state_machine::fleet(now), &name, submitted.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
-            }) => {
+            }), if poller.awaits_approval => {
+                poller.is_requested = true;
                 last_approved = approved(state_machine::fleet(&now), &name, submitted.as_deref()).map(str::to_owned);
                 schedule.poll_now();
                 Wakeup::Poll
@@ -99,13 +106,12 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
                 continue;
             }
         }
-        let result = tokio::select! {
+        tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            result = poller.poll_and_report(&trigger) => result,
-        };
-        match result {
-            Ok(()) => schedule.succeeded(millis(), jitter),
-            Err(reason) => schedule.failed(millis(), &reason.to_string(), jitter),
+            result = Box::pin(poller.poll_and_report(&trigger)) => match result {
+                Ok(()) => schedule.succeeded(millis(), jitter),
+                Err(reason) => schedule.failed(millis(), &reason.to_string(), jitter),
+            },
         }
     }
 }
@@ -118,6 +124,10 @@ fn schedule(spec: &SourceConfig) -> Schedule {
     }
 }
 
+fn has_rewind(service: &SourceService, spec: &SourceConfig) -> bool {
+    service.log.state().fleet().sources().get(&spec.name).is_some_and(|source| source.rewind.is_some())
+}
+
 /// The commit of an approved rewind that has not been submitted yet.
 fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Option<&str>) -> Option<&'a str> {
     let rewind = fleet.sources().get(source)?.rewind.as_ref()?;
@@ -126,10 +136,35 @@ fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Opti
 }
 
 impl Poller {
+    fn new(service: Arc<SourceService>, spec: SourceConfig, fetcher: Fetcher, preparer: Preparer) -> Self {
+        let awaits_approval = has_rewind(&service, &spec);
+        let admission = Admission::default();
+        Self { service, spec, fetcher, preparer, submitted: None, admission, is_requested: false, awaits_approval }
+    }
+
+    fn accepted(&self) -> Option<String> {
+        let state = self.service.log.state();
+        Some(state.fleet().sources().get(&self.spec.name)?.head.as_ref()?.commit.clone())
+    }
+
+    /// A request ends the wait among the polls.
+    async fn admit(&mut self, trigger: &Trigger) -> Admitted {
+        let (queues, source) = (&self.service.fetches, (&self.spec, self.accepted()));
+        if !std::mem::take(&mut self.is_requested) {
+            tokio::select! {
+                admitted = self.admission.poll(queues, source, &self.fetcher) => return admitted,
+                () = trigger.fired() => {}
+            }
+        }
+        Admission::request(queues, &self.spec).await
+    }
+
     async fn poll_and_report(&mut self, trigger: &Trigger) -> Result<(), SourceError> {
-        // A request that arrives during this poll waits for the next, because this one may miss its push.
-        let waiters = trigger.take_waiters();
-        let result = self.poll().await;
+        self.awaits_approval = has_rewind(&self.service, &self.spec);
+        let admitted = self.admit(trigger).await;
+        // A request that arrives during a probe or a fetch waits for the next poll, because this one may miss its push.
+        let waiters = if matches!(admitted, Admitted::Fetch(_)) { trigger.take_waiters() } else { Vec::new() };
+        let result = self.poll(admitted).await;
         self.record_status(result.as_ref().err());
         for waiter in waiters {
             let _ = waiter.send(result.as_ref().cloned().map_err(ToString::to_string));
@@ -138,12 +173,18 @@ impl Poller {
     }
 
     /// Returns the commit that the ref points to.
-    async fn poll(&mut self) -> Result<String, SourceError> {
-        let state = self.service.log.state();
-        let head = state.fleet().sources().get(&self.spec.name).and_then(|source| source.head.as_ref());
-        let accepted = head.map(|head| head.commit.clone());
-        let (started, began_unix_millis) = (SystemTime::now(), unix_millis());
-        match self.fetch(accepted.clone()).instrument(debug_span!("fetch", source = %self.spec.name)).await {
+    async fn poll(&mut self, admitted: Admitted) -> Result<String, SourceError> {
+        let (accepted, started) = (self.accepted(), SystemTime::now());
+        let span = debug_span!("fetch", source = %self.spec.name);
+        let (began_unix_millis, fetched) = match admitted {
+            Admitted::Probed { began_unix_millis, result } => (began_unix_millis, result),
+            Admitted::Fetch(_permit) => (unix_millis(), self.fetch(accepted.clone()).instrument(span.clone()).await),
+        };
+        let commit = fetched.as_ref().ok().map(|fetched| fetched.commit.as_str());
+        debug!(parent: span.id(), commit, is_ok = fetched.is_ok(), "polled the source");
+        drop(span);
+        self.admission.record(fetched.is_ok());
+        match fetched {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();
                 let fetch = Fetch { commit: fetched.commit.clone(), began_unix_millis };
@@ -165,17 +206,7 @@ impl Poller {
 
     async fn fetch(&self, accepted: Option<String>) -> Result<hub_git::Fetched, FetchError> {
         let source = self.spec.git_source(accepted)?;
-        // The root bypasses the limiter, so that hanging sources cannot block the commit that fixes them.
-        let _permit = match self.spec.name == ROOT_SOURCE {
-            true => None,
-            false => self.service.fetches.acquire(&hub_git::host(&self.spec.url)).await,
-        };
         let fetched = self.fetcher.fetch(&source).await;
-        debug!(
-            commit = fetched.as_ref().ok().map(|fetched| fetched.commit.as_str()),
-            is_ok = fetched.is_ok(),
-            "polled the source"
-        );
         // A mirror error is a fault of this machine, and another replica may be able to take over.
         self.service.bodies.record_disk_write("mirrors", !matches!(fetched, Err(FetchError::Mirror { .. })));
         fetched
@@ -243,8 +274,7 @@ impl Poller {
 
     /// Clears a pending rewind when the source returns to the accepted commit.
     async fn clear_rewind(&self, commit: &str) -> Result<(), SourceError> {
-        let state = self.service.log.state();
-        if state.fleet().sources().get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
+        if !has_rewind(&self.service, &self.spec) {
             return Ok(());
         }
         info!(source = self.spec.name, %commit, "the source is back at the accepted commit");
@@ -266,6 +296,7 @@ impl Poller {
             let command = Command::Rewind { source: self.spec.name.clone(), commit };
             self.service.leader.command(command).await?;
         }
+        self.awaits_approval = true;
         self.submit_accepted(Some(accepted)).await;
         Ok(())
     }

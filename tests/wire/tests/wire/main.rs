@@ -62,6 +62,7 @@ mod late_variables;
 mod live_fields;
 mod live_plan;
 mod logs;
+mod many_sources;
 mod messages;
 mod metered_links;
 mod metric_gates;
