@@ -27,6 +27,7 @@ mod push;
 mod record;
 mod reference;
 mod renders;
+mod repositories;
 mod restart;
 mod soak;
 mod spoke;
@@ -120,6 +121,8 @@ enum Measure {
     Incident,
     /// The hub's memory and disk after 20,000 commits, against 10,000
     Retention,
+    /// Time from a push until a cluster has it among 1,000 repositories, against one; idle costs of each, against 100
+    Repositories,
     /// Time from a commit until 1,000 clusters have acked it, against plain tonic
     Delivery,
     /// The hub's CPU time per commit and memory per stream with protocol-level clients, against plain tonic
@@ -262,6 +265,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Checkout => stores::everyday::checkout(args.stores, args.baseline.as_deref())?,
             Measure::Incident => stores::incident::run(args.stores, args.rounds)?,
             Measure::Retention => stores::retention::run(args.stores)?,
+            Measure::Repositories => repositories::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Delivery => {
                 let fleet = runtime(2)?.block_on(delivery::measure(shape))?;
                 let bare = reference::measure(shape, fleet.delta_bytes, fleet.record_bytes)?;
