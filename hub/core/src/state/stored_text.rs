@@ -28,6 +28,7 @@ pub const PROMOTION: &str = "drover-hub (promotion)";
 /// The author of the pause of a release that a recovered hub has found unfinished.
 pub const RECOVERY: &str = "drover-hub (recovery)";
 pub(super) const FOUND_UNFINISHED: &str = "the hub was recovered, and found this release in only some clusters";
+pub(super) const NO_REPORT_YET: &str = "the hub was recovered, and does not know yet whether this release was stopped; it goes on once a cluster has reported";
 pub(super) const FOUND_STOPPED: &str = "this release had failed or was held back before the hub was recovered";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
 pub const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";

@@ -420,7 +420,7 @@ fn the_limit_on_sources_rises_with_the_fleet_level() {
         let (source, url) = (format!("s{number}"), "https://h/x".into());
         Command::Source { source, url, reference: "main".into(), path: String::new(), verified: false }
     };
-    for (level, max) in [(11, crate::limits::SOURCES_BEFORE_UPGRADE_MAX), (LEVEL, crate::limits::SOURCES_MAX)] {
+    for (level, max) in [(11, limits::SOURCES_BEFORE_UPGRADE_MAX), (LEVEL, limits::SOURCES_MAX)] {
         let mut fleet = Fleet::new("h");
         apply(&mut fleet, Command::Level(level)).unwrap();
         // The root source is one more.

@@ -60,6 +60,13 @@ impl EarlierCommit {
         Self { bundle, catalog, recipes, heads, has_defects }
     }
 
+    /// Takes the `Cluster` declarations from the commit too, to repeat what it gave the clusters of its time.
+    #[must_use]
+    pub fn with_clusters_of(mut self, catalog: &Catalog) -> Self {
+        self.catalog.clusters.clone_from(&catalog.clusters);
+        self
+    }
+
     fn common(&self) -> SharedDeclarations<'_> {
         let all = self.heads.catalogs.iter().enumerate();
         SharedDeclarations::of(all.map(|(at, head)| if at == self.heads.own { &self.catalog } else { head }))

@@ -158,6 +158,7 @@ impl Job<'_> {
         peers.retain(|peer| known.contains_key(&peer.number));
         // A receipt has the digests of the release that it names, so that needs no peer.
         let is_recalled = goal.id == GoalId::Passed;
+        let commit = if is_recalled { commit.with_clusters_of(&compiled.catalog) } else { commit };
         let witnesses = commit.witnesses(&clusters, &peers).filter(|_| !is_recalled);
         if is_recalled {
             self.remember(&clusters, &known);

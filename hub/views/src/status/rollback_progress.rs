@@ -185,13 +185,14 @@ impl<'a> RollbackCheck<'a> {
         let held = self.obstacles(&remaining);
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
         let is_paused = rollback.is_some_and(|rollback| matches!(rollback.state, State::Paused(_)));
+        // The rollback is from a backup, and has ended since.
+        let has_moved_on =
+            |cluster: u32| bundle.assignments.discovered().contains(cluster) && !bundle.has_recalled_rollback();
         let obstacle = |cluster: u32| {
             let (is_waiting, can_restore) = (bundle.assignments.awaits_restore(cluster), bundle.can_restore(cluster));
             match held(cluster) {
                 Some(Obstacle::FailedHere) => Obstacle::FailedHere,
-                _ if is_waiting && bundle.has_goal(cluster) && !bundle.assignments.discovered().contains(cluster) => {
-                    Obstacle::NothingToReturnTo
-                }
+                _ if is_waiting && bundle.has_goal(cluster) && !has_moved_on(cluster) => Obstacle::NothingToReturnTo,
                 _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
                 Some(obstacle) => obstacle,
                 None if !can_restore => Obstacle::Unhealthy,

@@ -246,6 +246,14 @@ fn a_site_that_has_missed_a_rollback_to_a_release_after_the_backup_goes_no_furth
 
         let [request] = &fixture.hub.fleet.backfill_requests("main")[..] else { panic!("not one request") };
         assert_eq!((&*request.goals[0].commit, Vec::from_iter(request.clusters.keys())), ("c2", vec![&c]));
+        let mut with_other_values = fixture.hub.fleet.clone();
+        for command in request.commands(|_, _| Some(Pair { variables: Digest::of(b"of today"), ..target })) {
+            apply(&mut with_other_values, command).unwrap();
+        }
+        let unsure = &with_other_values.bundles()[WEB];
+        assert!(with_other_values.goal(unsure, c) == Some(undone) && not_rolled_back(unsure).contains(c));
+        assert!(unsure.is_pinned_to(with_other_values.find_rollback_target(unsure, "").unwrap()));
+
         request.commands(|_, _| Some(target)).into_iter().for_each(|command| fixture.hub.queue.push(command));
         fixture.hub.run();
         settle(&mut fixture, target);
@@ -253,6 +261,56 @@ fn a_site_that_has_missed_a_rollback_to_a_release_after_the_backup_goes_no_furth
         assert!(not_rolled_back(&fixture.hub.bundle("web")).is_empty());
         assert_eq!(fixture.hub.fleet.backfill_requests("main"), []);
     }
+}
+
+#[test]
+fn a_resume_before_the_reports_keeps_the_pin() {
+    for first in [&[][..], &["c"]] {
+        let (mut fixture, _) = start();
+        fixture.hub.policy = Some(Arc::new(serde_json::from_str(r#"{"waves": [{"take": 1}, {}]}"#).unwrap()));
+        let target = ship(&mut fixture, "c2", 4);
+        let backup = fixture.hub.fleet.clone();
+        ship(&mut fixture, "c3", 3);
+        let before = fixture.hub.fleet.clone();
+        let to = fixture.hub.fleet.find_rollback_target(&fixture.hub.bundle("web"), "").unwrap();
+        fixture.act(RolloutAction::RollBack { to }).unwrap();
+        settle(&mut fixture, target);
+        let lost = restore(&mut fixture, &backup);
+        fixture.set_offline(&ALL);
+        fixture.publish("c3", 3);
+        resume(&mut fixture);
+        fixture.advance(30);
+        fixture.set_offline(&["a", "b"]);
+        resync(&mut fixture, first, &before);
+        fixture.advance(1);
+        resync(&mut fixture, &["a", "b"], &lost);
+        fixture.set_offline(&[]);
+        settle(&mut fixture, target);
+        assert!(fixture.clusters_with(target).starts_with(&["a", "b"]), "{first:?}");
+        assert!(fixture.hub.bundle("web").is_rolling_back(), "{first:?}");
+    }
+}
+
+#[test]
+fn a_site_that_reports_late_is_rolled_back_no_further_than_its_peers() {
+    let (mut fixture, _) = start();
+    ship(&mut fixture, "c1b", 5);
+    let backup = fixture.hub.fleet.clone();
+    let passed = ship(&mut fixture, "c2", 4);
+    let lost = restore(&mut fixture, &backup);
+    let head = fixture.publish("c3", 3);
+    fixture.set_offline(&["c"]);
+    resync(&mut fixture, &["a", "b"], &lost);
+    resume(&mut fixture);
+    assert_eq!(fixture.clusters_with(head).len(), 1);
+    fixture.set_offline(&[]);
+    resync(&mut fixture, &["c"], &lost);
+    let to = fixture.hub.fleet.find_rollback_target(&fixture.hub.bundle("web"), "").unwrap();
+    fixture.act(RolloutAction::RollBack { to }).unwrap();
+    let bundle = fixture.hub.bundle("web");
+    assert!(
+        fixture.hub.fleet.clusters().values().all(|one| fixture.hub.fleet.goal(&bundle, one.number) == Some(passed))
+    );
 }
 
 #[test]

@@ -95,7 +95,14 @@ pub(in crate::state::delivery) fn apply_moves(
         }
     }
     record_unrepaired(&mut bundle, &moves.clusters.0);
-    if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || moves.steps.contains(&Step::End)) {
+    // A rollout that has tried nothing knows no more than the receipts that are still to come.
+    let has_proven = moves.steps.contains(&Step::End)
+        && bundle
+            .proofs
+            .recalled()
+            .zip(bundle.rollout.as_deref())
+            .is_some_and(|(recalled, one)| recalled.is_trying(one));
+    if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || has_proven) {
         bundle.proofs.outdate_receipts();
     }
     if moves.steps.contains(&Step::End)

@@ -1,7 +1,7 @@
 //! Decides when a recovered hub pauses a rollout.
 //!
 //! An abort or a pause that had reached no spoke is lost with the hub. So a release that only some clusters have goes on only
-//! when an operator says so.
+//! when an operator says so, and none goes on before the first cluster has told what it knows.
 
 use hub_desired::goal::Pair;
 
@@ -41,12 +41,16 @@ fn pause(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Attribution> {
         Some(Stop::Rollback { pinned_by: Some(_), .. }) => return Some(by_hub(stored_text::FOUND_STOPPED)),
         _ => {}
     }
+    let has_reported = |known: &Cluster| known.key.is_some() && view.header.is_resynced(known);
+    let targets = || bundle.goal().keys().filter_map(|cluster| Some(view.membership.by_number(*cluster)?.1));
+    // Waves without a soak would pass with every cluster absent.
+    if view.recovery.pending().is_none() && !targets().any(has_reported) && targets().any(|known| known.key.is_some()) {
+        return Some(by_hub(stored_text::NO_REPORT_YET));
+    }
     let is_waiting = |cluster: ClusterId| {
-        let has_reported = |known: &Cluster| known.key.is_some() && view.header.is_resynced(known);
         !rollout.skipped.contains(cluster)
             && view.membership.by_number(cluster).is_some_and(|(_, known)| has_reported(known))
     };
-    let is_tried = !rollout.without_exempt(&rollout.moved.0).is_subset(&recalled.passed.0);
-    (is_tried && bundle.goal().changed_keys(bundle.assigned()).any(is_waiting))
+    (recalled.is_trying(rollout) && bundle.goal().changed_keys(bundle.assigned()).any(is_waiting))
         .then(|| by_hub(stored_text::FOUND_UNFINISHED))
 }

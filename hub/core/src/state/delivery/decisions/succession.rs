@@ -12,6 +12,7 @@
 
 use super::Succession;
 use crate::state::delivery::releases::promotion::advance::must_finish_rollout;
+use crate::state::delivery::restores::missed_rollback;
 use crate::state::delivery::rollouts::rollback::is_pinned_to_unproven;
 use crate::state::delivery::rollouts::supersede::{changed, is_held_up};
 use crate::state::rollout::{Rollout, State};
@@ -97,6 +98,7 @@ fn awaits_offline_clusters(delivery: &Delivery, bundle: &Bundle, rollout: &Rollo
         return false;
     }
     let is_unfinished = rollout.deferred.0.iter().any(|cluster| bundle.assignments.pairs.contains_key(&cluster))
-        || bundle.assignments.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
+        || bundle.assignments.unrestored.keys().any(|cluster| bundle.can_restore(*cluster))
+        || missed_rollback::is_unfinished(bundle);
     is_unfinished && bundle.goals.queued.as_ref().is_some_and(|queued| delivery.is_rejected(bundle, &queued.goal))
 }

@@ -10,7 +10,7 @@
 
 pub(in crate::state::delivery) mod evidence;
 pub(in crate::state::delivery) mod lost_bodies;
-mod missed_rollback;
+pub(in crate::state::delivery) mod missed_rollback;
 pub(in crate::state::delivery) mod passed_release;
 pub(in crate::state) mod recalled;
 pub(in crate::state) mod receipts;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use hub_desired::goal::Pair;
 use proto_model::Digest;
 
-use crate::state::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal};
+use crate::state::backfill::{Backfill, BackfillRequest, GoalId, Newcomer, RetainedGoal};
 use crate::state::command::PassedRelease;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::restores::evidence::identify_adopted;
@@ -41,11 +41,12 @@ pub(in crate::state::delivery) fn request(delivery: &Delivery, name: &str, bundl
 /// A cluster whose content has come out differently no longer awaits it.
 pub(in crate::state::delivery) fn backfill(delivery: &mut Delivery, command: &Backfill) {
     let missed = delivery.bundles.get(&command.bundle).map(|bundle| missed_rollback::unrendered(bundle));
-    let mut targets = Vec::new();
+    let has_missed = |one: &&Newcomer| missed.as_ref().is_some_and(|missed| missed.contains(one.cluster));
+    let targets =
+        command.newcomers.iter().filter(has_missed).filter_map(|one| Some((one.cluster, (*one.pairs.first()?)?)));
+    missed_rollback::fill(delivery, &command.bundle, &Vec::from_iter(targets));
     for one in &command.newcomers {
-        let has_missed = missed.as_ref().is_some_and(|missed| missed.contains(one.cluster));
-        targets.extend(one.pairs.iter().flatten().filter(|_| has_missed).map(|pair| (one.cluster, *pair)));
-        if !has_missed && one.pairs == [Some(one.latest)] {
+        if !has_missed(&one) && one.pairs == [Some(one.latest)] {
             delivery.lost.remove(&one.latest);
         } else {
             delivery.edit(&command.bundle, |bundle| {
@@ -55,11 +56,16 @@ pub(in crate::state::delivery) fn backfill(delivery: &mut Delivery, command: &Ba
             });
         }
     }
-    missed_rollback::fill(delivery, &command.bundle, &targets);
 }
 
 pub(super) fn revision_id(commit: &str) -> Digest {
     Digest::of_parts([b"recalled".as_slice(), commit.as_bytes()])
+}
+
+/// Whether `release` is the recalled one, and has been added to the revisions.
+pub(super) fn has_revision(bundle: &Bundle, release: Option<&PassedRelease>) -> bool {
+    let recalled = bundle.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref());
+    release.is_some_and(|one| Some(one) == recalled && bundle.past.revisions.get(&revision_id(&one.commit)).is_some())
 }
 
 /// Proves the awaited content that the hub has by now. The bundle's goal must not be stale.
@@ -70,7 +76,14 @@ pub(super) fn place(handler: &mut DeliveryHandler<'_>, name: &str, known: &Bundl
         return;
     }
     let mut bundle = known.clone();
-    bundle.proofs.proven.extend(stored.iter().map(|(cluster, id, _)| (*cluster, *id)));
+    let release = known.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref());
+    let last_passed = known.past.revisions.completed().next().map(|revision| revision.id);
+    let is_superseded = known.proofs.recalled().is_none()
+        && has_revision(known, release)
+        && last_passed != release.map(|release| revision_id(&release.commit));
+    if !is_superseded {
+        bundle.proofs.proven.extend(stored.iter().map(|(cluster, id, _)| (*cluster, *id)));
+    }
     bundle.proofs.edit_recalled(|recalled| {
         for (cluster, ..) in &stored {
             recalled.awaited.remove(cluster);
@@ -79,14 +92,15 @@ pub(super) fn place(handler: &mut DeliveryHandler<'_>, name: &str, known: &Bundl
     let is_unknown = |(cluster, _, pair): &(ClusterId, PairId, Pair)| {
         delivery.contents_of(known, *cluster).into_iter().flatten().all(|(content, _)| content != *pair)
     };
-    if let Some(release) = known.proofs.recalled.as_ref().and_then(|recalled| recalled.release.as_ref()) {
+    if let Some(release) = release {
         let id = revision_id(&release.commit);
         let placed = Vec::from_iter(stored.iter().map(|(cluster, ..)| *cluster));
         if bundle.past.revisions.get(&id).is_some() {
-            set_proven_contents(delivery, &mut bundle, &release.commit, &placed);
+            let found = Vec::from_iter(stored.iter().map(|(cluster, id, _)| (*cluster, *id)));
+            set_contents(delivery, &mut bundle, &release.commit, &found);
         } else if stored.iter().any(is_unknown) && add_revision(&mut bundle, id, release) {
-            let proven = Vec::from_iter(bundle.proofs.proven.keys().copied());
-            set_proven_contents(delivery, &mut bundle, &release.commit, &proven);
+            let proven = Vec::from_iter(bundle.proofs.proven.iter().map(|(cluster, id)| (*cluster, *id)));
+            set_contents(delivery, &mut bundle, &release.commit, &proven);
         }
         continue_rollback(delivery, &mut bundle, release, &placed);
     }
@@ -109,25 +123,31 @@ fn add_revision(bundle: &mut Bundle, id: Digest, release: &PassedRelease) -> boo
     true
 }
 
-fn set_proven_contents(delivery: &Delivery, bundle: &mut Bundle, commit: &str, clusters: &[ClusterId]) {
-    for &cluster in clusters {
-        let proven =
-            bundle.proofs.proven.get(&cluster).filter(|id| !bundle.proofs.rejected_in.contains(&(cluster, **id)));
-        if let Some(pair) = delivery.pair_of(proven.copied())
+/// Leaves out withdrawn content.
+fn set_contents(delivery: &Delivery, bundle: &mut Bundle, commit: &str, contents: &[(ClusterId, PairId)]) {
+    for &(cluster, id) in contents {
+        if let Some(pair) = delivery.pairs.pair(id)
+            && !bundle.proofs.rejected_in.contains(&(cluster, id))
             && !bundle.proofs.rejected.contains(&pair.variant)
         {
-            set_content(delivery, bundle, commit, cluster, pair);
+            set_content(delivery, bundle, commit, cluster, Some(pair));
         }
     }
 }
 
 /// Stores a cluster's content in the revision that was added for `commit`.
-pub(super) fn set_content(delivery: &Delivery, bundle: &mut Bundle, commit: &str, cluster: ClusterId, pair: Pair) {
+pub(super) fn set_content(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    commit: &str,
+    cluster: ClusterId,
+    pair: Option<Pair>,
+) {
     let (before, id) = (bundle.clone(), revision_id(commit));
     let Some(at) = before.past.revisions.iter().position(|one| one.id == id) else { return };
     let mut contents = delivery.contents_of(&before, cluster);
-    if let Some(content) = contents.get_mut(at).filter(|content| content.is_none_or(|(known, _)| known != pair)) {
-        *content = Some((pair, commit));
+    if let Some(content) = contents.get_mut(at).filter(|content| content.map(|(known, _)| known) != pair) {
+        *content = pair.map(|pair| (pair, commit));
         Arc::make_mut(&mut bundle.past.revisions).set_contents(cluster, &contents);
     }
 }

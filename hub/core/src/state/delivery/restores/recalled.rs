@@ -26,7 +26,7 @@ use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
 use crate::state::delivery::rollouts::supersede::start_queued;
 use crate::state::delivery::rollouts::withdrawal::{record_wanted_withdrawal, refused};
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
-use crate::state::rollout::State;
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Proofs};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +59,11 @@ pub struct Recalled {
 }
 
 impl Recalled {
+    /// Whether the rollout has a cluster with content that had not passed before the recovery.
+    pub(in crate::state::delivery) fn is_trying(&self, rollout: &Rollout) -> bool {
+        !rollout.without_exempt(&rollout.moved.0).is_subset(&self.passed.0)
+    }
+
     pub(super) fn tell(&mut self, cluster: ClusterId) {
         if let Some((_, untold)) = &mut self.untold {
             untold.0.remove(cluster);
@@ -204,6 +209,11 @@ impl Found<'_> {
             if bundle.proofs.recalled.as_deref().is_some_and(is_later) {
                 bundle.proofs.edit_recalled(|recalled| recalled.tell(cluster));
             }
+            // A rollback to the recalled release needs this cluster's content too.
+            if let Some(pair) = self.passed_pair().filter(|_| passed_release::has_revision(bundle, passed.as_ref())) {
+                let id = self.intern(handler.delivery, pair);
+                bundle.proofs.edit_recalled(|recalled| recalled.awaited.extend([(cluster, id)]));
+            }
             return;
         };
         let (is_newest, lifted) = (recalled.newest <= *issued, recalled.lifted);
@@ -249,15 +259,19 @@ impl Found<'_> {
         }
     }
 
-    fn adopt_proof(&self, delivery: &mut Delivery, bundle: &mut Bundle, own: &ClusterFacts) {
-        let cluster = self.cluster;
+    /// The cluster's content of the release that the receipt names as passed.
+    fn passed_pair(&self) -> Option<Pair> {
         // Until an operator's rollback ends, `passed` is what it undoes.
         let is_target = |commit: &String| self.receipt.passed.as_ref().is_some_and(|passed| passed.commit == *commit);
-        let passed = match &self.receipt.bundle.stop {
-            Some(Stop::Rollback { commit, pinned_by: Some(_), .. }) if is_target(commit) => own.target,
-            _ => own.passed,
-        };
-        let Some(pair) = passed else { return };
+        match &self.receipt.bundle.stop {
+            Some(Stop::Rollback { commit, pinned_by: Some(_), .. }) if is_target(commit) => self.receipt.cluster.target,
+            _ => self.receipt.cluster.passed,
+        }
+    }
+
+    fn adopt_proof(&self, delivery: &mut Delivery, bundle: &mut Bundle, own: &ClusterFacts) {
+        let cluster = self.cluster;
+        let Some(pair) = self.passed_pair() else { return };
         let id = self.intern(delivery, pair);
         if bundle.proofs.rejected_in.contains(&(cluster, id)) {
             return;

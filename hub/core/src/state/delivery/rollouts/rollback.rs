@@ -258,7 +258,7 @@ impl Bundle {
     pub(in crate::state) fn is_pinned_to(&self, revision: Digest) -> bool {
         // From level 10, a recovered pin leaves clusters alone that have moved on.
         let has_moved_on = |cluster: ClusterId| self.assignments.awaits_restore(cluster) && self.has_goal(cluster);
-        let is_in_force = !self.assignments.discovered.0.iter().any(has_moved_on);
+        let is_in_force = self.has_recalled_rollback() || !self.assignments.discovered.0.iter().any(has_moved_on);
         !self.past.revisions.is_empty()
             && pinned_rollback(self).is_some_and(|last| last.revision == Some(revision) && is_in_force)
     }
