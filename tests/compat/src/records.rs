@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use hub_core::planner::PlannerInputs;
+use hub_core::state::command::Receipt;
 use hub_desired::desired::lock::Lock;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Catalog;
@@ -14,11 +15,11 @@ use proto_model::{Digest, Report, Variables, Variant};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use spoke_core::Now;
-use spoke_core::ledger::Ledger;
 use spoke_core::ledger::hosts::RunRecord;
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::pack::Content;
 use spoke_core::ledger::release::ReleaseRecord;
+use spoke_core::ledger::{Ledger, receipts};
 use spoke_core::status::local::{RequestEnvelope, ResponseEnvelope};
 use tests_tools::sops;
 
@@ -46,6 +47,8 @@ pub enum Format {
     AdminResponse,
     HostRuns,
     Release,
+    /// A spoke's record of them, with receipts that are not sealed.
+    Receipts,
 }
 
 /// The bytes of one record.
@@ -74,6 +77,13 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
         }
         Format::HostRuns => (RunRecord::decode(bytes, "main/tills", Now::default())?.encode(), None),
         Format::Release => (ReleaseRecord::decode(bytes).context("unreadable")?.encode(), None),
+        Format::Receipts => {
+            let mut record: receipts::Record = serde_json::from_slice(bytes)?;
+            for one in record.receipts.values_mut() {
+                one.sealed = Receipt::decode(&one.sealed).context("unreadable")?.encode();
+            }
+            (serde_json::to_vec(&record)?, None)
+        }
         Format::Report => (json::<Report>(bytes)?, Some(serde_json::from_slice::<Report>(bytes)?.digest())),
         Format::Variant => Variant::decode(bytes).map(|variant| (variant.encode(), Some(variant.digest())))?,
         Format::Variables => Variables::decode(bytes).map(|table| (table.encode(), Some(table.digest())))?,

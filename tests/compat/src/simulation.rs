@@ -355,7 +355,8 @@ impl Invariant for Observer {
                 let pack = pack.map(|(bundle, _)| Format::Pack(bundle.into()));
                 let inventory = Inventory::bundle_of(key).map(|bundle| Format::Inventory(bundle.into()));
                 let release = key.starts_with(&ReleaseRecord::key("")).then_some(Format::Release);
-                collected.sample(pack.or(inventory).or(release).unwrap_or(Format::Ledger), bytes)
+                let receipts = (*key == spoke_core::ledger::receipts::KEY).then_some(Format::Receipts);
+                collected.sample(pack.or(inventory).or(release).or(receipts).unwrap_or(Format::Ledger), bytes)
             }
             _ => Ok(()),
         };

@@ -11,9 +11,9 @@ pub const KEY: &str = "receipts";
 const VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+pub struct Record {
     version: u32,
-    receipts: SealedReceipts,
+    pub receipts: SealedReceipts,
 }
 
 #[derive(Debug, Default)]
