@@ -24,7 +24,7 @@ pub struct PlannerInputs {
     /// Fleet time.
     pub now_millis: u64,
     /// Whether a spoke is ahead of the hub. Nothing is planned then.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hub_outdated: bool,
     /// A cache derived from `maintenance` and `minute`. Evaluating a schedule costs more than all other work for a
     /// report.
