@@ -100,7 +100,8 @@ fn restore_starts_the_soak_again() {
     let backup = hub.fleet.clone();
     hub.waves(SOAK, "", "").commit(2, "two").settle().advance(9);
     hub.restore(backup, &CLUSTERS).publish(2).operate(OperatorAction::ResumeHub);
-    assert!(hub.settle().advance(9).assigns(["two", "one", "one"]));
+    assert!(hub.settle().advance(20).assigns(["two", "one", "one"]) && summary(&hub).state == RolloutState::Paused);
+    assert!(hub.act(RolloutAction::Resume).settle().advance(9).assigns(["two", "one", "one"]));
     assert!(hub.advance(2).assigns(["two"; 3]));
 }
 
