@@ -122,7 +122,7 @@ pub(super) fn rollback_warnings(fleet: &Fleet, name: &str, bundle: &Bundle) -> V
     }
     let dependents = fleet.delivery().links().dependents(name);
     let broken = dependents.iter().filter_map(|(other_name, other)| {
-        let restored = bundle.broken_since_update(other_name, other) - bundle.with_effect(|_| true);
+        let restored = bundle.rollout.as_ref()?.broken_since_update(other_name, other) - bundle.with_effect(|_| true);
         let cluster = fleet.names().get(&restored.min()?)?;
         Some(format!(
             "warning: its dependent {other_name} worked before the rollback, and is failing in {}; see `drover explain {cluster} \

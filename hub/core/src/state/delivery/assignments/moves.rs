@@ -95,22 +95,7 @@ pub(in crate::state::delivery) fn apply_moves(
         }
     }
     record_unrepaired(&mut bundle, &moves.clusters.0);
-    // A rollout that has tried nothing knows no more than the receipts that are still to come.
-    let has_proven = moves.steps.contains(&Step::End)
-        && bundle
-            .proofs
-            .recalled()
-            .zip(bundle.rollout.as_deref())
-            .is_some_and(|(recalled, one)| recalled.is_trying(one));
-    if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || has_proven) {
-        bundle.proofs.outdate_receipts();
-    }
-    if moves.steps.contains(&Step::End)
-        && bundle.rollout.as_ref().is_some_and(|one| !one.is_rollback && !one.moved.is_empty())
-    {
-        // A newer release has passed.
-        bundle.proofs.edit_recalled(|recalled| recalled.awaited.clear());
-    }
+    outdate_recalled(&mut bundle, moves);
     if let Some(rollout) = &mut bundle.rollout {
         record_baselines(handler, &moves.bundle, &known, rollout, &moves.clusters.0);
         advance_rollout(handler, Arc::make_mut(rollout), &known, moves);
@@ -152,6 +137,26 @@ pub(in crate::state::delivery) fn apply_moves(
     handler.delivery.bundles.insert(moves.bundle.clone(), Arc::new(bundle));
     tidy_bundle(handler, &moves.bundle);
     Ok(())
+}
+
+/// Drops what a recovered hub has recalled, once these moves decide anew.
+fn outdate_recalled(bundle: &mut Bundle, moves: &BundleMoves) {
+    // A rollout that has tried nothing knows no more than the receipts that are still to come.
+    let has_proven = moves.steps.contains(&Step::End)
+        && bundle
+            .proofs
+            .recalled()
+            .zip(bundle.rollout.as_deref())
+            .is_some_and(|(recalled, one)| recalled.is_trying(one));
+    if !bundle.is_rolling_back() && (!moves.clusters.is_empty() || has_proven) {
+        bundle.proofs.outdate_receipts();
+    }
+    if moves.steps.contains(&Step::End)
+        && bundle.rollout.as_ref().is_some_and(|one| !one.is_rollback && !one.moved.is_empty())
+    {
+        // A newer release has passed.
+        bundle.proofs.edit_recalled(|recalled| recalled.awaited.clear());
+    }
 }
 
 /// Applies the steps, and starts the deadlines of the moving clusters. `known` is the bundle before the moves.

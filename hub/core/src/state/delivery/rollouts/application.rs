@@ -119,6 +119,13 @@ impl Application {
 }
 
 impl Rollout {
+    /// The clusters that it has updated, and in which another bundle has been failing since.
+    #[must_use]
+    pub fn broken_since_update(&self, name: &str, other: &Bundle) -> RoaringBitmap {
+        (other.reports.failing_alone() & &other.reports.installed().0 & &self.moved.0)
+            - self.application.baseline(name).broken.0
+    }
+
     pub(super) fn set_findings(&mut self, findings: &[Finding], now_millis: u64) {
         let before = std::mem::replace(&mut self.application.findings, findings.to_vec());
         for finding in findings {
@@ -154,14 +161,6 @@ impl Bundle {
     pub fn harmed_dependent(&self, cluster: ClusterId) -> Option<&str> {
         let finding = self.finding(cluster).filter(|finding| finding.effect.counts_against_release())?;
         self.reports.is_passing_alone(cluster).then_some(&finding.bundle)
-    }
-
-    /// The clusters that this bundle's rollout has updated, and in which another bundle has been failing since.
-    #[must_use]
-    pub fn broken_since_update(&self, name: &str, other: &Self) -> RoaringBitmap {
-        let Some(rollout) = &self.rollout else { return RoaringBitmap::new() };
-        (other.reports.failing_alone() & &other.reports.installed().0 & &rollout.moved.0)
-            - rollout.application.baseline(name).broken.0
     }
 
     /// The clusters in which the bundle has worked, and now is failing or not ready for a cause other than a node or a pause.
