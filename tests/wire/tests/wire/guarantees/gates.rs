@@ -59,9 +59,14 @@ fn restore_during_a_soak(is_aborted: bool) -> Result<()> {
     shop.reaches(&["dev"], "2")?;
     if is_aborted {
         shop.run("rollout abort web-dev")?;
+        shop.keeps(&STORES, "1")?;
     }
     shop.restore(&backup)?;
     shop.keeps(&STORES, "1")?;
+    if is_aborted {
+        shop.await_output("rollout list", "aborted")?;
+        shop.run("rollout retry web-dev")?;
+    }
     shop.run("rollout expedite web-dev --reason tested")?;
     shop.reaches(&STORES, "2")
 }
