@@ -8,6 +8,7 @@
 //!    `db`, that is at most `edge-7`.
 //! 3. The last command, `Publish`, makes all of those goals take effect together.
 
+mod amendment;
 mod clusters;
 mod earlier_heads;
 mod force_push;
@@ -16,6 +17,7 @@ pub mod live_fields;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use amendment::Amendment;
 pub use clusters::cluster_facts;
 pub use earlier_heads::{EarlierHead, earlier_heads};
 pub use force_push::add_removed_commits;
@@ -30,7 +32,7 @@ use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
 use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet, PairId};
+use crate::state::{Fleet, PairId};
 
 type Labels = BTreeMap<String, String>;
 
@@ -121,30 +123,6 @@ pub fn verified(fleet: &Fleet, cache: &GoalCache) -> GoalCache {
     cache
 }
 
-/// How a goal differs from the published one.
-struct Amendment {
-    changed: Vec<(u32, Pair)>,
-    removed: RoaringBitmap,
-}
-
-impl Amendment {
-    /// `None` if the bundle has no published goal in the same role. `listed` are the clusters of `desired`.
-    fn of(fleet: &Fleet, bundle: &Bundle, desired: &DesiredBundle, listed: &RoaringBitmap) -> Option<Self> {
-        let has_same_upstream = bundle.goals.promoted_from() == desired.stage.as_ref().and_then(StageRole::upstream);
-        let goal = bundle.published_goal().filter(|_| has_same_upstream)?;
-        let is_new = |(cluster, pair): &(u32, Pair)| fleet.pair_of(goal.get(cluster).copied()) != Some(*pair);
-        let removed = match &desired.scope {
-            Some(scope) => (scope - listed).iter().filter(|cluster| goal.contains_key(cluster)).collect(),
-            None => goal.keys().copied().filter(|cluster| !listed.contains(*cluster)).collect(),
-        };
-        Some(Self { changed: desired.listed().filter(is_new).collect(), removed })
-    }
-
-    fn is_empty(&self) -> bool {
-        self.changed.is_empty() && self.removed.is_empty()
-    }
-}
-
 impl BundleUpdate {
     #[must_use]
     pub fn new(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Self {
@@ -161,14 +139,15 @@ impl BundleUpdate {
                 && bundle.is_some_and(|bundle| bundle.assignments.discovered().is_empty())
         });
         let change = (!is_unchanged).then(|| {
-            let (pairs, amends_without) = match amendment {
-                Some(Amendment { changed, removed }) => (changed, Some(removed.into())),
-                None => (desired.pairs(fleet, name).collect(), None),
+            let (pairs, amends_without, recovered_goal) = match amendment {
+                Some(Amendment { changed, removed, recovered_goal }) => (changed, Some(removed.into()), recovered_goal),
+                None => (desired.pairs(fleet, name).collect(), None, None),
             };
             let head = BundleHead {
                 bundle: name.to_owned(),
                 release,
                 amends_without,
+                recovered_goal,
                 path: desired.path.clone(),
                 guard: desired.guard.clone(),
                 policy: policy(fleet, name, desired),
@@ -396,7 +375,7 @@ fn split_heads(
             + stage
             + head.replaces.iter().chain(&head.depends_on).map(|other| other.len() + 4).sum::<usize>();
         let charts = head.chart.len() + head.other_charts.values().map(|chart| chart.len() + 80).sum::<usize>();
-        let removed = head.amends_without.as_ref().map_or(0, |clusters| clusters.0.serialized_size() + 24);
+        let removed = head.amends_without.as_ref().map_or(0, |clusters| clusters.0.serialized_size() + 80);
         let overrides: usize = head.overrides.iter().map(OverrideDigest::bytes).sum();
         reserve(&mut part, names + head.path.len() + charts + overrides + kinds + sites + removed + 256);
         part.bundles.push(head);

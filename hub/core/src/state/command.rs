@@ -428,6 +428,10 @@ pub struct BundleHead {
     /// From level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amends_without: Option<Bits>,
+    /// If set too, they amend the goal of a recovered hub instead, which must have this digest.
+    /// From level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovered_goal: Option<Digest>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -47,7 +47,7 @@ fn in_full(commands: &[Command], goal: &Goal) -> Vec<Command> {
         Command::Goal(GoalPart { publish: publish.publish, bundle, pairs, clusters })
     };
     let (mut commands, mut publish) = (Vec::from_iter(publish.bundles.iter().map(part)), publish.clone());
-    publish.bundles.iter_mut().for_each(|head| head.amends_without = None);
+    publish.bundles.iter_mut().for_each(|head| (head.amends_without, head.recovered_goal) = (None, None));
     publish.parts = u32::try_from(commands.len()).unwrap();
     commands.push(Command::Publish(publish));
     commands
@@ -67,11 +67,35 @@ fn a_new_cluster_is_the_only_one_in_the_log() {
     let last = goal[4].take();
     let fleet = applied(&hub.fleet, publish::publish(&hub.fleet, &head(0, &goal, None)));
     goal[4] = last;
-    let listed = publish::publish(&fleet, &head(1, &goal, None)).into_iter().filter_map(|command| match command {
-        Command::Goal(part) => Some(part.clusters),
-        _ => None,
-    });
-    assert_eq!(Vec::from_iter(listed), [[(4, 0)]; 3]);
+    assert_eq!(listed(&publish::publish(&fleet, &head(1, &goal, None))), [4; 3]);
+}
+
+fn listed(commands: &[Command]) -> Vec<u32> {
+    let parts = commands.iter().filter_map(|command| if let Command::Goal(part) = command { Some(part) } else { None });
+    parts.flat_map(|part| &part.clusters).map(|(cluster, _)| *cluster).collect()
+}
+
+#[test]
+fn a_recovered_hub_lists_no_unchanged_goal() {
+    let mut hub = hub();
+    let goal = [Some(hub.facts.variant("ConfigMap", &names(1))); CLUSTERS.len()];
+    let fleet = applied(&hub.fleet, publish::publish(&hub.fleet, &head(0, &goal, None))).recovered(hub.now + 1);
+    let commands = publish::publish(&fleet, &head(0, &goal, None));
+    // The later stage has no goal before its first promotion.
+    assert_eq!(listed(&commands), [0, 1, 2, 3, 4]);
+    let fleet = applied(&fleet, commands);
+    assert!(fleet.bundles().values().all(|bundle| bundle.published_goal().unwrap().len() == CLUSTERS.len()));
+}
+
+#[test]
+fn an_amendment_of_another_recovered_goal_is_refused() {
+    let mut hub = hub();
+    let [first, second] = [1, 2].map(|count| [Some(hub.facts.variant("ConfigMap", &names(count))); CLUSTERS.len()]);
+    let [fleet, mut other] = [&first, &second]
+        .map(|goal| applied(&hub.fleet, publish::publish(&hub.fleet, &head(0, goal, None))).recovered(hub.now + 1));
+    let commands = publish::publish(&fleet, &head(0, &first, None));
+    let entry = Entry { parent: other.revision(), at_unix_millis: other.at_unix_millis(), commands };
+    assert!(other.apply(&other.decide(entry)).unwrap_err().to_string().contains("has no goal to amend"));
 }
 
 proptest! {
@@ -92,6 +116,11 @@ proptest! {
             prop_assert_eq!(applied(&hub.fleet, commands.clone()), applied(&hub.fleet, in_full(&commands, &goal)));
             commands.into_iter().for_each(|command| hub.queue.push(command));
             hub.run();
+            let recovered = hub.fleet.clone().recovered(hub.now + 1);
+            let mut later = goal;
+            later.rotate_left(choice % 3);
+            let commands = publish::publish(&recovered, &head(commit + choice % 3, &later, None));
+            prop_assert_eq!(applied(&recovered, commands.clone()), applied(&recovered, in_full(&commands, &later)));
         }
     }
 }

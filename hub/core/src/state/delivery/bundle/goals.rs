@@ -9,8 +9,9 @@ use proto_model::Digest;
 
 use crate::state::command::BundleHead;
 use crate::state::delivery::releases::promotion::{Candidate, Outcome};
+use crate::state::delivery::rollouts::supersede::digest_of;
 use crate::state::rollout::Attribution;
-use crate::state::{ClusterId, Column, PairId, QueuedGoal, Relabels, Stage};
+use crate::state::{ClusterId, Column, Interner, PairId, QueuedGoal, Relabels, Stage};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Goals {
@@ -36,6 +37,12 @@ pub struct Goals {
 impl Goals {
     pub fn stale(&self) -> bool {
         self.stale
+    }
+
+    /// The goal that a recovered hub has until the next publish. It comes with its digest, because receipts can change it.
+    pub(crate) fn recovered(&self, pairs: &Interner) -> Option<(&Column<PairId>, Digest)> {
+        let goal = self.stale.then(|| self.wanted().0)?;
+        Some((goal, digest_of(goal.iter().map(|(cluster, pair)| (*cluster, pairs.pair(*pair))))))
     }
 
     pub fn guard(&self) -> &Guard {

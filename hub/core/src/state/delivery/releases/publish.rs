@@ -133,7 +133,7 @@ fn publish_goals(
         }
     }
     for (head, before) in heads().zip(&before).filter(|(head, _)| head.amends_without.is_some()) {
-        if before.as_ref().is_none_or(|before| before.past.release != head.release) {
+        if head.recovered_goal.is_some() || before.as_ref().is_none_or(|before| before.past.release != head.release) {
             let mut bundle = handler.delivery.bundle_or_new(&head.bundle);
             list_goal_in_release(handler.delivery, &mut bundle);
             handler.delivery.bundles.insert(head.bundle.clone(), Arc::new(bundle));
@@ -200,7 +200,13 @@ pub(in crate::state::delivery) fn kept_goal(
     head: &BundleHead,
 ) -> Result<Column<PairId>, Refused> {
     let Some(removed) = &head.amends_without else { return Ok(Column::new()) };
-    let goal = handler.delivery.bundles.get(&head.bundle).and_then(|bundle| bundle.published_goal());
+    let goal = handler.delivery.bundles.get(&head.bundle).and_then(|bundle| match head.recovered_goal {
+        Some(expected) => {
+            let (goal, digest) = bundle.goals.recovered(&handler.delivery.pairs)?;
+            (digest == expected).then_some(goal)
+        }
+        None => bundle.published_goal(),
+    });
     let mut goal = goal.cloned().ok_or_else(|| {
         Refused::Invalid(format!("bundle {} has no goal to amend; the commit will be published again", head.bundle))
     })?;
