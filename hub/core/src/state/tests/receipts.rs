@@ -383,3 +383,18 @@ fn a_failure_returns_to_the_release_after_the_backup_only_if_it_renders_the_same
         assert_eq!(fixture.clusters_with(passed).len(), if renders_the_same { 3 } else { 2 });
     }
 }
+
+#[test]
+fn a_transfer_is_assumed_only_where_the_assignment_may_have_changed() {
+    let (mut fixture, _) = start();
+    ship(&mut fixture, "c2", 3);
+    let backup = fixture.hub.fleet.clone();
+    restore(&mut fixture, &backup);
+    let mut reports = ALL.map(|cluster| ResyncedCluster { generation: 99, ..report_of(&fixture, cluster, &backup) });
+    // `a` has a newer receipt, `b` only the one from before the backup, and `c` an old spoke.
+    reports[1].returned = Some(Returned { is_complete: true, ..Returned::default() });
+    reports[2].returned = None;
+    reports.into_iter().for_each(|report| fixture.hub.queue.push(Command::Recount(report)));
+    fixture.advance(0);
+    assert_eq!(fixture.hub.bundle("web").assignments.transferring().0, [0, 2].into());
+}

@@ -161,7 +161,7 @@ pub(in crate::state::delivery) fn apply_resync(
         tidy_bundle(handler, name);
     }
     if reported.is_last && reported.generation > known.generation && handler.header.supports(Feature::ResyncTransfers) {
-        assume_transfers(handler, known);
+        assume_transfers(handler, known, |_| true);
         suspect_rollbacks(handler, known, reported.generation - known.generation);
     }
 }

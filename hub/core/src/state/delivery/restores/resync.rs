@@ -84,6 +84,7 @@ pub(in crate::state::delivery) fn apply_resync(
         handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
         tidy_bundle(handler, name);
     }
+    let is_ahead = reported.generation > known.generation;
     if let Some(returned) = &reported.returned {
         for (name, receipt) in &returned.receipts {
             let Some(mut bundle) = handler.delivery.bundles.get(name).map(|known| Bundle::clone(known)) else {
@@ -92,11 +93,15 @@ pub(in crate::state::delivery) fn apply_resync(
             expect_receipts(handler, &mut bundle);
             Found { cluster: number, receipt, missing: &returned.missing }.adopt(handler, &mut bundle);
             drop_rejected_goal(&mut bundle, number);
+            if is_ahead && bundle.assigned().contains_key(&number) {
+                assume_transfer(&mut bundle, number);
+            }
             handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
         }
     }
-    if reported.is_last && reported.generation > known.generation {
-        assume_transfers(handler, known);
+    if reported.is_last && is_ahead {
+        // Each new assignment comes with a receipt, so a bundle without a newer one has not changed.
+        assume_transfers(handler, known, |bundle| must_guess(reported) || !bundle.assigned().contains_key(&number));
         if must_guess(reported) {
             suspect_rollbacks(handler, known, reported.generation - known.generation);
         }
@@ -149,16 +154,26 @@ fn adopt_held(handler: &mut DeliveryHandler<'_>, known: &Cluster, reported: &Res
     handler.delivery.bundles.insert(one.bundle.clone(), Arc::new(bundle));
 }
 
-/// For a cluster that got updates which the hub has forgotten. An assignment that equals the recovered one may have
-/// changed and changed back, so its bundle may still hold objects for another. The status is cleared so that the
-/// next report is stored even if it says the same, because only a report ends a transfer.
-pub(in crate::state::delivery) fn assume_transfers(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
+/// For a cluster that got updates which the hub has forgotten.
+pub(in crate::state::delivery) fn assume_transfers(
+    handler: &mut DeliveryHandler<'_>,
+    cluster: &Cluster,
+    may_have_changed: impl Fn(&Bundle) -> bool,
+) {
     let names: Vec<String> = handler.delivery.bundles_in(cluster).into_iter().map(str::to_owned).collect();
     for name in names {
-        let Some(bundle) = handler.delivery.bundles.get_mut(&name).map(Arc::make_mut) else { continue };
-        bundle.assignments.transferring.0.insert(cluster.number);
-        bundle.reports.clear_status(cluster.number);
+        if handler.delivery.bundles.get(&name).is_some_and(|bundle| may_have_changed(bundle)) {
+            handler.delivery.edit(&name, |bundle| assume_transfer(bundle, cluster.number));
+        }
     }
+}
+
+/// An assignment that equals the recovered one may have changed and changed back, so its bundle may still hold objects
+/// for another. The status is cleared so that the next report is stored even if it says the same, because only a report
+/// ends a transfer.
+fn assume_transfer(bundle: &mut Bundle, cluster: ClusterId) {
+    bundle.assignments.transferring.0.insert(cluster);
+    bundle.reports.clear_status(cluster);
 }
 
 pub(in crate::state::delivery) fn leaves_its_objects(cluster: &Cluster) -> bool {
