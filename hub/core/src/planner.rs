@@ -103,6 +103,28 @@ pub fn plan<'a>(
     Moves { parent: fleet.revision(), groups, waiting, again_at_millis }
 }
 
+/// The bundles of `dirty` that can be planned ahead of the others, so that a rollback does not wait for those. Empty if
+/// no rollback has clusters left.
+///
+/// Plans affect each other only through removed objects, which are either transferred or counted by the fleet's guard.
+pub fn urgent(
+    index: &mut PlannerIndex,
+    fleet: &Fleet,
+    facts: &dyn Facts,
+    dirty: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let bundles = || dirty.iter().filter_map(|name| fleet.bundles().get_key_value(name));
+    if fleet.recovery().is_some() || !bundles().any(|(_, bundle)| bundle.is_rolling_back() && !bundle.is_at_goal()) {
+        return BTreeSet::new();
+    }
+    index.update(fleet, facts);
+    let mut cache = RemovalCache::new(fleet, facts);
+    let urgent = bundles().filter(|(name, bundle)| {
+        bundle.is_rolling_back() || !bundle.deletions.held().is_empty() || index.may_remove(name, bundle, &mut cache)
+    });
+    urgent.map(|(name, _)| name.clone()).collect()
+}
+
 /// Builds the initial plans of the dirty bundles and of the bundles that take objects over from them.
 fn bundle_plans<'a, 'b>(
     index: &mut PlannerIndex,

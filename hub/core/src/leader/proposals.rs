@@ -515,12 +515,15 @@ impl ProposalQueue {
         dirty.extend(dependents(&self.index, fleet, facts));
         let later = fleet.delivery().stages_after(|name| dirty.contains(name));
         dirty.extend(later.into_iter().map(str::to_owned));
-        let moves = match all {
-            true => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, fleet.bundles().keys()),
-            false => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &dirty),
+        if all {
+            dirty.extend(fleet.bundles().keys().chain(self.clock.again_at.keys()).cloned());
+        }
+        let moves = match self.plan_rollbacks(fleet, facts, hub, &mut dirty) {
+            Some(moves) => moves,
+            None => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &dirty),
         };
         self.waiting = moves.waiting;
-        self.clock.again_at.retain(|name, _| !all && !dirty.contains(name));
+        self.clock.again_at.retain(|name, _| !dirty.contains(name));
         self.clock.again_at.extend(moves.again_at_millis);
         let planned = moves.groups.into_iter().filter_map(|moves| {
             let bundles = moves.iter().map(|one| fleet.bundles().get(&one.bundle).map(Arc::clone));
@@ -532,6 +535,29 @@ impl ProposalQueue {
         let is_rollback = |one: &Planned| one.bundles.iter().any(|bundle| bundle.is_rolling_back());
         let (rollbacks, others): (Vec<_>, Vec<_>) = planned.partition(is_rollback);
         self.planned = rollbacks.into_iter().chain(others).collect();
+    }
+
+    /// If a rollback can move clusters, returns its plan, and leaves the bundles that do not concern it for the next one.
+    fn plan_rollbacks(
+        &mut self,
+        fleet: &Fleet,
+        facts: &dyn Facts,
+        hub: &Guard,
+        dirty: &mut BTreeSet<String>,
+    ) -> Option<planner::Moves> {
+        let urgent = planner::urgent(&mut self.index, fleet, facts, dirty);
+        if urgent.is_empty() || urgent.len() == dirty.len() {
+            return None;
+        }
+        let moves = planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &urgent);
+        let rolls_back = |one: &BundleMoves| {
+            !one.clusters.is_empty() && fleet.bundles().get(&one.bundle).is_some_and(|bundle| bundle.is_rolling_back())
+        };
+        if !moves.groups.iter().flatten().any(|one| rolls_back(one)) {
+            return None;
+        }
+        self.dirty.extend(dirty.extract_if(.., |name| !urgent.contains(name)));
+        Some(moves)
     }
 }
 

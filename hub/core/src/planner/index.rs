@@ -104,6 +104,12 @@ impl PlannerIndex {
         Arc::clone(known)
     }
 
+    /// Whether a move to the bundle's goal may remove objects from it in some cluster.
+    pub(super) fn may_remove(&mut self, name: &str, bundle: &Bundle, cache: &mut RemovalCache<'_>) -> bool {
+        let members = self.members(name, bundle, cache);
+        !members.with_removals.is_empty() || !members.unknown_removals.is_empty()
+    }
+
     /// Clusters in which a bundle waits for a dependency. A dependency that Git does not target at the cluster does not
     /// count: a newer, still queued commit may have removed it, and the wait would never end.
     pub(super) fn blocked(&mut self, members: &BundleIndex, cache: &mut RemovalCache<'_>) -> RoaringBitmap {

@@ -493,3 +493,39 @@ fn wave_ends_with_its_soak_while_the_next_awaits_approval() {
     assert!(canary.began_unix_millis < soaked && rest.began_unix_millis >= soaked + 60 * MINUTE, "{past:?}");
     assert_eq!((canary.ended_unix_millis, rest.ended_unix_millis), (soaked, 0));
 }
+
+/// The bundles of each entry with moves, when `web` is rolled back right after a commit has changed `db`.
+fn moved_after_a_rollback(db_objects: usize) -> Vec<Vec<String>> {
+    let (mut fixture, _) = RolloutFixture::new(CANARY);
+    let hub = &mut fixture.hub;
+    hub.policy = Some(Arc::new(serde_json::from_str(r#"{"waves": [{"maxConcurrent": 9}]}"#).unwrap()));
+    let (web, db) = (hub.facts.variant("ConfigMap", &names(3)), hub.facts.variant("Service", &names(2)));
+    hub.publish("c2", &[("web", web), ("db", db)]);
+    for cluster in ["a", "b", "c"] {
+        hub.report(cluster, "web", hub.generation(cluster), Some(web));
+        hub.report(cluster, "db", hub.generation(cluster), Some(db));
+    }
+    let db = hub.facts.variant("Service", &names(db_objects));
+    hub.commands("c3", &[("web", web), ("db", db)], &["a", "b", "c"]).into_iter().for_each(|one| hub.queue.push(one));
+    let (mut entries, mut is_requested) = (Vec::new(), false);
+    while let Some(next) = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
+        hub.fleet.apply(&next.entry).unwrap();
+        let moved = next.entry.commands.iter().filter_map(|command| match command {
+            Command::Move(moves) if !moves.clusters.is_empty() => Some(moves.bundle.clone()),
+            _ => None,
+        });
+        entries.extend(Some(Vec::from_iter(moved)).filter(|names| !names.is_empty()));
+        if !std::mem::replace(&mut is_requested, true) {
+            let action = RolloutAction::RollBack { to: hub.bundle("web").past.releases()[0].release };
+            let goal = hub.fleet.action_digest(&hub.bundle("web"), &action);
+            hub.queue.push(operator("undo", OperatorAction::Rollout { bundle: "main/web".into(), goal, action }));
+        }
+    }
+    entries
+}
+
+#[test]
+fn rollback_is_planned_ahead_of_a_rollout_that_removes_nothing() {
+    assert_eq!(moved_after_a_rollback(3), [["main/web"], ["main/db"]]);
+    assert_eq!(moved_after_a_rollback(1), [["main/web", "main/db"]]);
+}
