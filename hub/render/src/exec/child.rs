@@ -15,6 +15,8 @@ use super::sandbox;
 
 /// The first argument that makes this binary act as the child.
 pub const CHILD_ARG: &str = "__render-program";
+/// Beside a busy process, this leaves a tenth of a core, which is enough to finish within the time limit.
+const BACKGROUND_NICE: i32 = 10;
 
 /// The child's instructions, passed as JSON in its second argument.
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,6 +38,8 @@ pub(super) struct Request {
     /// The limit on its address space.
     pub(super) address_bytes: u64,
     pub(super) files_open: u64,
+    /// Whether it runs at a lower priority.
+    pub(super) is_background: bool,
 }
 
 /// The additional access of a program that uses the network.
@@ -94,6 +98,10 @@ pub fn child_main() -> Option<ExitCode> {
 }
 
 fn exec_program(request: &Request) -> Result<std::convert::Infallible, String> {
+    if request.is_background {
+        // A container that forbids this only loses the priority.
+        let _ = rustix::process::nice(BACKGROUND_NICE);
+    }
     // Enter the namespace first: that requires a single-threaded process, and the change of credentials would clear the
     // parent-death signal.
     let network = request.online.is_none() && sandbox::leave_network();

@@ -117,11 +117,12 @@ struct RunOptions<'a> {
     stdin: Option<Secret>,
     /// The run is cancelled when this returns `false`.
     is_wanted: &'a dyn Fn() -> bool,
+    is_background: bool,
 }
 
 impl Default for RunOptions<'_> {
     fn default() -> Self {
-        Self { online: None, stdin: None, is_wanted: &|| true }
+        Self { online: None, stdin: None, is_wanted: &|| true, is_background: false }
     }
 }
 
@@ -135,6 +136,8 @@ pub(crate) struct Runner<'a> {
     pub(crate) has_plaintext: bool,
     /// Whether Helm skips a chart's schema, which placeholders may violate.
     pub(crate) skips_schema: bool,
+    /// Whether programs leave the CPU to other work.
+    pub(crate) is_background: bool,
 }
 
 impl<'a> Runner<'a> {
@@ -143,7 +146,7 @@ impl<'a> Runner<'a> {
         is_wanted: &'a (dyn Fn() -> bool + Sync),
         decryption: Decryption<'a>,
     ) -> Self {
-        Self { programs, is_wanted, decryption, has_plaintext: false, skips_schema: false }
+        Self { programs, is_wanted, decryption, has_plaintext: false, skips_schema: false, is_background: false }
     }
 
     /// Creates an empty work directory, in memory if it will hold decrypted values.
@@ -174,7 +177,8 @@ impl<'a> Runner<'a> {
             )));
         }
         self.programs.helm_runs.fetch_add(u64::from(matches!(tool, Tool::Helm)), Ordering::Relaxed);
-        let options = RunOptions { is_wanted: self.is_wanted, ..RunOptions::default() };
+        let options =
+            RunOptions { is_wanted: self.is_wanted, is_background: self.is_background, ..RunOptions::default() };
         self.programs.run_with(Some(&path), work_dir, args, options)
     }
 }
@@ -263,7 +267,7 @@ impl Programs {
         args: Vec<String>,
         options: RunOptions<'_>,
     ) -> Result<Vec<u8>, Failure> {
-        let RunOptions { online, stdin, is_wanted } = options;
+        let RunOptions { online, stdin, is_wanted, is_background } = options;
         let mut run_limits = self.options.limits;
         run_limits.memory_bytes = run_limits.memory_bytes.min(self.budget.capacity());
         let mut env = environment(work_dir.home(), &run_limits);
@@ -279,6 +283,7 @@ impl Programs {
             file_bytes: limits::RENDER_FILE_BYTES_MAX,
             address_bytes: limits::RENDER_ADDRESS_BYTES_MAX,
             files_open: limits::RENDER_FILES_OPEN_MAX,
+            is_background,
         };
         let child = &sandbox::own_executable().map_err(|error| Failure::Start(error.to_string()))?;
         run(&Job { request, folder: work_dir.input(), env, stdin, limits: run_limits, child, is_wanted }, &self.budget)

@@ -35,6 +35,7 @@ const SCHEMA_ERROR: &str = "specifications of the schema";
 
 pub(crate) fn render(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Rendered, RenderError> {
     reject_exposed(input, read)?;
+    let runner = Runner { is_background: input.is_late_check(), ..runner };
     let files = files::find(input, read).map_err(|defects| hold_bundle(input, defects))?;
     if files.is_empty() {
         return pipeline::run(runner, input, read);
