@@ -76,7 +76,7 @@ pub fn compare(
     let (mut held, mut tables, mut lists) = (Vec::new(), Vec::new(), Vec::new());
     for Recount { bundle, entry, objects, orphans } in reported {
         let is_lost = matches!(&entry, Entry::Run(run) if !bodies.has_variant(&run.variant));
-        if !is_lost && entries.get(&bundle).is_some_and(|known| known.digest() == entry.digest()) {
+        if !is_lost && entries.get(&bundle) == Some(&entry) {
             continue;
         }
         held.push(match entry {

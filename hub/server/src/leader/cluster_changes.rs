@@ -36,7 +36,7 @@ impl ClusterChanges {
                 DiffItem::Add(_, new) => self.has_joins |= facts(new).is_some(),
                 DiffItem::Remove(_, old) => has_changed |= facts(old).is_some(),
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
-                    has_changed |= facts(old) != facts(new);
+                    has_changed |= !has_same_inputs(old, new) && facts(old) != facts(new);
                     // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
                     self.has_joins |= old.resynced_in != new.resynced_in;
                     self.has_joins |= self.used_facts.iter().any(|key| old.facts().get(key) != new.facts().get(key))
@@ -61,6 +61,12 @@ impl ClusterChanges {
 /// The cluster's number and labels; `None` if nothing may be assigned to it.
 fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
     gets_goals(cluster).then(|| (cluster.number, cluster.labels()))
+}
+
+/// Avoids copying the labels of each cluster that has only got a new generation.
+fn has_same_inputs(old: &Cluster, new: &Cluster) -> bool {
+    (gets_goals(old), old.number, &old.declared, &old.token_labels)
+        == (gets_goals(new), new.number, &new.declared, &new.token_labels)
 }
 
 pub(super) fn gets_goals(cluster: &Cluster) -> bool {

@@ -65,33 +65,43 @@ pub(in crate::state::delivery) struct Differences {
 impl Delivery {
     /// The proven revision for clusters that do not have the bundle yet, where it is known.
     pub(crate) fn first_installs(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<(ClusterId, Pair)> {
-        if bundle.proofs.proven.is_empty() || has_unapproved_proof(bundle) {
-            return Vec::new();
-        }
-        let peers = std::cell::LazyCell::new(|| proven_peers(self, bundle, clusters));
         let differences = std::cell::LazyCell::new(|| differences_between_peers(self, bundle));
-        let first_install = |cluster: ClusterId| {
-            let goal = self.goal(bundle, cluster)?;
-            let derived = || {
-                // The only proven peer may have come from another group since.
-                let is_own =
-                    |pair: &Pair| completed_variant(self, bundle, cluster).is_none_or(|then| then == pair.variant);
-                // Where peers differ, only the backfill can tell which of them this cluster would have been like.
-                let is_certain = |pair: &Pair| {
-                    *pair == goal
-                        || bundle.rollout.is_none()
-                        || !differences.in_variants && (pair.variables == goal.variables || !differences.in_variables)
-                };
-                peers.earlier_pair(goal).filter(is_own).filter(is_certain)
-            };
-            let pair = self.pair_of(bundle.proofs.proven.get(&cluster).copied()).or_else(derived)?;
-            Some((cluster, pair))
+        // Where peers differ, only the backfill can tell which of them this cluster would have been like.
+        let is_certain = |pair: Pair, goal: Pair| {
+            pair == goal
+                || bundle.rollout.is_none()
+                || !differences.in_variants && (pair.variables == goal.variables || !differences.in_variables)
         };
-        clusters.iter().filter_map(first_install).collect()
+        proven_or_derived(self, bundle, clusters, is_certain)
     }
 }
 
-/// Those of these clusters, which must have a goal, whose [first install](Self::first_installs) is their goal.
+/// `accepts` takes a pair that was derived from a cluster's peers, and the cluster's goal.
+fn proven_or_derived(
+    delivery: &Delivery,
+    bundle: &Bundle,
+    clusters: &RoaringBitmap,
+    accepts: impl Fn(Pair, Pair) -> bool,
+) -> Vec<(ClusterId, Pair)> {
+    if bundle.proofs.proven.is_empty() || has_unapproved_proof(bundle) {
+        return Vec::new();
+    }
+    let peers = std::cell::LazyCell::new(|| proven_peers(delivery, bundle, clusters));
+    let first_install = |cluster: ClusterId| {
+        let goal = delivery.goal(bundle, cluster)?;
+        let derived = || {
+            // The only proven peer may have come from another group since.
+            let is_own =
+                |pair: &Pair| completed_variant(delivery, bundle, cluster).is_none_or(|then| then == pair.variant);
+            peers.earlier_pair(goal).filter(|pair| accepts(*pair, goal)).filter(is_own)
+        };
+        let pair = delivery.pair_of(bundle.proofs.proven.get(&cluster).copied()).or_else(derived)?;
+        Some((cluster, pair))
+    };
+    clusters.iter().filter_map(first_install).collect()
+}
+
+/// Those of these clusters, which must have a goal, whose [first install](Delivery::first_installs) is their goal.
 pub(in crate::state::delivery) fn installing_goal(
     delivery: &Delivery,
     bundle: &Bundle,
@@ -101,7 +111,7 @@ pub(in crate::state::delivery) fn installing_goal(
         return RoaringBitmap::new();
     }
     let unproven = bundle.goals.in_force.changed_keys(&bundle.proofs.proven).collect::<RoaringBitmap>() & clusters;
-    let installs = delivery.first_installs(bundle, &unproven).into_iter();
+    let installs = proven_or_derived(delivery, bundle, &unproven, |pair, goal| pair == goal).into_iter();
     let derived = installs.filter(|(cluster, pair)| delivery.goal(bundle, *cluster) == Some(*pair));
     (clusters - &unproven) | derived.map(|(cluster, _)| cluster).collect::<RoaringBitmap>()
 }
