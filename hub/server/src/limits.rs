@@ -32,6 +32,10 @@ pub const CONNECTIONS_PER_SPOKE_MAX: u8 = 32;
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;
 /// Streams of one replica whose sessions or resyncs are on their way into the log. A slow log thus admits fewer.
 pub const ATTACHES_IN_FLIGHT_MAX: usize = 128;
+/// Streams of one replica that were admitted after a restore and have not finished their resync.
+pub const OPEN_RESYNCS_MAX: usize = 256;
+/// A slower resync goes on without counting, so that slow links cannot take all places.
+pub const OPEN_RESYNC_SECS: u64 = 10;
 /// How long a stream waits for its turn under those limits. Refusing it would cost another TLS handshake.
 pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
 /// New handshakes are deferred while this many spokes wait for the log, and the first has done so for this long.

@@ -42,13 +42,17 @@ pub(crate) fn panicked(task: &'static str) -> String {
     Panicked(task).to_string()
 }
 
+/// Further readable sockets wait in the kernel. In the runtime's queue, a rollback's stream would wait for them.
+const SOCKETS_PER_TURN: usize = 24;
+
 /// The threads for TLS handshakes and spokes. On shared threads, Raft's heartbeats and operators' requests would queue behind
 /// thousands of their tasks.
 pub(crate) struct SpokeRuntime(Option<tokio::runtime::Runtime>);
 
 impl SpokeRuntime {
     pub(crate) fn start() -> std::io::Result<(Self, tokio::runtime::Handle)> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().thread_name("spokes").enable_all().build()?;
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.thread_name("spokes").max_io_events_per_tick(SOCKETS_PER_TURN).enable_all().build()?;
         let handle = runtime.handle().clone();
         Ok((Self(Some(runtime)), handle))
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use proto_model::Digest;
 
-use super::{SpokeServer, WAKES_PER_TURN};
+use super::SpokeServer;
+use super::wakes::WAKES_PER_TURN;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Spreads 50,000 streams over about four seconds.

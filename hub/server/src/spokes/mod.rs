@@ -21,6 +21,8 @@ mod resync;
 mod strays;
 mod stream;
 mod trace;
+mod turn;
+mod wakes;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +30,6 @@ use std::time::{Duration, Instant};
 pub(crate) use caller::{QueryError, SpokeCaller, deployed_bundle};
 use hub_desired::source::catalog::Admissions;
 use hub_listener::Origin;
-use imbl::ordmap::DiffItem;
 pub(crate) use log_relay::{LogRelay, LogStream};
 use outgoing::{Batch, Outgoing};
 use parking_lot::RwLock;
@@ -47,11 +48,8 @@ use crate::rate_limit::RateLimiter;
 use crate::replicas::Replicas;
 use crate::runtime::{StopSignal, spawn};
 use crate::status::StatusStore;
-use crate::storage::{BodyCache, FleetState, LogReader};
+use crate::storage::{BodyCache, LogReader};
 use crate::tls::SpokeBacklog;
-
-/// A rollback's streams queue behind those that are woken at once.
-const WAKES_PER_TURN: usize = 128;
 
 /// The state shared by all sync streams of this replica.
 pub(crate) struct SpokeServer {
@@ -66,6 +64,8 @@ pub(crate) struct SpokeServer {
     registry: Arc<SpokeRegistry>,
     attaches: RateLimiter,
     attaching: tokio::sync::Semaphore,
+    resyncing: Arc<tokio::sync::Semaphore>,
+    checked_variants: resync::CheckedVariants,
     backlog: Arc<SpokeBacklog>,
     /// `None` until the root source's catalog has been read.
     admissions: RwLock<Option<Admissions>>,
@@ -97,6 +97,8 @@ impl SpokeServer {
             admissions: RwLock::default(),
             attaches,
             attaching: tokio::sync::Semaphore::new(limits::ATTACHES_IN_FLIGHT_MAX),
+            resyncing: Arc::new(tokio::sync::Semaphore::new(limits::OPEN_RESYNCS_MAX)),
+            checked_variants: resync::CheckedVariants::default(),
             backlog: Arc::default(),
         }
     }
@@ -141,79 +143,4 @@ impl SpokeServer {
             () = addresses::announce_changes(&self) => {}
         }
     }
-
-    async fn wake_rolled_back(&self) {
-        let mut applied = self.log.subscribe();
-        let mut before = FleetState::of(&applied.borrow_and_update());
-        while applied.changed().await.is_ok() {
-            let now = FleetState::of(&applied.borrow_and_update());
-            self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
-            for change in before.fleet().bundles().diff(now.fleet().bundles()) {
-                if let DiffItem::Update { old: (_, old), new: (_, new) } = change
-                    && new.is_rolling_back()
-                {
-                    let first = old.assigned().changed_keys(new.assigned()).take(WAKES_PER_TURN);
-                    first
-                        .filter_map(|number| now.fleet().names().get(&number))
-                        .for_each(|name| self.registry.wake(name));
-                }
-            }
-            before = now;
-        }
-    }
-
-    /// Watches the log and wakes the streams of the clusters that changed. Run it on the streams' runtime, where each
-    /// yield lets the woken ones work. From another, it would put the whole fleet into the run queue at once.
-    pub(crate) async fn wake_changed(self: Arc<Self>) {
-        let mut applied = self.log.subscribe();
-        let mut before = FleetState::of(&applied.borrow_and_update());
-        while applied.changed().await.is_ok() {
-            let now = FleetState::of(&applied.borrow_and_update());
-            let changes: Vec<_> = before.fleet().clusters().diff(now.fleet().clusters()).collect();
-            for (count, change) in (1_usize..).zip(changes) {
-                if count.is_multiple_of(WAKES_PER_TURN) {
-                    tokio::task::yield_now().await;
-                }
-                match change {
-                    DiffItem::Add(name, _) | DiffItem::Update { new: (name, _), .. } => self.registry.wake(name),
-                    DiffItem::Remove(name, _) => {
-                        self.registry.wake(name);
-                        self.registry.forget(name);
-                    }
-                }
-            }
-            for change in before.fleet().suspensions().diff(now.fleet().suspensions()) {
-                let (DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. }) =
-                    change;
-                self.registry.wake(name);
-            }
-            for (count, number) in (1_usize..).zip(clusters_with_news(before.fleet(), now.fleet())) {
-                if count.is_multiple_of(WAKES_PER_TURN) {
-                    tokio::task::yield_now().await;
-                }
-                now.fleet().names().get(&number).into_iter().for_each(|name| self.registry.wake(name));
-            }
-            // Suspensions are sent again when a recovered hub is resumed.
-            let is_resumed = before.fleet().recovery().is_some() && now.fleet().recovery().is_none();
-            let has_new_fields = before.fleet().live_fields().diff(now.fleet().live_fields()).next().is_some();
-            if is_resumed || has_new_fields || before.fleet().level() != now.fleet().level() {
-                self.registry.wake_all();
-            }
-            before = now;
-        }
-    }
-}
-
-/// The clusters whose notices or receipts may have changed.
-fn clusters_with_news(before: &hub_core::state::Fleet, now: &hub_core::state::Fleet) -> roaring::RoaringBitmap {
-    let mut clusters = roaring::RoaringBitmap::new();
-    for change in before.bundles().diff(now.bundles()) {
-        let DiffItem::Update { old: (_, old), new: (_, new) } = change else { continue };
-        clusters |= now.changed_receipts(new, before, old);
-        let soaking = if new.is_soaking() { new } else { old };
-        if let Some(rollout) = soaking.rollout.as_ref().filter(|_| old.is_soaking() != new.is_soaking()) {
-            clusters |= &rollout.moved.0;
-        }
-    }
-    clusters
 }

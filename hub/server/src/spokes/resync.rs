@@ -1,7 +1,8 @@
 //! Resyncs a cluster after the hub was restored: the bundles that the spoke reports become the cluster's assignment.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hub_core::leader::proposals::changes_fleet;
 use hub_core::planner::guard::Facts as _;
@@ -10,15 +11,20 @@ use hub_core::state::command::{Command, ResyncedCluster};
 use hub_core::sync::resync::{self, Difference, Spoke};
 use hub_desired::removals::Identities;
 use hub_store::{Kind, StoreError};
+use parking_lot::Mutex;
 use proto_model::delta::Recount;
 use proto_model::receipt::Returned;
 use proto_model::{Digest, Report, Variables};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
+use super::turn::ResyncPlace;
 use super::{SpokeServer, receipts};
 use crate::limits;
 use crate::storage::{BodyCache, gc};
+
+/// Short, because unused content can be collected at any time.
+const CHECK_VALID_FOR: Duration = Duration::from_secs(1);
 
 /// The bundles that one spoke has reported so far.
 #[derive(Default)]
@@ -26,9 +32,14 @@ pub(super) struct Resync {
     bundles: Vec<Recount>,
     bytes: usize,
     returned: Option<Box<Returned>>,
+    place: Option<ResyncPlace>,
 }
 
 impl Resync {
+    pub(super) fn new(place: Option<ResyncPlace>) -> Self {
+        Self { place, ..Self::default() }
+    }
+
     /// Adds one bundle. Returns `false` if the spoke has exceeded its limits.
     pub(super) fn add(&mut self, recount: Recount) -> bool {
         let names = recount.objects.keys().map(|one| one.kind.group.len() + one.kind.kind.len() + one.name.len());
@@ -43,13 +54,13 @@ impl Resync {
 
     /// Writes the reported bundles to the log. After an error, the spoke sends them again.
     pub(super) async fn finish(
-        self,
+        mut self,
         server: &Arc<SpokeServer>,
         cluster: &str,
         session: SessionId,
         generation: u64,
     ) -> Result<(), String> {
-        let (this, name) = (Arc::clone(server), cluster.to_owned());
+        let (this, name, _place) = (Arc::clone(server), cluster.to_owned(), self.place.take());
         let spoke = move || compare(&this, Spoke { cluster: &name, session: session.number, generation }, self);
         let difference = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
         let (commands, bodies) = difference.map_err(|error| error.to_string())?;
@@ -69,8 +80,21 @@ impl Resync {
     }
 }
 
+/// The variants that were just found complete in the store. Most clusters run the same ones.
+#[derive(Default)]
+pub(super) struct CheckedVariants(Mutex<Option<(Instant, BTreeSet<Digest>)>>);
+
+impl CheckedVariants {
+    fn is_complete(&self, variant: &Digest, now: Instant, check: impl FnOnce() -> bool) -> bool {
+        let mut checked = self.0.lock();
+        checked.take_if(|(since, _)| now.saturating_duration_since(*since) >= CHECK_VALID_FOR);
+        let (_, complete) = checked.get_or_insert_with(|| (now, BTreeSet::new()));
+        complete.contains(variant) || check() && complete.insert(*variant)
+    }
+}
+
 /// Checks variants against the store, because a cached one may have been collected.
-struct Stored<'a>(&'a BodyCache);
+struct Stored<'a>(&'a BodyCache, &'a CheckedVariants);
 
 impl resync::Bodies for Stored<'_> {
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
@@ -78,7 +102,7 @@ impl resync::Bodies for Stored<'_> {
     }
 
     fn has_variant(&self, digest: &Digest) -> bool {
-        gc::is_complete(self.0.store(), digest).unwrap_or(false)
+        self.1.is_complete(digest, Instant::now(), || gc::is_complete(self.0.store(), digest).unwrap_or(false))
     }
 
     fn reported_identities(&self, digest: &Digest) -> Option<Arc<Identities>> {
@@ -95,11 +119,29 @@ fn compare(
 ) -> Result<(Vec<ResyncedCluster>, Vec<Digest>), StoreError> {
     let state = server.log.state();
     let unsealed = reported.returned.map(|returned| receipts::unseal(&server.identity.mac, spoke.cluster, *returned));
-    let Difference { commands, variables, identities } =
-        resync::compare(state.fleet(), spoke, reported.bundles, unsealed, &Stored(&server.bodies));
+    let Difference { commands, variables, identities } = resync::compare(
+        state.fleet(),
+        spoke,
+        reported.bundles,
+        unsealed,
+        &Stored(&server.bodies, &server.checked_variants),
+    );
     let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
     let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
     let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();
     server.bodies.put_local(&all)?;
     Ok((commands, all.into_iter().map(|(digest, ..)| digest).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recent_check_that_passed_is_reused() {
+        let (checked, variant, start) = (CheckedVariants::default(), Digest::of(b"web"), Instant::now());
+        let checks = [(start, false), (start, true), (start, false), (start + CHECK_VALID_FOR, false)];
+        let results = checks.map(|(now, is_stored)| checked.is_complete(&variant, now, || is_stored));
+        assert_eq!(results, [false, true, true, false]);
+    }
 }

@@ -17,7 +17,7 @@ use proto_model::{Digest, Fence, Report};
 use proto_wire::partial::skip_received;
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::{Encoded, Messages, WireError, to_hub, to_spoke};
-use tokio::sync::{SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
@@ -28,15 +28,13 @@ use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
 use super::resync::Resync;
 use super::strays::StrayWriter;
-use super::{SpokeServer, addresses, trace};
+use super::{SpokeServer, addresses, trace, turn};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::limits;
 use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
 use crate::when_woken::WhenWoken;
-
-const READINESS_POLL: Duration = Duration::from_secs(1);
 
 /// Why a stream ends.
 #[derive(Debug)]
@@ -74,9 +72,10 @@ pub(super) async fn serve(
     let attached = Box::pin(async {
         let hello = inbound.hello().await?;
         let confirmed = server.status.confirmed_sessions(&cluster);
-        let _turn = wait_turn(&server, &cluster, wait, &out).await?;
+        let (_attaching, place) = turn::wait(&server, &cluster, wait, &out).await?;
         let admitted = admitted(&server, &cluster, &peer, &hello, &confirmed).await?;
-        SpokeStream::attach(&server, &cluster, &peer, hello, admitted).await.map(Box::new)
+        let stream = SpokeStream::attach(&server, &cluster, &peer, hello, admitted).await?;
+        Ok(Box::new(SpokeStream { resync: Resync::new(place), ..stream }))
     });
     let end = match attached.await {
         Ok(mut connection) => {
@@ -126,40 +125,6 @@ fn record_clock_skew(server: &SpokeServer, cluster: &str, skew_secs: i64) {
         warn!(cluster, "the spoke's {skew}");
         server.status.update_connection(cluster, |connection| connection.clock_skew_secs = skew_secs);
     }
-}
-
-async fn wait_turn<'a>(
-    server: &'a SpokeServer,
-    cluster: &str,
-    wait: Duration,
-    out: &Out,
-) -> Result<SemaphorePermit<'a>, End> {
-    if server.replicas.should_redirect_spokes() {
-        return Err(End::Refused(Refusal::Retry));
-    }
-    let turn = async {
-        tokio::time::sleep(wait).await;
-        let _waiting = server.backlog.enter(Instant::now());
-        while !can_resync(server, cluster) {
-            tokio::time::sleep(READINESS_POLL).await;
-        }
-        server.attaching.acquire().await.ok()
-    };
-    let mut stop = server.stop.clone();
-    tokio::select! {
-        turn = timeout(Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX), turn) => {
-            turn.ok().flatten().ok_or(End::Refused(Refusal::Retry))
-        }
-        () = stopping(&mut stop) => Err(End::Redirect),
-        () = out.closed() => Err(End::Disconnected),
-    }
-}
-
-/// A replica that has just joined a restored hub lacks content, and would record all that the spoke runs as unknown.
-fn can_resync(server: &SpokeServer, cluster: &str) -> bool {
-    let state = server.log.state();
-    let needs_resync = state.fleet().clusters().get(cluster).is_some_and(|known| !state.fleet().is_resynced(known));
-    !needs_resync || server.replicas.is_leader() || server.replicas.readiness().is_ok()
 }
 
 /// Reassembles a spoke's messages from their chunks.
@@ -543,9 +508,7 @@ impl<'a> SpokeStream<'a> {
             }
             Some(SessionEvent::ResyncComplete(returned)) => {
                 let resync = std::mem::take(&mut self.resync).with_returned(returned);
-                let waiting = self.server.backlog.enter(Instant::now());
                 let _turn = self.server.attaching.acquire().await;
-                drop(waiting);
                 let result = Box::pin(resync.finish(self.server, self.cluster, self.id, self.hello_generation));
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
