@@ -77,7 +77,7 @@ help:
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations, dependencies and the site'
 	@echo 'make advisories           download the RustSec database and check it; make lint then uses it too'
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
-	@echo 'make bench                run the benchmarks and the soak test (about three hours)'
+	@echo 'make bench                write the figures of docs/benchmarks.md, in under an hour; LONG=1 adds the long ones'
 
 build:
 	$(CARGO) build --bin drover --bin drover-hub --bin drover-spoke
@@ -279,10 +279,12 @@ fuzz:
 	    -artifact_prefix=$(CORPUS)/$$name/ $(CORPUS)/$$name || exit; \
 	done
 
-# Benchmarks use release builds, a separate hub process and the static spoke.
+# The benchmarks start the programs beside their own, which are those that `make install` installs.
+BENCH = $(CARGO_TARGET_DIR)/bench
+
 bench:
 	$(REQUIRE) system --some
-	$(MAKE) spoke
-	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- build etcd kwok
-	$(CARGO) build --release -p hub-server -p hub-cli -p tests-bench
-	$(CARGO_TARGET_DIR)/release/tests-bench
+	$(MAKE) install DESTDIR= PREFIX='$(BENCH)'
+	$(CARGO) build --locked --release --target $(TARGET) -p hub-server -p hub-cli -p tests-bench --bin tests-bench
+	install -t '$(BENCH)/bin' $(RELEASE)/tests-bench
+	'$(BENCH)/bin/tests-bench' page $(if $(ONLY),--only '$(ONLY)') $(if $(LONG),--long)

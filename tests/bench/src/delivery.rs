@@ -7,6 +7,7 @@ use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
 use crate::connected::{self, Connected};
+use crate::figure::Figure;
 use crate::metrics::Scrape;
 use crate::stats::Times;
 use crate::{RunSize, log, reference, show};
@@ -89,10 +90,7 @@ impl Figures {
         let mib = |bytes: u64| format!("{:.1} MiB", bytes as f64 / 1024.0 / 1024.0);
         show(&[
             ("clusters, commits", format!("{}, {}", shape.spokes, shape.rounds)),
-            ("commit seen -> last acked", self.last_ack.to_string()),
-            ("bare tonic: sent -> last acked", reference.last_ack.to_string()),
-            ("ratio of the medians", format!("{:.2}", self.last_ack.median() / reference.last_ack.median())),
-            ("  the same, nothing applied meanwhile", self.last_ack_without_applies.to_string()),
+            ("commit seen -> last acked, nothing applied", self.last_ack_without_applies.to_string()),
             (
                 "  ratio of the medians",
                 format!("{:.2}", self.last_ack_without_applies.median() / reference.last_ack.median()),
@@ -104,12 +102,9 @@ impl Figures {
             ("  stage: seen -> half acked", self.half_acked.to_string()),
             ("commit made -> seen (polled every second)", self.seen.to_string()),
             ("seen -> log idle, all reported", self.until_idle.to_string()),
-            ("hub's CPU for one commit", self.commit_cpu.to_string()),
             ("spokes' CPU for one commit, all of them", self.spokes_cpu.to_string()),
-            ("reference's CPU for one broadcast", reference.cpu.to_string()),
             ("reference clients' CPU for one broadcast", reference.clients_cpu.to_string()),
             ("reports, most log entries per commit", format!("{}, {}", self.reports, self.entries)),
-            ("delta bytes per spoke", format!("{} bytes", self.delta_bytes)),
             ("ledger record per spoke, before its ack", format!("{} bytes", self.record_bytes)),
             ("hub's memory, no spokes connected", mib(self.rss_disconnected)),
             ("hub's memory, all connected", mib(self.rss_connected)),
@@ -118,11 +113,16 @@ impl Figures {
             ("reference's memory per connected stream", kib(reference.rss_per_stream)),
             ("  after the broadcasts", kib(reference.rss_per_stream_used)),
             ("hub's memory after the commits, peak", format!("{}, {}", mib(self.rss_after), mib(self.rss_peak))),
-            ("all reconnected after a hub restart", format!("{:.2} s", self.reconnect_secs)),
-            ("  delta bytes sent on reconnect", format!("{} bytes", self.reconnect_bytes)),
+            ("delta bytes sent on reconnect", format!("{} bytes", self.reconnect_bytes)),
             ("idle CPU of the hub, 10 s", format!("{:.2} % of a core", self.idle_percent)),
             ("  its Git fetches, one per second", format!("{:.2} % of a core", self.idle_fetch_percent)),
         ]);
+        let delivery = format!("The hub sees a commit, until {} in-memory clusters have stored it", shape.spokes);
+        Figure::of_times(delivery, &self.last_ack, &reference.last_ack, "with bare tonic").record();
+        Figure::of_times("The hub's CPU for that commit", &self.commit_cpu, &reference.cpu, "with bare tonic").record();
+        Figure::new("Its bytes for each spoke", self.delta_bytes).record();
+        Figure::new("The hub's memory", mib(self.rss_after)).record();
+        Figure::new("The hub restarts, until all have reconnected", format!("{:.1} s", self.reconnect_secs)).record();
     }
 }
 

@@ -24,6 +24,7 @@ use tests_wire::replicas::Replicas;
 use tonic::transport::Channel;
 
 use crate::child::Child;
+use crate::figure::Figure;
 use crate::stats::Times;
 use crate::{RunSize, connected, folder, progress, show};
 
@@ -81,12 +82,9 @@ pub(crate) async fn run(shape: RunSize, kills: usize) -> Result<()> {
             hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
             check_write_recorded(&hub, &reason)?;
         }
-        let shown = |times: &Times| format!("{times}, p99 {:.0} ms", times.percentile(99));
-        show(&[
-            (&*format!("leader {name} -> next write answered"), shown(&answered)),
-            ("  -> last spoke attached", shown(&reconnected)),
-            ("  faults, elections", format!("{count}, {}", hub.elections() - elections)),
-        ]);
+        Figure::new(format!("The hub's leader is {name}, until the next write succeeds"), answered.brief()).record();
+        Figure::new("Until all spokes have reconnected", reconnected.brief()).record();
+        show(&[("  faults, elections", format!("{count}, {}", hub.elections() - elections))]);
     }
     let commits = commits.finish()?;
     connected::wait_applied(&mut spokes, "web", &commits.saturating_sub(1).to_string(), shape.timeout())?;

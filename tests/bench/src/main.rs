@@ -2,7 +2,7 @@
 //! rendering, the status API, a spoke's resource use and a soak test. Most compare with a reference measured in the same
 //! run. Each fails instead of printing a figure if its work did not finish.
 //!
-//! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
+//! `make bench` runs those of the benchmark [page] with the installed builds. Hubs, spokes and references run as separate processes.
 
 mod ansible;
 mod child;
@@ -11,6 +11,7 @@ mod commits;
 mod connected;
 mod delivery;
 mod failover;
+mod figure;
 mod first_read;
 mod followed_logs;
 mod generated;
@@ -20,8 +21,8 @@ mod log;
 mod log_append;
 mod metered_link;
 mod metrics;
+mod page;
 mod planner;
-mod programs;
 mod progress;
 mod push;
 mod record;
@@ -56,16 +57,6 @@ struct Args {
     /// Benchmarks to run [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Measure>,
-    /// Run the benchmarks against each of these drover-hub programs, and the `drover` next to it if there is one
-    /// [default: those next to this program]
-    #[arg(long, value_name = "PATH", value_delimiter = ',')]
-    hub: Vec<PathBuf>,
-    /// Folder with the programs of an earlier release, built in the same profile, for `checkout`, `edge-memory` and `soaking-pods`
-    #[arg(long, value_name = "DIR")]
-    baseline: Option<PathBuf>,
-    /// For large-chart: a packaged chart, such as kube-prometheus-stack
-    #[arg(long, value_name = "FILE")]
-    chart_archive: Option<PathBuf>,
     /// Number of connected clusters in `delivery`, `streams`, `websockets`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
@@ -108,14 +99,14 @@ struct Args {
     #[command(flatten)]
     generated: generated::Size,
     #[command(subcommand)]
-    part: Option<ChildRole>,
+    part: Option<Role>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Measure {
     /// Hub CPU for one more of 10,000 stores, against the first load and a tenth of the stores
     Everyday,
-    /// CPU and memory of `plan` and `lint` with 10,000 stores, against the CLI of --baseline
+    /// CPU and memory of `plan` and `lint` with 10,000 stores
     Checkout,
     /// Time until a rollback reaches a store during backups, reconnections and a large commit, against an idle hub
     Incident,
@@ -139,14 +130,10 @@ enum Measure {
     Restart,
     /// Planning time per report and per clock tick, with 10,000 clusters and 100 bundles
     Planner,
-    /// Time for planning and status during one release, with 10,000 clusters and 20 bundles
-    Release,
     /// The cost of `watch: all` for one rollout, with 10,000 clusters and 30 bundles
     WatchAll,
     /// The cost of `cover` for planning, with 10,000 clusters
     Cover,
-    /// The status index, its queries and a watch without a network, with 10,000 clusters and 30 bundles
-    StatusCosts,
     /// Time to find the attributes that failing clusters share among 50,000, against the rest of GetSummary
     Hints,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
@@ -167,8 +154,6 @@ enum Measure {
     Reading,
     /// Charts rendered per second, against plain Helm
     Renders,
-    /// CPU time to render the chart in --chart-archive, against --baseline
-    LargeChart,
     /// Time until the first of 10,000 clusters has a new chart with a generated password, against 10 clusters
     Generated,
     /// Time from a push until it is applied in four real clusters, with and without preflight, against a minimal program
@@ -177,7 +162,7 @@ enum Measure {
     Spoke,
     /// A spoke's memory, requests and reports with 1,000 failing Pods, against the same Pods while they work
     FailingPods,
-    /// A spoke's peak memory while a release of 1,000 Pods soaks, against the spoke of --baseline; Pod requests afterwards
+    /// A spoke's peak memory while a release of 1,000 Pods soaks, and its Pod requests afterwards
     SoakingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
@@ -185,31 +170,34 @@ enum Measure {
     MeteredLink,
     /// Bytes of one change with its confirmation for `revertIfCutOff`, against one without
     Confirmation,
-    /// An idle spoke's memory with `revertIfCutOff` and `prepull`, against the spoke of --baseline
-    EdgeMemory,
     /// Time and memory of a rollout with 20 followed logs, and one change at 64 kbit/s with one, against no logs
     Logs,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
     Ansible,
     /// Ten minutes of commits to 10,000 clusters on three replicas, with a leader kill, a reconnect storm and stalled spokes
     Soak,
-    /// CPU and memory per cluster of three replicas with 50,000 stores, against 10,000; then a rollback, the console, a leader kill and a restore
+    /// CPU, memory and a leader kill for each of 50,000 stores, against 10,000; then a rollback, the console and a restore
     Scale,
     /// Leader kills during a commit at each size of --scale-clusters, and a restore to which all stores reconnect
     Recovery,
 }
 
-/// Subcommands that this program uses to start its child processes.
+/// The hidden ones are this program's child processes.
 #[derive(Subcommand)]
-#[command(hide = true)]
-enum ChildRole {
+enum Role {
+    /// Run the benchmarks of docs/benchmarks.md, and write their figures into it
+    Page(page::Args),
     /// Run a share of the spokes
+    #[command(hide = true)]
     Spokes(spokes::Args),
     /// Run a share of the protocol-level clients
+    #[command(hide = true)]
     Clients(clients::process::Args),
     /// Run the reference server
+    #[command(hide = true)]
     ReferenceServer(reference::server::Args),
     /// Run a share of the reference clients
+    #[command(hide = true)]
     ReferenceClients(reference::clients::Args),
 }
 
@@ -241,18 +229,17 @@ fn main() -> Result<()> {
         .install_default()
         .map_err(|_| anyhow::anyhow!("another TLS provider is installed already"))?;
     match args.part {
-        Some(ChildRole::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
-        Some(ChildRole::Clients(part)) => runtime(1)?.block_on(clients::process::run(part)),
-        Some(ChildRole::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
-        Some(ChildRole::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
-        None => {
-            sys::raise_descriptor_limit().context("cannot raise the limit on file descriptors")?;
-            programs::for_each_hub(&args.hub, || measure(&args))
-        }
+        Some(Role::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
+        Some(Role::Clients(part)) => runtime(1)?.block_on(clients::process::run(part)),
+        Some(Role::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
+        Some(Role::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
+        Some(Role::Page(part)) => page::run(&part),
+        None => measure(&args),
     }
 }
 
 fn measure(args: &Args) -> Result<()> {
+    sys::raise_descriptor_limit().context("cannot raise the limit on file descriptors")?;
     let shape = RunSize { spokes: args.spokes, processes: args.processes, rounds: args.rounds };
     for measure in Measure::value_variants() {
         if !args.only.is_empty() && !args.only.contains(measure) {
@@ -262,7 +249,7 @@ fn measure(args: &Args) -> Result<()> {
         show(&[("measure", name)]);
         match measure {
             Measure::Everyday => stores::everyday::run(args.stores, args.rounds)?,
-            Measure::Checkout => stores::everyday::checkout(args.stores, args.baseline.as_deref())?,
+            Measure::Checkout => stores::everyday::checkout(args.stores)?,
             Measure::Incident => stores::incident::run(args.stores, args.rounds)?,
             Measure::Retention => stores::retention::run(args.stores)?,
             Measure::Repositories => repositories::run(args.rounds, Duration::from_secs(args.idle_secs))?,
@@ -278,9 +265,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Entries => runtime(2)?.block_on(log_append::run())?,
             Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
-            Measure::Release => planner::release::run()?,
             Measure::Hints => planner::hints::run()?,
-            Measure::StatusCosts => planner::status_costs::run()?,
             Measure::Cover => planner::release::run_covering()?,
             Measure::WatchAll => planner::release::run_watching()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
@@ -292,21 +277,13 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Generated => generated::run(args.generated, args.rounds)?,
-            Measure::LargeChart => {
-                stores::everyday::large_chart(args.chart_archive.as_deref(), args.baseline.as_deref(), args.rounds)?
-            }
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds, &args.pushed))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
-            Measure::SoakingPods => spoke::soaking_pods::run(args.baseline.as_deref())?,
+            Measure::SoakingPods => spoke::soaking_pods::run()?,
             Measure::ThinLink => thin_link::run()?,
             Measure::MeteredLink => metered_link::run()?,
             Measure::Confirmation => runtime(1)?.block_on(spoke::cut_off::traffic())?,
-            Measure::EdgeMemory => {
-                let objects = args.objects.first().map_or(0, |objects| *objects as usize);
-                let size = spoke::Size { objects, kinds: usize::from(args.kinds) };
-                spoke::cut_off::memory(size, Duration::from_secs(args.idle_secs), args.baseline.as_deref())?;
-            }
             Measure::Logs => runtime(1)?.block_on(followed_logs::run(args.rounds))?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Scale => soak::largest::run(&args.scale)?,
@@ -332,7 +309,7 @@ fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
 #[allow(clippy::print_stdout, reason = "the figures are what this program is for")]
 fn show(lines: &[(&str, String)]) {
     for (name, value) in lines {
-        println!("{name:<48}{value}");
+        println!("{name:<47} {value}");
     }
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use tests_tools::sys::send_signal;
 use tests_wire::link::sites::{LinkedHub, LinkedSite, Transport};
 
-use crate::show;
+use crate::figure::Figure;
 
 /// Two long intervals, so that neither setting gains from where the period ends.
 const IDLE: Duration = Duration::from_secs(600);
@@ -34,14 +34,15 @@ pub(crate) fn run() -> Result<()> {
         ensure!(is_connected && site.link.traffic().connections == 2, "{} lost its connection", site.name);
     }
     let offline = time_until_offline(&hub, &sites)?;
-    for ((site, bytes), offline) in sites.iter().zip(&idle).zip(offline) {
-        let monthly = *bytes as f64 * MONTH_SECS / IDLE.as_secs_f64() / 1e6;
-        let cost = format!("{bytes} bytes in {} s with headers, or {monthly:.1} MB in 30 days", IDLE.as_secs());
-        show(&[("idle site", format!("{}: {cost}; seen offline after {} s", site.name, offline.as_secs()))]);
-    }
-    for (name, pair) in ["TLS: 5m / default", "wss: 5m / default"].into_iter().zip(idle.chunks(2)) {
-        ensure!(pair[1] > 0, "no ping crossed the link");
-        show(&[(name, format!("ratio {:.3}; target {RATIO_MAX}", pair[1] as f64 / pair[0] as f64))]);
+    let monthly = |bytes: u64| format!("{:.1} MB", bytes as f64 * MONTH_SECS / IDLE.as_secs_f64() / 1e6);
+    for ((name, bytes), offline) in ["TLS", "`wss://`"].into_iter().zip(idle.chunks(2)).zip(offline.chunks(2)) {
+        ensure!(bytes[1] > 0, "no ping crossed the link");
+        Figure::new(format!("30 days with `--keepalive 5m` over {name}"), monthly(bytes[1]))
+            .against(format!("{} by default", monthly(bytes[0])), bytes[1] as f64 / bytes[0] as f64)
+            .target(RATIO_MAX)
+            .record();
+        Figure::of_times("Until that site is seen offline", &offline[1].into(), &offline[0].into(), "by default")
+            .record();
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 
 pub(crate) mod hints;
 pub(crate) mod release;
-pub(crate) mod status_costs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +99,6 @@ struct PlannerBench {
     now: u64,
     /// The time spent applying entries, and their encoded size.
     applying: Duration,
-    log_bytes: usize,
 }
 
 /// An eight-hour window each night, spread over all time zones.
@@ -142,7 +140,6 @@ impl PlannerBench {
             maintenance: Arc::default(),
             now: 0,
             applying: Duration::ZERO,
-            log_bytes: 0,
         };
         bench.join(clusters)?;
         bench.maintenance = Arc::new(nightly_windows(&bench.all()));
@@ -217,7 +214,6 @@ impl PlannerBench {
             let start = Instant::now();
             self.fleet.apply(&next.entry).map_err(|refused| anyhow::anyhow!("refused: {refused}"))?;
             self.applying += start.elapsed();
-            self.log_bytes += next.entry.encode().len();
         }
     }
 

@@ -15,6 +15,7 @@ use tests_wire::hub::{Hub, config_map};
 use tests_wire::{procfs, webhook};
 
 use crate::clients::{Clients, Options};
+use crate::figure::Figure;
 use crate::stats::Times;
 use crate::{folder, show};
 
@@ -41,16 +42,16 @@ pub(crate) fn run(rounds: usize, idle: Duration) -> Result<()> {
     let measure = |count: usize| measure(&dir, &server, &repos[..count], rounds, idle);
     let (one, some, all) = (measure(1)?, measure(SOURCES_MAX / 10)?, measure(SOURCES_MAX)?);
     let each = |costs: &Costs, of: fn(&Costs) -> f64| (of(costs) - of(&one)) / (costs.count - one.count) as f64;
-    let compare = |of: fn(&Costs) -> f64| {
+    let compare = |measurement: &str, unit: &str, of: fn(&Costs) -> f64| {
         let (all, some) = (each(&all, of), each(&some, of));
-        format!("{all:.3} against {some:.3}: {:.2}; the target is {IDLE_RATIO_MAX}", all / some)
+        let figure = Figure::new(format!("{measurement} for each repository"), format!("{all:.0} {unit}"));
+        figure.against(format!("{some:.0} {unit} among 100"), all / some).target(IDLE_RATIO_MAX).record();
     };
-    let ratio = all.push.median() / one.push.median();
-    show(&[
-        ("push to assigned, 1,000 / 1", format!("{ratio:.2}; the target is {PUSH_RATIO_MAX}")),
-        ("idle mCPU for each, 1,000 against 100", compare(|costs| costs.idle_millicores)),
-        ("resident KiB for each, 1,000 against 100", compare(|costs| costs.resident_kib)),
-    ]);
+    Figure::of_times("A webhook, until a cluster has the commit", &all.push, &one.push, "with one repository")
+        .target(PUSH_RATIO_MAX)
+        .record();
+    compare("The hub's idle CPU", "µCPU", |costs| costs.idle_millicores * 1_000.0);
+    compare("The hub's memory", "KiB", |costs| costs.resident_kib);
     Ok(())
 }
 

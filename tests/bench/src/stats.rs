@@ -39,10 +39,26 @@ impl Times {
         sorted.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
     }
 
+    /// The median with the range, for the benchmark page.
+    #[must_use]
+    pub(crate) fn brief(&self) -> String {
+        let (median, least, most) = (self.median(), self.percentile(0), self.percentile(100));
+        let (per_unit, unit) = if median < 1_000.0 { (1.0, "ms") } else { (1_000.0, "s") };
+        let decimals = if median < per_unit { 2 } else { usize::from(median < 10.0 * per_unit) };
+        let [median, least, most] = [median, least, most].map(|millis| format!("{:.decimals$}", millis / per_unit));
+        if least == most { format!("{median} {unit}") } else { format!("{median} {unit} ({least}–{most})") }
+    }
+
     fn sorted(&self) -> Vec<f64> {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);
         sorted
+    }
+}
+
+impl From<Duration> for Times {
+    fn from(time: Duration) -> Self {
+        Self(vec![time.as_secs_f64() * 1000.0])
     }
 }
 
@@ -68,6 +84,7 @@ mod tests {
         times.push(Duration::from_millis(6));
         assert_eq!(times.median(), 5.5);
         assert_eq!(times.to_string(), "5.5 ms median (1.0 to 9.0, n = 4)");
+        assert_eq!([times.brief(), Times::from(Duration::from_secs(61)).brief()], ["5.5 ms (1.0–9.0)", "61 s"]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
 use crate::clients::{Clients, Options};
+use crate::figure::Figure;
 use crate::metrics::Scrape;
 use crate::stats::Times;
 use crate::{RunSize, connected, delivery, folder, log, progress, reference, show};
@@ -80,14 +81,10 @@ pub(crate) async fn compare_websockets(shape: RunSize) -> Result<()> {
     let [plain_kib, kib] = runs
         .each_ref()
         .map(|(_, rss)| rss.after_commits.saturating_sub(rss.empty) as f64 / shape.spokes as f64 / 1024.0);
-    show(&[
-        ("clients, commits", format!("{}, {}", shape.spokes, shape.rounds)),
-        ("hub's CPU per commit, plain TLS", plain_cpu.to_string()),
-        ("hub's CPU per commit, WebSocket", cpu.to_string()),
-        ("  ratio of the medians", format!("{:.2}", cpu.median() / plain_cpu.median())),
-        ("hub's memory per stream, plain TLS", format!("{plain_kib:.1} KiB")),
-        ("hub's memory per stream, WebSocket", format!("{kib:.1} KiB, ratio {:.2}", kib / plain_kib)),
-    ]);
+    Figure::of_times("The hub's CPU for a commit over WebSockets", cpu, plain_cpu, "over plain TLS").record();
+    Figure::new("Its memory for each stream", format!("{kib:.0} KiB"))
+        .against(format!("{plain_kib:.0} KiB over plain TLS"), kib / plain_kib)
+        .record();
     Ok(())
 }
 

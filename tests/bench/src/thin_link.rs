@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use tests_wire::link::Shape;
 use tests_wire::remote_site::{NoisyObject, RemoteSite};
 
+use crate::figure::Figure;
 use crate::stats::Times;
 use crate::{runtime, show};
 
@@ -16,8 +17,6 @@ const CUT_AFTER: Duration = Duration::from_secs(20);
 /// One-way trips until the first byte of a response arrives: TCP, TLS and the request.
 const CONNECT_TRIPS: u32 = 6;
 const CHANGES: usize = 11;
-
-type Lines = Vec<(&'static str, String)>;
 
 pub(crate) fn run() -> Result<()> {
     let results = std::thread::scope(|scope| {
@@ -30,13 +29,13 @@ pub(crate) fn run() -> Result<()> {
     });
     let kbit = LINK.bytes_per_sec * 8 / 1_000;
     show(&[("link", format!("{kbit} kbit/s, {} ms each way; bytes include TLS", LINK.delay.as_millis()))]);
-    results.into_iter().try_for_each(|lines| lines.map(|lines| show(&lines)))
+    results.into_iter().try_for_each(|figures| figures.map(|all| all.into_iter().for_each(Figure::record)))
 }
 
-async fn one_object() -> Result<Lines> {
+async fn one_object() -> Result<Vec<Figure>> {
     let object = NoisyObject { bundle: "web", number: 0, bytes: 100_000 };
     let mut site = RemoteSite::start(LINK, &[object]).await?;
-    let mut lines = first_sync("first sync of one 100 KB object", &mut site, LINK).await?;
+    let mut figures = first_sync("The first sync of one object of 100 KB", &mut site, LINK).await?;
     let (mut times, mut to_spoke, mut to_hub) = (Times::default(), 0, 0);
     for round in 0..CHANGES {
         let before = site.link.traffic();
@@ -46,31 +45,34 @@ async fn one_object() -> Result<Lines> {
         to_spoke = to_spoke.max(after.to_spoke_bytes - before.to_spoke_bytes);
         to_hub = to_hub.max(after.to_hub_bytes - before.to_hub_bytes);
     }
-    let ideal = 2.0 * LINK.delay.as_secs_f64();
-    lines.extend([
-        ("one changed field: published -> Applied", times.to_string()),
-        ("  ideal: one round trip", format!("{ideal:.1} s; ratio {:.2}", times.median() / 1_000.0 / ideal)),
-        ("  most bytes to the spoke", format!("{to_spoke}; target 1024")),
-        ("  most bytes to the hub", to_hub.to_string()),
+    let bytes = Figure::new("Its most bytes to the spoke, and to the hub", format!("{to_spoke}, {to_hub}"));
+    figures.extend([
+        Figure::of_times(
+            "One changed field, until it is Applied",
+            &times,
+            &(2 * LINK.delay).into(),
+            "for a round trip",
+        ),
+        bytes.against("1 KiB to the spoke", to_spoke as f64 / 1_024.0).target(1.0),
     ]);
-    Ok(lines)
+    Ok(figures)
 }
 
 /// Lasts for several keepalive intervals, during which every ping waits behind data.
-async fn large_sync() -> Result<Lines> {
+async fn large_sync() -> Result<Vec<Figure>> {
     let mut site = RemoteSite::start(LINK, &large_content()).await?;
-    let lines = first_sync("large first sync", &mut site, LINK).await?;
+    let figures = first_sync("A first sync of 800 KB", &mut site, LINK).await?;
     let connections = site.link.traffic().connections;
     ensure!(connections == 2, "expected one connection to join and one to sync, but there were {connections}");
-    Ok(lines)
+    Ok(figures)
 }
 
-async fn interrupted_sync() -> Result<Lines> {
+async fn interrupted_sync() -> Result<Vec<Figure>> {
     let shape = Shape { cut_after: CUT_AFTER, ..LINK };
     let mut site = RemoteSite::start(shape, &large_content()).await?;
-    let lines = first_sync("large first sync, cut every 20 s", &mut site, shape).await?;
+    let figures = first_sync("The same, cut every 20 seconds", &mut site, shape).await?;
     ensure!(site.link.traffic().connections > 4, "the sync was not interrupted often enough");
-    Ok(lines)
+    Ok(figures)
 }
 
 /// Both the first bundle and the object in the second take longer than [`CUT_AFTER`].
@@ -79,20 +81,14 @@ fn large_content() -> Vec<NoisyObject> {
     many.chain([NoisyObject { bundle: "single", number: 60, bytes: 320_000 }]).collect()
 }
 
-async fn first_sync(name: &'static str, site: &mut RemoteSite, shape: Shape) -> Result<Lines> {
-    let secs = site.first_sync().await?.elapsed().as_secs_f64();
+async fn first_sync(name: &'static str, site: &mut RemoteSite, shape: Shape) -> Result<Vec<Figure>> {
+    let took = site.first_sync().await?.elapsed();
     let (traffic, content) = (site.link.traffic(), site.content_bytes);
     ensure!(traffic.to_spoke_bytes >= content, "only {traffic:?} for {content} bytes of content");
-    let ideal = ideal_first_sync(shape, content).as_secs_f64();
-    let ratio = traffic.to_spoke_bytes as f64 / content as f64;
+    let bytes = Figure::new("Its bytes to the spoke", traffic.to_spoke_bytes);
     Ok(vec![
-        (name, format!("{secs:.1} s from start to Applied; {} connections", traffic.connections)),
-        ("  ideal", format!("{ideal:.1} s; ratio {:.2}", secs / ideal)),
-        (
-            "  bytes to the spoke",
-            format!("{} for {content} of compressed content; ratio {ratio:.2}", traffic.to_spoke_bytes),
-        ),
-        ("  bytes to the hub", traffic.to_hub_bytes.to_string()),
+        Figure::of_times(name, &took.into(), &ideal_first_sync(shape, content).into(), "at best"),
+        bytes.against(format!("{content} of compressed content"), traffic.to_spoke_bytes as f64 / content as f64),
     ])
 }
 

@@ -9,6 +9,7 @@ use proto_model::encrypted::AgeRecipients;
 use proto_model::live_fields::{FieldReport, FieldRequest, Reading};
 use proto_model::profile::{self, Profile};
 use proto_model::query::Capabilities;
+use proto_model::receipt::{self, Returned, SealedReceipts};
 use proto_model::resume::Interrupted;
 use proto_model::variant::APPLY_RULES;
 use proto_model::{Digest, Fence, Health, Report, Sync, Variables, assign, suspend};
@@ -29,6 +30,7 @@ pub(super) struct Ledger {
     needs_profile: bool,
     /// The ids of the live fields that the hub has asked for, by bundle.
     fields: BTreeMap<String, Vec<u64>>,
+    receipts: SealedReceipts,
 }
 
 struct Bundle {
@@ -59,7 +61,7 @@ impl Ledger {
             version: env!("CARGO_PKG_VERSION").into(),
             queries: Capabilities { kinds: Box::default(), is_legacy: false },
             suspend_version: suspend::VERSION,
-            receipts: None,
+            receipts: self.is_like_spoke.then(|| receipt::sum(self.receipts.values().map(|receipt| receipt.id))),
             suspended: false,
             age_recipients: AgeRecipients::default(),
             is_observing: false,
@@ -92,6 +94,14 @@ impl Ledger {
             ToSpoke::FieldRequest(FieldRequest { bundle, fields }) if self.is_like_spoke => {
                 self.fields.insert(bundle.clone(), fields.iter().map(|field| field.id).collect());
                 return Ok(self.field_report(&bundle));
+            }
+            ToSpoke::Receipts { receipts, is_complete } => {
+                self.receipts.retain(|_, _| !is_complete);
+                self.receipts.extend(receipts);
+                return Ok(None);
+            }
+            ToSpoke::ReceiptRequest => {
+                return Ok(Some(ToHub::Returned(Returned { receipts: self.receipts.clone(), ..Returned::default() })));
             }
             ToSpoke::Variant(part) => content.add_variant(&part).map(|()| Some(part.digest))?,
             ToSpoke::Body(part) => content.add_body(&part).map(|()| Some(part.digest))?,

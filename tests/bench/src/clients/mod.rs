@@ -39,7 +39,7 @@ pub(crate) struct Options {
     pub(crate) record_bytes: Option<usize>,
     /// The last of each so many numbers gets no client.
     pub(crate) offline_every: Option<usize>,
-    /// Whether clients also send facts, live fields and a report of their progress before each Healthy one.
+    /// Whether clients also keep receipts, and send facts, live fields and a report of their progress before each Healthy one.
     pub(crate) is_like_spoke: bool,
 }
 

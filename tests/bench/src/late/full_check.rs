@@ -10,8 +10,9 @@ use tests_wire::hub::{Hub, config_map};
 
 use super::{CANARIES, DECLARATIONS, Size, TIMEOUT, files, time_plain_helm};
 use crate::clients::{Clients, Options};
+use crate::figure::Figure;
+use crate::log;
 use crate::stats::Times;
-use crate::{log, show};
 
 /// The fewest that can be sampled.
 const CLUSTERS: u32 = hub_core::limits::LATE_CHECKED_SETS_MAX as u32 + 1;
@@ -35,17 +36,13 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
         measure(&helm, size, false, &mut sampled)?;
         measure(&helm, size, true, &mut full)?;
     }
-    let compare = |of: fn(&Delays) -> &Times| {
-        format!("{} against {}: {:.2}", of(&full), of(&sampled), of(&full).median() / of(&sampled).median())
+    let compare = |measurement: &str, of: fn(&Delays) -> &Times| {
+        Figure::of_times(measurement, of(&full), of(&sampled), "with a sampled check")
     };
-    let delay = full.first_wave.median() - sampled.first_wave.median();
-    show(&[
-        ("first wave, full against sampled", compare(|delays| &delays.first_wave)),
-        ("ten bare helm templates", full.renderings.to_string()),
-        ("delay of the first wave / those", format!("{:.2}", delay / full.renderings.median())),
-        ("another chart", compare(|delays| &delays.other_bundle)),
-        ("rollback", compare(|delays| &delays.rollback)),
-    ]);
+    compare("Another chart's release during the check", |delays| &delays.other_bundle).target(1.5).record();
+    compare("A rollback during the check", |delays| &delays.rollback).target(1.5).record();
+    compare("The first wave, which waits for its ten checks", |delays| &delays.first_wave).record();
+    Figure::new("Ten plain runs of `helm template`", full.renderings.brief()).record();
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use hub_views::status::{Connection, StatusSource};
 use proto_model::{Health, ObjectProblem, Report, Sync};
 
 use super::{PlannerBench, SOURCE, bundle};
+use crate::figure::Figure;
 use crate::show;
 use crate::stats::Times;
 
@@ -136,11 +137,7 @@ fn measure(index: &StatusIndex, expected: usize) -> Result<()> {
         let correct = hints.iter().filter(|hint| matches!(hint.attribute, Attribute::Label { key: CAUSE, .. }));
         ensure!(correct.count() == expected, "expected {expected} hints at {CAUSE}: {hints:?}");
     }
-    let ratio = searches.median() / summaries.median();
-    show(&[
-        ("errors", expected.to_string()),
-        ("  summary without hints", format!("{:.3} ms", summaries.median())),
-        ("  all hints", format!("{:.3} ms; {ratio:.2} times the summary", searches.median())),
-    ]);
+    let measurement = format!("The hints for {expected} different errors");
+    Figure::of_times(measurement, &searches, &summaries, "for the rest of the summary").target(2.0).record();
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Times planning and status during one release of every bundle: an approval, a canary, a tenth and the rest.
 
-use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,14 +11,13 @@ use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Watch};
 use hub_views::status::index::{ReplicaChanges, StatusIndex};
-use hub_views::status::{self, Connection, StatusSource};
+use hub_views::status::{Connection, StatusSource};
 use proto_model::Digest;
 
 use super::{PlannerBench, bundle};
-use crate::show;
+use crate::figure::Figure;
 
 const CLUSTERS: usize = 10_000;
-const BUNDLES: usize = 20;
 const WATCHED_BUNDLES: usize = 30;
 const COVERED_BUNDLES: usize = 3;
 const COMPARISON_ROUNDS: usize = 5;
@@ -52,27 +50,19 @@ impl StatusSource for PlannerBench {
 struct Costs {
     planning: Duration,
     applying: Duration,
-    log_bytes: usize,
     index: Duration,
-    views: Duration,
 }
 
 impl Costs {
     fn add_round(&mut self, bench: &mut PlannerBench, index: &mut StatusIndex) -> Result<()> {
-        let (applying, log_bytes) = (bench.applying, bench.log_bytes);
+        let applying = bench.applying;
         self.planning += bench.tick()?;
         self.applying += bench.applying.saturating_sub(applying);
-        self.log_bytes += bench.log_bytes - log_bytes;
 
         let start = Instant::now();
         index.update(&bench.fleet, bench, &ReplicaChanges::default());
         index.update_rollouts(bench);
         self.index += start.elapsed();
-
-        let start = Instant::now();
-        black_box(status::clusters(&bench.fleet, bench, &["cluster-09999".into()], &[bundle(0)]));
-        black_box(status::rollouts(&bench.fleet, bench, &[bundle(0)]));
-        self.views += start.elapsed();
         Ok(())
     }
 }
@@ -121,12 +111,7 @@ pub(crate) fn run_watching() -> Result<()> {
             *fastest = (costs.planning + costs.applying + costs.index).min(*fastest);
         }
     }
-    let [alone, watching] = fastest;
-    show(&[
-        ("clusters, bundles", format!("{CLUSTERS}, {WATCHED_BUNDLES}")),
-        ("planning, log and status index", format!("{} ms", alone.as_millis())),
-        ("the same with watch: all", format!("{:.2}x (target: 1.10x)", watching.div_duration_f64(alone))),
-    ]);
+    compare("Planning, applying and indexing one rollout with `watch: all`", fastest);
     Ok(())
 }
 
@@ -140,25 +125,10 @@ pub(crate) fn run_covering() -> Result<()> {
                 .min(*fastest);
         }
     }
-    let [plain, covering] = fastest;
-    show(&[
-        ("clusters, bundles", format!("{CLUSTERS}, {COVERED_BUNDLES}")),
-        ("planning", format!("{} ms", plain.as_millis())),
-        ("the same with cover", format!("{:.2}x (target: 1.10x)", covering.div_duration_f64(plain))),
-    ]);
+    compare("Planning a release of three bundles with `cover` for two labels", fastest);
     Ok(())
 }
 
-pub(crate) fn run() -> Result<()> {
-    let costs = release(BUNDLES, BUNDLES, |_| {})?;
-    let millis = |cost: Duration| format!("{} ms", cost.as_millis());
-    show(&[
-        ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),
-        ("planning", millis(costs.planning)),
-        ("applying the log", millis(costs.applying)),
-        ("log entries", format!("{} bytes", costs.log_bytes)),
-        ("status index", millis(costs.index)),
-        ("explain and describe, once per round", millis(costs.views)),
-    ]);
-    Ok(())
+fn compare(measurement: &str, [without, with]: [Duration; 2]) {
+    Figure::of_times(measurement, &with.into(), &without.into(), "without it").target(1.1).record();
 }

@@ -19,6 +19,7 @@ use tests_tools::gitea::Gitea;
 use tests_wire::receiver::{self, Receiver};
 use tokio::task::block_in_place;
 
+use crate::figure::Figure;
 use crate::show;
 use crate::stats::Times;
 use watched::Watched;
@@ -90,19 +91,8 @@ pub(crate) async fn run(rounds: usize, changes: &[usize]) -> Result<()> {
         }
         show(&[("ConfigMaps that change", format!("{changed} of {count}"))]);
         for ((bundle, stages), reference) in bundles.iter().zip(&stages).zip(&references) {
-            let label = if bundle.has_preflight { "default" } else { "preflight: false" };
-            let net_ratio = stages.without_webhook_delay.median() / reference.last_applied.median();
-            let ratio = stages.last_applied.median() / reference.last_applied.median();
-            show(&[
-                (&format!("{label}: git push -> last applied"), stages.last_applied.to_string()),
-                ("  until git push returns", stages.pushed.to_string()),
-                ("  until Gitea sends the webhook", stages.webhook.to_string()),
-                ("  until the first is applied", stages.first_applied.to_string()),
-                ("  requests per cluster and commit", site.check_requests(*bundle, &offsets, rounds)?),
-                ("  bare, with the same dry-runs", reference.last_applied.to_string()),
-                ("  ratio of the medians", format!("{ratio:.2}")),
-                ("  the same less Gitea's webhook delay", format!("{net_ratio:.2}")),
-            ]);
+            stages.record(*bundle, reference);
+            show(&[("  requests per cluster and commit", site.check_requests(*bundle, &offsets, rounds)?)]);
         }
     }
     Ok(())
@@ -120,6 +110,23 @@ impl Bundle {
 }
 
 impl Stages {
+    fn record(&self, bundle: Bundle, reference: &Self) {
+        let setting = if bundle.has_preflight { "" } else { " with `preflight: false`" };
+        let measurement =
+            format!("`git push`, until {} objects are applied in four real clusters{setting}", bundle.changed);
+        Figure::new(measurement, self.last_applied.brief()).record();
+        let (own, bare) = (&self.without_webhook_delay, &reference.last_applied);
+        Figure::of_times("The same without Gitea's delay of the webhook", own, bare, "for a bare loop")
+            .target(1.2)
+            .record();
+        show(&[
+            ("  until git push returns", self.pushed.to_string()),
+            ("  until Gitea sends the webhook", self.webhook.to_string()),
+            ("  until the first is applied", self.first_applied.to_string()),
+            ("  the same for the bare loop", reference.first_applied.to_string()),
+        ]);
+    }
+
     fn add_applies(&mut self, start: Instant, applied: Range<Instant>) {
         self.first_applied.push(applied.start.duration_since(start));
         self.last_applied.push(applied.end.duration_since(start));

@@ -1,5 +1,5 @@
-//! Grows a fleet of stores to the largest that a hub accepts. Then the console opens, the leader is killed and
-//! restarted, a release goes through the stages and is rolled back, and a backup is restored.
+//! Grows a fleet of stores to the largest that a hub accepts, and at each size kills and restarts the leader. Then the
+//! console opens, a release goes through the stages and is rolled back, and a backup is restored.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -14,6 +14,8 @@ use super::loaded_hub::LoadedHub;
 use super::operator::Operator;
 use super::replicas::NUMBERS;
 use super::sizing::{self, Usage};
+use crate::figure::Figure;
+use crate::stats::Times;
 use crate::stores::repository::{self, STAGES};
 use crate::{progress, show};
 
@@ -30,22 +32,21 @@ pub(crate) struct Size {
     /// Seconds for which the idle hub is measured at each size in `scale`; a connection is pinged every 15 to 25
     #[arg(long, default_value_t = 25)]
     scale_idle_secs: u64,
-    /// Seconds until the killed leader is restarted in `scale`
-    #[arg(long, default_value_t = 10)]
-    scale_down_secs: u64,
     /// Seconds that any one step of `scale` may take
     #[arg(long, default_value_t = 900)]
     scale_timeout_secs: u64,
-    /// Leave out the leader kill of `scale`
-    #[arg(long)]
-    scale_without_kill: bool,
     /// The hub's --timeouts in `scale`
     #[arg(long, default_value = "one-site")]
     scale_raft_timeouts: String,
 }
 
 pub(crate) fn run(size: &Size) -> Result<()> {
-    with_hub(size, |fleet| grow(fleet, size).and_then(|()| soak(fleet, size)))
+    with_hub(size, |fleet| {
+        let runtime = crate::runtime(1)?;
+        let operator = Operator::new(&fleet.hub, runtime.handle().clone())?;
+        grow(fleet, size, &operator)?;
+        operate(fleet, &operator)
+    })
 }
 
 pub(super) fn with_hub(size: &Size, measure: impl FnOnce(&mut LoadedHub) -> Result<()>) -> Result<()> {
@@ -58,56 +59,66 @@ pub(super) fn with_hub(size: &Size, measure: impl FnOnce(&mut LoadedHub) -> Resu
     result
 }
 
-fn grow(fleet: &mut LoadedHub, size: &Size) -> Result<()> {
+fn grow(fleet: &mut LoadedHub, size: &Size, operator: &Operator) -> Result<()> {
     let idle = Duration::from_secs(size.scale_idle_secs);
     show(&[("no clusters", String::new())]);
     let (empty, mut sizes) = (Usage::measure(fleet, 1, idle / 5)?, Vec::new());
+    let mut recoveries = Vec::new();
     for clusters in &size.scale_clusters {
         fleet.grow(*clusters)?;
         sizes.push(Usage::measure(fleet, size.scale_commits, idle)?);
         show(&[("  leader changes so far", fleet.hub.unplanned_elections()?.to_string())]);
+        let writer = operator.write_continuously(fleet.hub.timeout);
+        recoveries.push((*clusters, kill_leader(fleet, operator)?));
+        wait_spread(fleet)?;
+        let writes = operator.finish(writer)?;
+        show(&[("  operator writes", format!("{writes}, p99 {:.0} ms", writes.percentile(99)))]);
     }
     sizing::compare(&empty, &sizes);
+    if let [(fewer, quick), .., (most, slow)] = recoveries[..] {
+        let ratio = slow.div_duration_f64(quick) * fewer as f64 / most as f64;
+        Figure::new("A leader kill, until its commit is Healthy everywhere", Times::from(slow).brief())
+            .against(format!("{} with {fewer} stores", Times::from(quick).brief()), ratio)
+            .target(1.5)
+            .record();
+    }
     Ok(())
 }
 
-fn soak(fleet: &mut LoadedHub, size: &Size) -> Result<()> {
-    let (runtime, start) = (crate::runtime(1)?, Instant::now());
-    let operator = Operator::new(&fleet.hub, runtime.handle().clone())?;
-    let writer = operator.write_continuously(fleet.hub.timeout);
+fn operate(fleet: &mut LoadedHub, operator: &Operator) -> Result<()> {
     open_console(fleet)?;
-    if !size.scale_without_kill {
-        kill_leader(fleet, &operator, Duration::from_secs(size.scale_down_secs))?;
-        wait_spread(fleet)?;
-    }
-    let (writes, written_for) = (operator.finish(writer)?, start.elapsed());
-    check_nothing_lost(fleet, &operator)?;
+    check_nothing_lost(fleet, operator)?;
     release_and_roll_back(fleet)?;
     show(&[
-        ("operator writes", format!("{writes}, p99 {:.0} ms, in {written_for:.0?}", writes.percentile(99))),
         ("acknowledged writes and commits lost", "none, on any replica".to_owned()),
         ("clients by replica", format!("{:?}", fleet.hub.wait_streams(fleet.connected())?)),
         ("memory by replica", format!("{:.0?} MiB", sizing::memory_mib(fleet, |memory| memory.resident)?)),
-        ("  at the peak", format!("{:.0?} MiB", sizing::memory_mib(fleet, |memory| memory.peak)?)),
         ("leader changes other than by the kill", fleet.hub.unplanned_elections()?.to_string()),
     ]);
+    let peak = sizing::memory_mib(fleet, |memory| memory.peak)?.into_iter().fold(0.0, f64::max);
+    let measurement = format!("A replica's peak memory with {} simulated clusters and 30 bundles", fleet.clusters);
+    Figure::new(measurement, format!("{:.1} GiB", peak / 1_024.0)).record();
     ensure!(!fleet.hub.processes.logs().contains("Too many open files"), "a replica ran out of file descriptors");
     fleet.hub.check_no_faults()?;
     restore_backup(fleet)
+}
+
+fn record_time(measurement: &str, start: Instant) {
+    Figure::new(measurement, Times::from(start.elapsed()).brief()).record();
 }
 
 fn release_and_roll_back(fleet: &mut LoadedHub) -> Result<()> {
     let (start, change) = (Instant::now(), fleet.commit("pos")?);
     fleet.wait_holding(&change)?;
     fleet.wait_reported()?;
-    show(&[("commit -> Healthy in all three stages", format!("{:.1?}", start.elapsed()))]);
+    record_time("A release, until it is Healthy in all three stages", start);
     let (start, last) = (Instant::now(), format!("pos-{}", STAGES[STAGES.len() - 1].0));
     fleet.hub.processes.fleet.drover(&["rollback", &last])?;
     while fleet.holding(&change.name, "first")? < repository::online_targets(&last, fleet.clusters) {
         ensure!(start.elapsed() < fleet.hub.timeout, "timed out waiting for the rollback");
         std::thread::sleep(Duration::from_millis(500));
     }
-    show(&[("rollback -> every store of the last has it", format!("{:.1?}", start.elapsed()))]);
+    record_time("Its rollback, until every store of the last stage has it", start);
     fleet.wait_quiet()
 }
 
@@ -119,7 +130,8 @@ fn open_console(fleet: &LoadedHub) -> Result<()> {
         millis = request["loaded"]["millis"].as_f64();
         Ok(Json::Null)
     })?;
-    show(&[("Fleet page usable", format!("{:.0} ms", millis.context("the page never loaded")?))]);
+    let millis = millis.context("the page never loaded")?;
+    Figure::new("The console's Fleet page, until it is usable", format!("{millis:.0} ms")).record();
     Ok(())
 }
 
@@ -127,7 +139,7 @@ fn open_console(fleet: &LoadedHub) -> Result<()> {
 fn restore_backup(fleet: &mut LoadedHub) -> Result<()> {
     let (start, file) = (Instant::now(), fleet.hub.processes.fleet.dir().join("backup.tar.zst"));
     fleet.hub.processes.fleet.drover(&["hub", "backup", &file.to_string_lossy()])?;
-    show(&[("backup", format!("{:.1?}, {} MiB", start.elapsed(), fs::metadata(&file)?.len() >> 20))]);
+    record_time(&format!("A backup of {} MiB", fs::metadata(&file)?.len() >> 20), start);
     let (address, clusters) = (fleet.hub.address(1).to_owned(), fleet.clusters);
     fleet.stop();
     let (start, site) = (Instant::now(), &mut fleet.hub.processes.fleet);
@@ -145,13 +157,13 @@ fn restore_backup(fleet: &mut LoadedHub) -> Result<()> {
         .retry("the restored hub answers", || progress::get(&context, &address, What::Bundles(GetBundles {})))?
         .bundles;
     ensure!(bundles.len() == repository::BUNDLES, "the restored hub has {} bundles", bundles.len());
-    show(&[("restored, started and answering", format!("{:.1?}", start.elapsed()))]);
+    record_time("Its restore, until the hub answers", start);
     Ok(())
 }
 
 /// Kills the leader right after it has published a commit and acknowledged a write. The commit's branch is hidden until
-/// every client has it, so a new leader cannot mask its loss by fetching it.
-fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, down: Duration) -> Result<()> {
+/// every client has it, so a new leader cannot mask its loss by fetching it. The replica restarts after the next write.
+fn kill_leader(fleet: &mut LoadedHub, operator: &Operator) -> Result<Duration> {
     let (change, connected) = (fleet.commit("app-09")?, fleet.connected());
     let hub = &mut fleet.hub;
     hub.retry("the commit is published", || {
@@ -170,7 +182,6 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, down: Duration) -> Re
     hub.kill(leader);
     operator.write_now()?;
     reached("next write acknowledged");
-    std::thread::sleep(down.saturating_sub(killed.elapsed()));
     let (streams, refused) = (hub.metric("streams")?, hub.total("connections_refused_total")?);
     show(&[("  clients before its restart; refusals", format!("{streams:?}; {refused}"))]);
     hub.restart(leader)?;
@@ -178,9 +189,11 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, down: Duration) -> Re
     hub.wait_streams(connected)?;
     reached("all clients connected");
     fleet.wait_holding(&change)?;
-    fleet.wait_reported()?;
+    fleet.hub.retry("every client has reported", || fleet.check_reported(fleet.hub.leader()?))?;
+    let took = killed.elapsed();
     reached("commit Healthy everywhere, without Git");
-    Ok(fs::rename(&hidden, &branch)?)
+    fs::rename(&hidden, &branch)?;
+    Ok(took)
 }
 
 pub(super) fn wait_spread(fleet: &mut LoadedHub) -> Result<()> {

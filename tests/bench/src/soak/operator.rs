@@ -55,6 +55,7 @@ impl Operator {
     /// Writes until [`Self::finish`], at a rate that would last for twice the planned duration.
     pub(super) fn write_continuously(&self, planned: Duration) -> JoinHandle<Result<()>> {
         let (this, interval) = (self.clone(), INTERVAL_MIN.max(planned * 2 / WRITES_MAX));
+        self.state.is_finished.store(false, Ordering::Relaxed);
         self.runtime.spawn(async move {
             for _ in 0..WRITES_MAX {
                 if this.state.is_finished.load(Ordering::Relaxed) {

@@ -8,25 +8,46 @@ use super::content::Change;
 use super::largest::{Size, wait_spread, with_hub};
 use super::loaded_hub::LoadedHub;
 use super::operator::Operator;
+use crate::figure::Figure;
+use crate::stats::Times;
 use crate::{show, stores};
+
+/// Beyond that, two replicas with 20,000 open files cannot hold the fleet.
+const CLUSTERS_MAX: usize = 30_000;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Times from the kills.
+#[derive(Default)]
+struct Recoveries {
+    written: Times,
+    connected: Times,
+    healthy: Times,
+}
 
 pub(crate) fn run(size: &Size, kills: usize) -> Result<()> {
     with_hub(size, |fleet| {
         let runtime = crate::runtime(1)?;
         let operator = Operator::new(&fleet.hub, runtime.handle().clone())?;
-        // Beyond that, two replicas with 20,000 open files cannot hold the fleet.
-        for clusters in size.scale_clusters.iter().map(|clusters| 30_000.min(*clusters)) {
+        let mut last = Recoveries::default();
+        for clusters in size.scale_clusters.iter().map(|clusters| CLUSTERS_MAX.min(*clusters)) {
             fleet.grow(clusters)?;
             let change = publish(fleet)?;
-            let undisturbed = until_healthy(fleet, &change, Instant::now())?;
-            show(&[("  commit Healthy without a kill", format!("{undisturbed:.1?}"))]);
+            let undisturbed = until_healthy(fleet, &change, Instant::now())?.into();
+            last = Recoveries::default();
             for _ in 0..kills {
                 wait_spread(fleet)?;
-                kill_leader(fleet, &operator)?;
+                kill_leader(fleet, &operator, &mut last)?;
             }
+            Figure::new(format!("A leader kill with {clusters} stores, until the next write"), last.written.brief())
+                .record();
+            Figure::new("Until all stores are connected", last.connected.brief()).record();
+            Figure::of_times("Until the commit is Healthy everywhere", &last.healthy, &undisturbed, "without a kill")
+                .target(3.0)
+                .record();
         }
         show(&[("leader changes other than by a kill", fleet.hub.unplanned_elections()?.to_string())]);
-        restore(fleet)?;
+        let measurement = format!("A restore, until all {} stores have reported", fleet.clusters);
+        Figure::of_times(measurement, &restore(fleet)?.into(), &last.healthy, "for a leader kill").target(3.0).record();
         fleet.hub.check_no_faults()
     })
 }
@@ -47,7 +68,7 @@ fn until_healthy(fleet: &mut LoadedHub, change: &Change, start: Instant) -> Resu
 }
 
 /// The killed replica stays down until the other two have finished its work.
-fn kill_leader(fleet: &mut LoadedHub, operator: &Operator) -> Result<()> {
+fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, times: &mut Recoveries) -> Result<()> {
     let change = publish(fleet)?;
     let leader = fleet.hub.leader()?;
     let orphans = fleet.hub.metric("streams")?[leader - 1] as usize;
@@ -55,31 +76,46 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator) -> Result<()> {
     let killed = Instant::now();
     fleet.hub.kill(leader);
     operator.write_now()?;
-    let written = killed.elapsed();
+    times.written.push(killed.elapsed());
     fleet.hub.wait_streams(fleet.connected())?;
-    let connected = killed.elapsed();
-    let healthy = until_healthy(fleet, &change, killed)?;
+    times.connected.push(killed.elapsed());
+    times.healthy.push(until_healthy(fleet, &change, killed)?);
     let lost = (fleet.count(|counts| counts.sessions)? - sessions).saturating_sub(orphans);
-    show(&[
-        ("  leader killed -> write, connected, Healthy", format!("{written:.2?}, {connected:.1?}, {healthy:.1?}")),
-        ("    streams that the survivors lost", format!("{lost} of {}", fleet.connected() - orphans)),
-    ]);
+    show(&[("  streams that the survivors lost", format!("{lost} of {}", fleet.connected() - orphans))]);
     fleet.hub.restart(leader)
 }
 
-fn restore(fleet: &mut LoadedHub) -> Result<()> {
+/// The stores run one commit more than the backup has. The time starts with the loss of all replicas.
+fn restore(fleet: &mut LoadedHub) -> Result<Duration> {
     let file = fleet.hub.processes.fleet.dir().join("backup.tar.zst");
     fleet.hub.processes.fleet.drover(&["hub", "backup", file.to_str().context("the folder's name is not UTF-8")?])?;
-    let acks = fleet.count(|counts| counts.acks)?;
-    let start = Instant::now();
+    let change = publish(fleet)?;
+    until_healthy(fleet, &change, Instant::now())?;
+    fleet.wait_quiet()?;
+    let (acks, sessions) = (fleet.count(|counts| counts.acks)?, fleet.count(|counts| counts.sessions)?);
+    let (start, mut shown) = (Instant::now(), Instant::now());
     fleet.hub.restore(&file)?;
     show(&[("restored -> three replicas ready", format!("{:.0?}", start.elapsed()))]);
     // Each store gets the new epoch once the hub has recorded what it runs.
-    while fleet.count(|counts| counts.acks)? < acks + fleet.connected() {
+    loop {
+        let reported = fleet.count(|counts| counts.acks)? - acks;
+        if reported >= fleet.connected() {
+            break;
+        }
         ensure!(start.elapsed() < fleet.hub.timeout, "timed out waiting for the stores to report");
-        std::thread::sleep(Duration::from_secs(1));
+        if shown.elapsed() >= PROGRESS_INTERVAL {
+            shown = Instant::now();
+            show(&[(&format!("  reported after {:.0?}", start.elapsed()), reported.to_string())]);
+        }
+        std::thread::sleep(Duration::from_millis(250));
     }
-    fleet.hub.wait_streams(fleet.connected())?;
-    show(&[("  all stores connected and reported", format!("{:.0?}", start.elapsed()))]);
-    Ok(())
+    let hub = &fleet.hub;
+    hub.wait_streams(fleet.connected())?;
+    hub.retry("the commit is published", || {
+        stores::check_published(&hub.context, hub.address(hub.leader()?), &change.commit)
+    })?;
+    let took = start.elapsed();
+    let repeated = fleet.count(|counts| counts.sessions)? - sessions - fleet.connected();
+    show(&[("  streams that had to connect again", repeated.to_string())]);
+    Ok(took)
 }

@@ -6,11 +6,14 @@ use anyhow::Result;
 
 use super::loaded_hub::LoadedHub;
 use super::replicas::NUMBERS;
+use crate::figure::Figure;
 use crate::show;
 use crate::spoke::memory::Memory;
 use crate::stats::Times;
 
-const NAMES: [&str; 3] = ["memory, MiB", "CPU per commit, ms", "idle CPU, mCPU"];
+/// Each with its unit.
+const NAMES: [(&str, &str); 3] =
+    [("Resident memory", "MiB"), ("CPU for a commit to one bundle in every store", "ms"), ("Idle CPU", "mCPU")];
 /// A replica returns freed memory after a quiet second.
 const TRIM: Duration = Duration::from_secs(2);
 
@@ -73,10 +76,10 @@ pub(super) fn memory_mib(fleet: &LoadedHub, kib: impl Fn(&Memory) -> u64) -> Res
 /// clusters is subtracted, because it would favour the larger fleet.
 pub(super) fn compare(empty: &Usage, sizes: &[Usage]) {
     let [first, between @ .., last] = sizes else { return };
-    for (at, name) in NAMES.into_iter().enumerate() {
-        let [small, large] = [first, last].map(|usage| 1_000.0 * usage.slope(empty, at));
-        let ratio = format!("{large:.1} against {small:.1}: {:.2}; the target is 1.2", large / small);
-        show(&[(&format!("{name}, per 1,000 clusters"), ratio)]);
+    for (at, (name, unit)) in NAMES.into_iter().enumerate() {
+        let reference = format!("{:.0} {unit} with {} stores", first.values[at], first.clusters);
+        let figure = Figure::new(name, format!("{:.0} {unit}", last.values[at]));
+        figure.against(reference, last.slope(empty, at) / first.slope(empty, at)).target(1.2).record();
         if let Some(second) = between.first() {
             let predicted = first.values[at] + second.slope(first, at) * (last.clusters - first.clusters);
             let error = 100.0 * (predicted / last.values[at] - 1.0);

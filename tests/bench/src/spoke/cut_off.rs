@@ -1,17 +1,10 @@
-//! Benchmarks `revertIfCutOff`: the traffic of one confirmation, and an idle spoke's memory against an earlier release's.
+//! Benchmarks the traffic of one confirmation for `revertIfCutOff`.
 
-use std::path::Path;
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, ensure};
-use tests_tools::Cluster;
-use tests_tools::cluster::Options;
-use tests_tools::fleet::{self, AT_ONCE, Backend, Fleet};
+use anyhow::{Result, ensure};
+use tests_tools::fleet::AT_ONCE;
 use tests_wire::link::Shape;
 use tests_wire::remote_site::{NoisyObject, RemoteSite};
 
-use super::content::{self, CLUSTER, DEFINITION, Size};
-use super::memory::Memory;
 use crate::show;
 
 const POLICY_FILE: &str = "rollout.drover.yaml";
@@ -44,41 +37,4 @@ pub(crate) async fn traffic() -> Result<()> {
         show(&[(name, most.to_string())]);
     }
     Ok(())
-}
-
-/// Both spokes install the objects and change all of them once. No image changes, so nothing is pulled.
-pub(crate) fn memory(size: Size, idle: Duration, baseline: Option<&Path>) -> Result<()> {
-    let spec = "{revertIfCutOff: 20s, waves: [{selector: {matchLabels: {canary: a}}}, {name: rest, prepull: true}]}";
-    let own = updated_site(&fleet::programs_dir()?, size, &policy(spec))?;
-    let old = baseline.map(|programs| updated_site(programs, size, AT_ONCE)).transpose()?;
-    std::thread::sleep(idle);
-    let read = |(fleet, _): &(Fleet, Cluster)| Memory::of(fleet.spoke_pid(CLUSTER).context("the spoke does not run")?);
-    let own = read(&own)?;
-    show(&[("objects", size.objects.to_string()), ("idle, with revertIfCutOff and prepull", own.to_string())]);
-    if let Some(old) = old.as_ref().map(read).transpose()? {
-        let (resident, anonymous) =
-            (own.resident as f64 / old.resident as f64, own.anonymous as f64 / old.anonymous as f64);
-        let ratios = format!("{resident:.2} resident, {anonymous:.2} anonymous; target 1.15");
-        show(&[("  the spoke of --baseline", old.to_string()), ("  ratio", ratios)]);
-    }
-    Ok(())
-}
-
-fn updated_site(programs: &Path, size: Size, policy: &str) -> Result<(Fleet, Cluster)> {
-    // A change is confirmed only when it is Healthy, which needs controllers.
-    let cluster = Cluster::start_all(vec![Options::full(CLUSTER)])?.pop().context("expected a cluster")?;
-    cluster.kubectl_text(["create", "-f", "-"], DEFINITION)?;
-    let mut fleet = Fleet::with_programs(programs)?;
-    let commit = |fleet: &Fleet, round: usize| {
-        content::files(size, round).iter().try_for_each(|(path, text)| fleet.repo.write(path, text))?;
-        fleet.repo.commit("a change of everything")
-    };
-    let wait = |fleet: &Fleet, commit: &str| fleet.drover(&["wait", "--commit", commit, "--timeout=10m"]);
-    let first = commit(&fleet, 0)?;
-    fleet.start_hub()?;
-    fleet.join(CLUSTER, Backend::Kube(cluster.kubeconfig()))?;
-    wait(&fleet, &first)?;
-    fleet.repo.write(POLICY_FILE, policy)?;
-    wait(&fleet, &commit(&fleet, 1)?)?;
-    Ok((fleet, cluster))
 }

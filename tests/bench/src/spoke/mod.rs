@@ -21,6 +21,7 @@ use tests_tools::cluster::Options;
 use tests_tools::fleet::{Backend, Fleet};
 use tests_wire::procfs;
 
+use crate::figure::Figure;
 use crate::show;
 use crate::stats::Times;
 use bare::Bare;
@@ -166,13 +167,12 @@ impl Testbed {
             return Ok(());
         }
         let cpu = (self.cpu()? - before).as_secs_f64() * 1000.0 / rounds as f64;
+        let measurement = format!("Applying a change to all {} objects", self.size.objects);
+        Figure::of_times(measurement, &durations, &reference, "for a bare loop").record();
         let per_sec = |times: &Times| format!("{:.0}", self.size.objects as f64 * 1000.0 / times.median());
         show(&[
             ("all changed: commit -> hub reports Applied", until.to_string()),
-            ("  first request -> last apply", durations.to_string()),
-            ("  bare loop: the same", reference.to_string()),
             ("  applies per second: spoke, bare loop", format!("{}, {}", per_sec(&durations), per_sec(&reference))),
-            ("  ratio", format!("{:.0} %", 100.0 * reference.median() / durations.median())),
             ("  spoke's requests for the last commit", counts),
             ("  spoke's CPU for one such commit", format!("{cpu:.0} ms")),
             ("  spoke's memory now", Memory::of(self.pid()?)?.to_string()),
@@ -212,6 +212,10 @@ impl Testbed {
             ("  CPU", format!("{} ms, {:.2} mCPU", cpu.as_millis(), cpu.as_secs_f64() * 1000.0 / took.as_secs_f64())),
             ("  memory", Memory::of(self.pid()?)?.to_string()),
         ]);
+        let memory = format!("{:.0} MiB", Memory::of(self.pid()?)?.anonymous as f64 / 1_024.0);
+        let measurement =
+            format!("The memory of an idle spoke with {} objects, besides its program", self.size.objects);
+        Figure::new(measurement, memory).record();
         for (category, kib) in memory::by_mapping(self.pid()?)? {
             show(&[(&format!("    {category}"), format!("{kib} KiB"))]);
         }
@@ -226,6 +230,8 @@ impl Testbed {
         // Events and status updates about the corrections are written a little later.
         tokio::time::sleep(Duration::from_secs(10)).await;
         let requests = Requests::since(&self.cluster, SPOKE, &moment)?;
+        let measurement = format!("A manual edit, until it is reverted among {} objects", self.size.objects);
+        Figure::new(measurement, took.seen.brief()).record();
         let shown = |times: &Times| format!("{times}, p95 {:.1} ms", times.percentile(95));
         show(&[
             ("edit -> correction, as seen by a watch", shown(&took.seen)),

@@ -1,9 +1,8 @@
-//! Benchmarks a spoke while a release of 1,000 Pods soaks: its peak memory against an earlier release's, and its Pod
-//! requests once the rollout has ended.
+//! Benchmarks a spoke while a release of 1,000 Pods soaks: its peak memory, and its Pod requests
+//! once the rollout has ended.
 //!
 //! The controllers are real, and kwok simulates the Pods.
 
-use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -31,21 +30,13 @@ struct Site {
     cluster: Cluster,
 }
 
-pub(crate) fn run(baseline: Option<&Path>) -> Result<()> {
-    let site = Site::start(&fleet::programs_dir()?)?;
-    let own = site.update("this spoke")?;
+pub(crate) fn run() -> Result<()> {
+    let site = Site::start()?;
+    site.update()?;
     thread::sleep(WIND_DOWN);
     let moment = requests::now();
     thread::sleep(IDLE);
     show(&[("  Pod requests in a minute afterwards", format!("{}; target 0", pod_requests(&site.cluster, &moment)?))]);
-    drop(site);
-    if let Some(programs) = baseline {
-        let old = Site::start(programs)?.update("the spoke of --baseline")?;
-        show(&[
-            ("ratio of peak memory", format!("{:.2}; target 1.3", own.peak as f64 / old.peak as f64)),
-            ("ratio of anonymous memory at the end", format!("{:.2}", own.anonymous as f64 / old.anonymous as f64)),
-        ]);
-    }
     Ok(())
 }
 
@@ -60,10 +51,10 @@ fn add_nodes(cluster: &Cluster) -> Result<()> {
 }
 
 impl Site {
-    fn start(programs: &Path) -> Result<Self> {
+    fn start() -> Result<Self> {
         let cluster = Cluster::start(Options::full(CLUSTER))?;
         add_nodes(&cluster)?;
-        let mut site = Self { fleet: Fleet::with_programs(programs)?, cluster };
+        let mut site = Self { fleet: Fleet::new()?, cluster };
         let commit = site.commit("1", &json!({"name": "all"}))?;
         site.fleet.start_hub()?;
         site.fleet.join(CLUSTER, Backend::Kube(site.cluster.kubeconfig()))?;
@@ -71,8 +62,8 @@ impl Site {
         Ok(site)
     }
 
-    /// Replaces every Pod, and returns the spoke's memory at the end of the soak.
-    fn update(&self, name: &str) -> Result<Memory> {
+    /// Replaces every Pod, and prints the spoke's memory at the end of the soak.
+    fn update(&self) -> Result<()> {
         let moment = requests::now();
         let started = Instant::now();
         self.wait(&self.commit("2", &json!({"name": "all", "soak": format!("{}s", SOAK.as_secs())}))?)?;
@@ -85,14 +76,14 @@ impl Site {
         let pods = serde_json::from_str::<Json>(&list)?["items"].as_array().map_or(0, Vec::len);
         ensure!(pods == DEPLOYMENTS * REPLICAS, "{pods} Pods run the release");
         show(&[
-            (name, memory.to_string()),
+            ("memory", memory.to_string()),
             ("  Pods, bytes of each", format!("{pods}, {}", list.len() / pods)),
             (
                 "  Pod requests during the rollout",
                 format!("{} in {} s", pod_requests(&self.cluster, &moment)?, took.as_secs()),
             ),
         ]);
-        Ok(memory)
+        Ok(())
     }
 
     fn commit(&self, version: &str, wave: &Json) -> Result<String> {

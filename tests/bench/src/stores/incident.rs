@@ -14,6 +14,7 @@ use tonic::transport::Channel;
 use super::repository::{self, STAGES};
 use super::{Size, StoreHub, TIMEOUT, check_published, connect, retry};
 use crate::clients::Clients;
+use crate::figure::Figure;
 use crate::stats::Times;
 use crate::{progress, show};
 
@@ -57,34 +58,39 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
         std::thread::sleep(PAUSE * u32::try_from(rounds)?);
         Ok(())
     })?;
-    show(&[("rollback -> first store, idle hub", idle.to_string())]);
-    let compare = |load: &str, times: Times| {
-        show(&[(&format!("  {load}"), format!("{times}: {:.2}; the target is 3", times.median() / idle.median()))]);
+    let compare = |load: &str, times: &Times| {
+        Figure::of_times(format!("A rollback {load}"), times, &idle, "in an idle hub").target(3.0).record();
     };
     let backup =
         |number| fleet.drover(&["hub", "backup", &fleet.dir().join(format!("{number}.tar.zst")).to_string_lossy()]);
-    compare("during backups", operator.during(PAUSE, || (0..BACKUPS).try_for_each(|number| backup(number).map(drop)))?);
+    compare(
+        "during backups",
+        &operator.during(PAUSE, || (0..BACKUPS).try_for_each(|number| backup(number).map(drop)))?,
+    );
     let reconnect = || {
         let sessions = others.counts()?.sessions + others.counts()?.connected();
         others.broadcast("disconnect")?;
         others.wait_until("have reconnected", TIMEOUT, |all| Ok(all.counts()?.sessions >= sessions))
     };
-    compare("while the fleet reconnects", operator.during(PAUSE * 4, reconnect)?);
-    let (mut measured, mut worst) = (0, 0.0_f64);
-    while measured < WORST_OF {
-        let version = format!("after-{measured}");
+    compare("while the fleet reconnects", &operator.during(PAUSE * 4, reconnect)?);
+    let (mut loading, mut rolling_out) = (Times::default(), Times::default());
+    while rolling_out.count() < WORST_OF {
+        let version = format!("after-{}", rolling_out.count());
         subject.wait_quiet()?;
         let large_commit = || {
             let commit = repository::commit(&fleet.repo, &repository::every_bundle(&version))?;
             retry(PAUSE, || check_published(&subject.hub.context, subject.hub.address()?, &commit))
         };
-        compare("while a commit to 27 bundles loads", operator.during(PAUSE, large_commit)?);
+        loading.extend(&operator.during(PAUSE, large_commit)?);
         let times = operator.during(PAUSE * 2, || others.wait_holding("app-21-0", &version, TIMEOUT))?;
-        measured += times.count();
-        worst = worst.max(times.percentile(100));
-        compare("while that commit rolls out", times);
+        show(&[("  during one rollout", times.to_string())]);
+        rolling_out.extend(&times);
     }
-    show(&[(&format!("    the worst of {measured}"), format!("{:.1}; the target is 20", worst / idle.median()))]);
+    compare("while a commit to 27 bundles loads", &loading);
+    compare("while that commit rolls out", &rolling_out);
+    let worst = Duration::from_secs_f64(rolling_out.percentile(100) / 1_000.0).into();
+    let measurement = format!("The worst of those {}", rolling_out.count());
+    Figure::of_times(measurement, &worst, &idle, "in an idle hub").target(20.0).record();
     Ok(())
 }
 

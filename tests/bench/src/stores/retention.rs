@@ -15,6 +15,7 @@ use tests_wire::procfs;
 
 use super::repository::{self, REGIONS, declaration};
 use super::{Size, StoreHub, TIMEOUT, connect, retry};
+use crate::figure::Figure;
 use crate::{folder, progress, show};
 
 const STORES: usize = 100;
@@ -57,8 +58,13 @@ pub(crate) fn run(size: Size) -> Result<()> {
         show(&[(&format!("memory and disk after {} commits", (half + 1) * rounds * REGIONS), usage)]);
         sizes.push([memory as f64, disk as f64]);
     }
-    let [memory, disk] = [0, 1].map(|at| sizes[1][at] / sizes[0][at]);
-    show(&[("  the ratios", format!("{memory:.2}, {disk:.2}; the target is 1.1"))]);
+    for (at, part) in ["memory", "directory"].into_iter().enumerate() {
+        let [half, whole] = [sizes[0][at], sizes[1][at]].map(|bytes| bytes / f64::from(1 << 20));
+        Figure::new(format!("The hub's {part} after {} commits", 2 * rounds * REGIONS), format!("{whole:.0} MiB"))
+            .against(format!("{half:.0} MiB after half of them"), whole / half)
+            .target(1.1)
+            .record();
+    }
     Ok(())
 }
 
