@@ -16,6 +16,7 @@ use roaring::RoaringBitmap;
 use crate::state::delivery::releases::changes::record_change;
 use crate::state::delivery::rollouts::actions::reject;
 use crate::state::delivery::rollouts::history::release_of;
+use crate::state::delivery::rollouts::proven::adopt_unproven_clusters;
 use crate::state::delivery::rollouts::withdrawal::{extend_withdrawal, will_be_rejected};
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
 use crate::state::rollout::{Attribution, State};
@@ -46,11 +47,16 @@ fn promised_clusters(delivery: &Delivery, bundle: &Bundle, variant: &Digest) -> 
 }
 
 /// The rollout keeps its goal digest, or an operator's action would be refused after every fill.
-fn fill_rollout(delivery: &Delivery, bundle: &mut Bundle) {
+fn fill_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
+    let delivery = &*handler.delivery;
     let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
         return;
     };
     rollout.release = bundle.past.release;
+    // Only now does it show that a cluster already runs its goal, from a rollout that was cut short.
+    if rollout.state != State::Done && handler.view().logs_decisions() {
+        adopt_unproven_clusters(bundle, &mut rollout, handler.header.clock_millis());
+    }
     match &rollout.state {
         State::Aborted(by) if by.actor != stored_text::HUB => {
             let goal = bundle.goals.in_force.clone();
@@ -154,7 +160,7 @@ fn fill_wanted_goal(handler: &mut DeliveryHandler<'_>, name: &str, bundle: &mut 
         Some(queued) => Arc::make_mut(queued).goal = goal,
         None => {
             bundle.goals.in_force = goal;
-            fill_rollout(handler.delivery, bundle);
+            fill_rollout(handler, bundle);
         }
     }
 }
