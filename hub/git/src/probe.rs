@@ -27,7 +27,7 @@ const LENGTH_BYTES: usize = 4;
 const DELIMITER: &str = "0001";
 const FLUSH: &str = "0000";
 
-/// What a [probe](Fetcher::probe) has found.
+/// The result of a [probe](Fetcher::probe).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probed {
     /// The ref points to the accepted commit, which is the mirror's head. No signature was verified.

@@ -44,7 +44,7 @@ pub(super) enum Admitted {
     Fetch(Option<FetchPermit>),
 }
 
-/// What one source remembers of its polls.
+/// The polling state of one source.
 #[derive(Default)]
 pub(super) struct Admission {
     /// `None` before the first poll.

@@ -139,7 +139,7 @@ pub(in crate::state::delivery) fn apply_moves(
     Ok(())
 }
 
-/// Drops what a recovered hub has recalled, once these moves decide anew.
+/// Marks the receipts of a recovered hub as outdated once the rollout assigns or proves a release.
 fn outdate_recalled(bundle: &mut Bundle, moves: &BundleMoves) {
     // A rollout that has tried nothing knows no more than the receipts that are still to come.
     let has_proven = moves.steps.contains(&Step::End)
