@@ -27,6 +27,8 @@ const FILE: &str = "bodies.redb";
 /// Opens the database, at startup and again after an I/O failure.
 type Opener = Box<dyn Fn() -> Result<Database, DatabaseError> + Send + Sync>;
 
+type Body<'a> = (Digest, Kind, &'a [u8]);
+
 /// Bodies by digest. Clones share one database.
 #[derive(Clone)]
 pub struct Store {
@@ -82,10 +84,7 @@ impl Store {
             }
         }
         let mut records = Vec::new();
-        for (digest, kind, body) in bodies {
-            if self.has_intact(digest, *kind)? {
-                continue;
-            }
+        for (digest, kind, body) in self.not_intact(bodies)? {
             let record = record::encode(digest, *kind, body, &self.shared.key);
             records.push((digest, record.map_err(|source| self.shared.write_error(redb::Error::Io(source)))?));
         }
@@ -101,12 +100,22 @@ impl Store {
         })
     }
 
-    /// Whether a body is stored intact, and encrypted if `wanted` requires that.
-    fn has_intact(&self, digest: &Digest, wanted: Kind) -> Result<bool, StoreError> {
-        let Some(record) = self.record(digest)? else { return Ok(false) };
-        let sealed = |kind| kind == Kind::Secret;
-        let fits = record::kind(&record).is_ok_and(|kind| sealed(kind) || !sealed(wanted));
-        Ok(fits && record::decode(digest, &record, &self.shared.key).is_ok())
+    /// The bodies that are missing, corrupt, or not encrypted although their kind requires that.
+    fn not_intact<'a>(&self, bodies: &'a [Body<'a>]) -> Result<Vec<&'a Body<'a>>, StoreError> {
+        let is_intact = |(digest, wanted, _): &Body<'_>, record: &[u8]| {
+            record::kind(record).is_ok_and(|kind| kind == Kind::Secret || *wanted != Kind::Secret)
+                && record::decode(digest, record, &self.shared.key).is_ok()
+        };
+        self.shared.read(|database| {
+            let table = database.begin_read()?.open_table(BODIES)?;
+            let mut found = Vec::new();
+            for body @ (digest, ..) in bodies {
+                if !table.get(&digest.0)?.is_some_and(|record| is_intact(body, record.value())) {
+                    found.push(body);
+                }
+            }
+            Ok(found)
+        })
     }
 
     /// Reads a body and verifies its digest; `None` if it is not stored.

@@ -218,7 +218,7 @@ fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &
     });
     let content = candidate.and_then(|candidate| candidate.content.as_ref());
     let due = content.map_or(other.goals.wanted().0, |content| &content.goal);
-    outdated &= due.changed_keys(other.assigned()).collect::<RoaringBitmap>();
+    outdated &= due.changed_set(other.assigned());
     outdated - other.past.behind_since().clusters_where(|commit| !is_due(commit))
 }
 

@@ -186,7 +186,7 @@ impl BundleIndex {
             return;
         }
         let mut finder = RevertFinder::default();
-        for cluster in before.changed_keys(latest).collect::<RoaringBitmap>() | changed {
+        for cluster in before.changed_set(latest) | changed {
             let is_outdated = latest.get(&cluster) != bundle.goal().get(&cluster);
             set_membership(&mut self.outdated, cluster, is_outdated);
             let is_taken_back =

@@ -212,7 +212,7 @@ impl ObjectChanges {
 
     /// Updates incrementally in the common case, in which clusters merely reached their target. Otherwise recomputes.
     fn update(&mut self, fleet: &Fleet, facts: &dyn Facts, from: &Pairs, to: &Pairs) {
-        let moved: RoaringBitmap = self.from.changed_keys(from).collect();
+        let moved = self.from.changed_set(from);
         let have_arrived = moved.iter().all(|cluster| from.get(&cluster) == to.get(&cluster));
         if have_arrived && self.to.ptr_eq(to) && self.missing_body.is_empty() {
             self.from = from.clone();

@@ -152,6 +152,20 @@ impl Interner {
         indices.into_iter().filter_map(|index| self.pairs.variants.by_index.get(index).copied()).collect()
     }
 
+    /// The variants of all pairs but `excluded`.
+    pub(in crate::state) fn variants_without(&self, excluded: &PairIds) -> impl Iterator<Item = Digest> {
+        let Pairs { variants, by_indices, .. } = &self.pairs;
+        let used = by_indices.iter().filter(|(_, numbers)| numbers.values().any(|id| !excluded.0.contains(*id)));
+        used.filter_map(|(variant, _)| variants.by_index.get(variant).copied())
+    }
+
+    /// The tables of all pairs but `excluded`, each once.
+    pub(in crate::state) fn tables_without(&self, excluded: &PairIds) -> impl Iterator<Item = Digest> {
+        let all = self.pairs.by_indices.values().flatten();
+        let used: RoaringBitmap = all.filter(|(_, id)| !excluded.0.contains(**id)).map(|(table, _)| *table).collect();
+        used.into_iter().filter_map(|table| self.pairs.tables.by_index.get(&table).copied())
+    }
+
     #[must_use]
     pub fn number(&self, pair: &Pair) -> Option<PairId> {
         let Pairs { variants, tables, by_indices, .. } = &self.pairs;
@@ -291,6 +305,16 @@ mod tests {
             assert_eq!(interner.intern(pair(number)), PairId(number));
         }
         interner
+    }
+
+    #[test]
+    fn lists_the_digests_of_the_pairs_that_are_not_excluded() {
+        let (interner, is_excluded) = (filled(), |number: &u32| number % 7 == 3 || number % 90 == 5 || *number < 50);
+        let excluded = (0..600).filter(is_excluded).map(PairId).collect();
+        let others = || (0..600).filter(|number| !is_excluded(number)).map(pair);
+        let (variants, tables) = (interner.variants_without(&excluded), interner.tables_without(&excluded));
+        assert_eq!(BTreeSet::from_iter(variants), others().map(|pair| pair.variant).collect());
+        assert_eq!(BTreeSet::from_iter(tables), others().map(|pair| pair.variables).collect());
     }
 
     #[test]

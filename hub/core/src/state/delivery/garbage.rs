@@ -49,10 +49,8 @@ fn changed_contents(delivery: &Delivery) -> impl Iterator<Item = &ChangedContent
 impl DeliveryView<'_> {
     pub(in crate::state) fn variants(&self) -> BTreeSet<Digest> {
         // Lost variants may exist only in clusters.
-        let pairs = self.delivery.pairs.iter().filter(|pair| !self.delivery.lost.contains_key(pair));
-        // Not `collect`, which would first buffer a digest for every pair.
-        let mut out = BTreeSet::new();
-        out.extend(pairs.map(|pair| pair.variant));
+        let lost = self.delivery.lost.keys().filter_map(|pair| self.delivery.pairs.number(pair)).collect();
+        let mut out = BTreeSet::from_iter(self.delivery.pairs.variants_without(&lost));
         out.extend(self.sources.renderings().values().copied());
         let releases = self.delivery.bundles.values().flat_map(|bundle| &bundle.past.releases);
         out.extend(releases.flat_map(|release| &release.variants).copied());

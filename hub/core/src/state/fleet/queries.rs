@@ -308,8 +308,9 @@ impl Fleet {
         for head in self.sources().values().filter_map(|source| source.head.as_ref()) {
             out.extend([head.catalog, head.defects]);
         }
-        let is_unreported = |pair: &Pair| self.lost().get(pair) == Some(&None);
-        out.extend(self.pairs().iter().filter(|pair| !is_unreported(pair)).map(|pair| pair.variables));
+        let unreported = self.lost().iter().filter(|(_, objects)| objects.is_none());
+        let unreported = unreported.filter_map(|(pair, _)| self.pairs().number(pair)).collect();
+        out.extend(self.pairs().tables_without(&unreported));
         out.extend(self.lost().values().flatten());
         out.extend(self.delivery.revision_variables());
         let staged = self.staged().into_iter().flat_map(|staged| &staged.parts);

@@ -235,10 +235,10 @@ fn frozen_since(handler: &DeliveryHandler<'_>, before: &HubHolds, name: &str, bu
         started |= before.freezes().get(id).map_or_else(|| members.clone(), |old| members - &old.clusters.0);
     }
     let mut expedited = (&bundle.assignments.frozen.expedited.0 & &clusters) - &started;
-    expedited -= old.goals.in_force.changed_keys(&bundle.goals.in_force).collect::<RoaringBitmap>();
+    expedited -= old.goals.in_force.changed_set(&bundle.goals.in_force);
     // A report shows that the spoke has the assignment, and a new assignment was allowed to pass the freeze.
     let mut parked = bundle.assignments.frozen.parked.0.clone();
-    parked -= old.reports.unconfirmed().changed_keys(bundle.reports.unconfirmed()).collect::<RoaringBitmap>();
+    parked -= old.reports.unconfirmed().changed_set(bundle.reports.unconfirmed());
     // An outdated assignment stays parked until the planner has had its turn, so that the site can skip it.
     parked -= (&parked - (&clusters - &expedited))
         .iter()

@@ -110,7 +110,7 @@ pub(in crate::state::delivery) fn installing_goal(
     if has_unapproved_proof(bundle) {
         return RoaringBitmap::new();
     }
-    let unproven = bundle.goals.in_force.changed_keys(&bundle.proofs.proven).collect::<RoaringBitmap>() & clusters;
+    let unproven = bundle.goals.in_force.changed_set(&bundle.proofs.proven) & clusters;
     let installs = proven_or_derived(delivery, bundle, &unproven, |pair, goal| pair == goal).into_iter();
     let derived = installs.filter(|(cluster, pair)| delivery.goal(bundle, *cluster) == Some(*pair));
     (clusters - &unproven) | derived.map(|(cluster, _)| cluster).collect::<RoaringBitmap>()
@@ -138,7 +138,7 @@ pub(in crate::state::delivery) fn proven_peers(
 ) -> Peers {
     let asking: RoaringBitmap = clusters.iter().filter(|cluster| !bundle.proofs.proven.contains_key(cluster)).collect();
     let asked: PairIds = asking.iter().filter_map(|cluster| bundle.goals.in_force.get(&cluster).copied()).collect();
-    let changed: RoaringBitmap = bundle.goals.in_force.changed_keys(&bundle.proofs.proven).collect();
+    let changed = bundle.goals.in_force.changed_set(&bundle.proofs.proven);
     // All clusters whose goal is proven say the same about a variant, so one of them is enough.
     let mut unseen = delivery.pairs.variants(asked.iter());
     let mut is_first_of_variant =

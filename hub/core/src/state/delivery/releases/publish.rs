@@ -342,7 +342,7 @@ pub(super) fn withdraw_force_pushed(handler: &mut DeliveryHandler<'_>, name: &st
         return;
     };
     let mut bundle = Bundle::clone(known);
-    bundle.proofs.missed.0 -= known.proofs.proven.changed_keys(known.goals.latest_goal()).collect::<RoaringBitmap>();
+    bundle.proofs.missed.0 -= known.proofs.proven.changed_set(known.goals.latest_goal());
     if bundle.goals.promoted_from().is_some() {
         bundle.goals.mark_force_pushed();
     } else if !bundle.is_rolling_back() {

@@ -45,7 +45,7 @@ pub(super) fn record_reverted(bundle: &mut Bundle, before: &Bundle, changed: &Ro
     let mut returned = RoaringBitmap::new();
     for (commit, goal) in upcoming_goals(before) {
         let latest = bundle.goals.latest_goal();
-        let stepping = previous.changed_keys(goal).collect::<RoaringBitmap>() & changed;
+        let stepping = previous.changed_set(goal) & changed;
         returned.extend(stepping.iter().filter(|cluster| previous.get(cluster) == latest.get(cluster)));
         let is_undone = |cluster: &ClusterId| goal.contains_key(cluster) && goal.get(cluster) != latest.get(cluster);
         let clusters = Bits((stepping & &returned).iter().filter(is_undone).collect());

@@ -313,7 +313,7 @@ pub(in crate::state::delivery) fn record_revision(
     let none = Column::new();
     let earlier =
         before.filter(|before| !before.past.revisions.is_empty()).map_or(&none, |before| before.goals.wanted().0);
-    let changed: RoaringBitmap = earlier.changed_keys(&bundle.goals.in_force).collect();
+    let changed = earlier.changed_set(&bundle.goals.in_force);
     let pair = |goal: &Column<PairId>, cluster: ClusterId| handler.delivery.pair_of(goal.get(&cluster).copied());
     let known = |cluster: ClusterId| bundle.past.revisions.commits.get(cluster).map_or("", String::as_str);
     // A cluster that supplies its first values is joining, not changing.

@@ -175,7 +175,7 @@ fn suspect_rollback(bundle: &mut Bundle, cluster: ClusterId, unexplained_changes
 /// Ends that hold. A wave in which a cluster has lost the release since is no evidence for the later ones.
 pub(in crate::state::delivery) fn confirm_after_recovery(bundle: &mut Bundle) {
     let mut lost = std::mem::take(&mut bundle.proofs.gone_back.0);
-    lost &= bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect::<RoaringBitmap>();
+    lost &= bundle.goals.in_force.changed_set(&bundle.assignments.pairs);
     let has_passed = |rollout: &&mut Arc<Rollout>| {
         let is_behind = rollout.state == State::Done || !lost.is_disjoint(&rollout.passed.0);
         !lost.is_empty() && is_behind && !rollout.is_rollback

@@ -231,7 +231,7 @@ pub(in crate::state::delivery) fn has_unapproved_proof(bundle: &Bundle) -> bool 
 pub(in crate::state::delivery) fn update_exemptions(delivery: &Delivery, bundle: &mut Bundle) {
     let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback) else { return };
     let scope = &rollout.approval_scope;
-    let off_goal: RoaringBitmap = bundle.goals.in_force.changed_keys(&bundle.assignments.pairs).collect();
+    let off_goal = bundle.goals.in_force.changed_set(&bundle.assignments.pairs);
     let mut exempt = &scope.exempt.0 - &off_goal;
     let new = off_goal.iter().filter(|cluster| !bundle.assignments.pairs.contains_key(cluster)).collect();
     exempt |= installing_goal(delivery, bundle, &new);

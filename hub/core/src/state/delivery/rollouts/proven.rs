@@ -100,8 +100,7 @@ fn mark_goal_proven(bundle: &mut Bundle) {
         let is_completed = bundle.past.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
         if rollout.is_rollback && !is_completed {
             // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
-            bundle.proofs.unproven.0 |=
-                earlier.changed_keys(&bundle.goals.in_force).collect::<RoaringBitmap>() & &rollout.moved.0;
+            bundle.proofs.unproven.0 |= earlier.changed_set(&bundle.goals.in_force) & &rollout.moved.0;
         }
     }
     let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);
