@@ -41,6 +41,8 @@ pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
 /// New handshakes are deferred while this many spokes wait for the log, and the first has done so for this long.
 pub const BACKLOG_SPOKES_MIN: usize = 256;
 pub const BACKLOG_WAIT_SECS: u64 = 5;
+/// They are also deferred while this many wait, however briefly.
+pub const BACKLOG_SPOKES_MAX: usize = 1_024;
 /// The rate at which a replica still accepts TLS handshakes during a backlog.
 pub const BACKLOG_HANDSHAKES_PER_SEC: u32 = 10;
 /// Deferred connections that stay open, and for how long. Further ones are closed at once.

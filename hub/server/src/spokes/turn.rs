@@ -48,7 +48,7 @@ pub(super) async fn wait<'a>(
     let turn = async {
         sleep(delay).await;
         let _waiting = server.backlog.enter(Instant::now());
-        let place = match needs_resync(server, cluster) {
+        let place = match may_need_resync(server, cluster) {
             true => Some(wait_for_place(server).await?),
             false => None,
         };
@@ -64,9 +64,10 @@ pub(super) async fn wait<'a>(
     }
 }
 
-fn needs_resync(server: &SpokeServer, cluster: &str) -> bool {
+/// A new replica cannot tell until it has the log. If it redirected the spokes instead, they would return at once.
+fn may_need_resync(server: &SpokeServer, cluster: &str) -> bool {
     let state = server.log.state();
-    state.fleet().clusters().get(cluster).is_some_and(|known| !state.fleet().is_resynced(known))
+    state.index == 0 || state.fleet().clusters().get(cluster).is_some_and(|known| !state.fleet().is_resynced(known))
 }
 
 async fn wait_for_place(server: &SpokeServer) -> Option<ResyncPlace> {

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt as _;
-use hub_listener::{BodyBudget, BodyError, Listener, Pool, Slot};
+use hub_listener::{BodyBudget, BodyError, Listener, Origin, Pool, Slot};
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -219,11 +219,7 @@ impl Acceptor {
             if !has_priority && self.backlog.defers(slot.origin(), Instant::now()) {
                 return Ok(Handshake::Deferred(Box::new(start)));
             }
-            let keepalive = start.client_hello().alpn().into_iter().flatten().find_map(requested_keepalive);
-            let stream = start.into_stream(Arc::clone(&trust.config)).await?;
-            let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
-            let anonymous = if is_anonymous { Some(self.anonymous.admit(slot.origin()).await) } else { None };
-            Ok::<_, io::Error>(Handshake::Established(Established { stream: Box::new(stream), anonymous, keepalive }))
+            self.answer_hello(start, trust, slot.origin()).await.map(Handshake::Established)
         };
         // The time in the queue does not count against the timeout.
         slot.wait_for_turn().await;
@@ -231,21 +227,41 @@ impl Acceptor {
         ended.ok_or_else(|| io::Error::other("closed to make room for another handshake"))??
     }
 
+    async fn answer_hello(
+        &self,
+        start: StartHandshake<Transport>,
+        trust: &Trust,
+        origin: Origin,
+    ) -> io::Result<Established> {
+        let keepalive = start.client_hello().alpn().into_iter().flatten().find_map(requested_keepalive);
+        let stream = start.into_stream(Arc::clone(&trust.config)).await?;
+        let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
+        let anonymous = if is_anonymous { Some(self.anonymous.admit(origin).await) } else { None };
+        Ok(Established { stream: Box::new(stream), anonymous, keepalive })
+    }
+
     /// `None` if there is no connection to serve.
     async fn establish(&self, socket: Socket, address: SocketAddr, trust: &Trust, slot: Slot) -> Option<Established> {
-        match self.handshake(socket, trust, slot).await {
-            Ok(Handshake::Established(established)) => return Some(established),
-            Ok(Handshake::HealthCheck) => {}
-            Ok(Handshake::Deferred(_unanswered)) => {
-                self.metrics.connections_refused.inc();
-                self.backlog.hold().await;
+        let origin = slot.origin();
+        let established = async {
+            match self.handshake(socket, trust, slot).await? {
+                Handshake::Established(established) => Ok(Some(established)),
+                Handshake::HealthCheck => Ok(None),
+                Handshake::Deferred(start) => {
+                    if !self.backlog.wait_for_room().await {
+                        self.metrics.connections_refused.inc();
+                        return Ok(None);
+                    }
+                    let answer = self.answer_hello(*start, trust, origin);
+                    tokio::time::timeout(self.limits.handshake, answer).await?.map(Some)
+                }
             }
-            Err(error) => {
-                self.metrics.handshakes_failed.inc();
-                debug!(%address, %error, "TLS handshake failed");
-            }
-        }
-        None
+        };
+        established.await.unwrap_or_else(|error| {
+            self.metrics.handshakes_failed.inc();
+            debug!(%address, %error, "TLS handshake failed");
+            None
+        })
     }
 
     async fn connection(&self, socket: Socket, address: SocketAddr, slot: Slot, stop: watch::Receiver<bool>) {
