@@ -44,6 +44,8 @@ pub(crate) fn panicked(task: &'static str) -> String {
 
 /// Further readable sockets wait in the kernel. In the runtime's queue, a rollback's stream would wait for them.
 const SOCKETS_PER_TURN: usize = 24;
+/// A stream that another runtime has woken waits for this many tasks. By default it can be over a hundred.
+const TASKS_PER_REMOTE_WAKE: u32 = 8;
 
 /// The threads for TLS handshakes and spokes. On shared threads, Raft's heartbeats and operators' requests would queue behind
 /// thousands of their tasks.
@@ -52,7 +54,8 @@ pub(crate) struct SpokeRuntime(Option<tokio::runtime::Runtime>);
 impl SpokeRuntime {
     pub(crate) fn start() -> std::io::Result<(Self, tokio::runtime::Handle)> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.thread_name("spokes").max_io_events_per_tick(SOCKETS_PER_TURN).enable_all().build()?;
+        builder.max_io_events_per_tick(SOCKETS_PER_TURN).global_queue_interval(TASKS_PER_REMOTE_WAKE);
+        let runtime = builder.thread_name("spokes").enable_all().build()?;
         let handle = runtime.handle().clone();
         Ok((Self(Some(runtime)), handle))
     }

@@ -40,7 +40,7 @@ impl StatusStore {
     /// Also returns the cluster's latest session. The fields may be from an earlier one, on another replica.
     pub(super) fn newest_fields(&self, cluster: &str, bundle: &str) -> Option<(Arc<ReceivedFields>, SessionId)> {
         let mut all = self.remote.map_cluster(cluster, |one| (one.session, one.fields.get(bundle).cloned()));
-        all.extend(self.clusters.lock().get(cluster).map(|entry| (entry.session, entry.fields.get(bundle).cloned())));
+        all.extend(self.with_cluster(cluster, |entry| (entry.session, entry.fields.get(bundle).cloned())));
         let latest = all.iter().map(|(session, _)| *session).max()?;
         Some((all.into_iter().filter_map(|(_, fields)| fields).max_by_key(|fields| fields.session)?, latest))
     }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use hub_core::planner::PlannerInputs;
 use hub_core::state::SessionId;
 use hub_views::status::Connection;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use proto_model::delta::{Hello, reports_digest};
 use proto_model::report::ProblemReason;
 use proto_model::{Digest, Report, suspend};
@@ -42,7 +42,8 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(hub_core::limits::SILENCE_
 /// The unreplicated status of this replica, and a copy of the other replicas' status.
 pub(crate) struct StatusStore {
     bodies: Arc<BodyCache>,
-    clusters: Mutex<HashMap<String, ClusterStatus>>,
+    /// Each has its own lock, because the indexer reads every report, and would otherwise block all streams.
+    clusters: RwLock<HashMap<String, Mutex<ClusterStatus>>>,
     sources: Mutex<BTreeMap<String, SourceState>>,
     changes: watch::Sender<u64>,
     remote: RemoteStatus,
@@ -89,7 +90,7 @@ pub(crate) struct Fetch {
 
 impl StatusStore {
     pub(crate) fn new(bodies: Arc<BodyCache>) -> Self {
-        let (clusters, sources, remote) = (Mutex::default(), Mutex::default(), RemoteStatus::default());
+        let (clusters, sources, remote) = (RwLock::default(), Mutex::default(), RemoteStatus::default());
         Self {
             bodies,
             clusters,
@@ -120,12 +121,12 @@ impl StatusStore {
 
     /// The reports that a cluster has sent to this replica, with their session.
     pub(crate) fn session_reports(&self, cluster: &str) -> Option<(SessionId, Vec<Arc<Report>>)> {
-        self.clusters.lock().get(cluster).map(|entry| (entry.session, entry.reports.iter().cloned().collect()))
+        self.with_cluster(cluster, |entry| (entry.session, entry.reports.iter().cloned().collect()))
     }
 
     /// The clusters whose spokes are or were connected to this replica.
     pub(crate) fn own_clusters(&self) -> Vec<String> {
-        self.clusters.lock().keys().cloned().collect()
+        self.clusters.read().keys().cloned().collect()
     }
 
     /// A counter that increases whenever status changes. It is meaningful only on this replica.
@@ -165,9 +166,10 @@ impl StatusStore {
 
     /// The local clusters that changed after counter value `change` (all for 0), and the current counter value.
     pub(crate) fn changed_since(&self, change: u64, may_amend: bool) -> (Vec<(String, ClusterUpdate)>, u64) {
-        let clusters = self.clusters.lock();
+        let mut clusters = self.clusters.write();
         let counter = *self.changes.borrow();
-        let changed = clusters.iter().filter(|(_, entry)| entry.changed_at > change);
+        let all = clusters.iter_mut().map(|(name, entry)| (name, entry.get_mut()));
+        let changed = all.filter(|(_, entry)| entry.changed_at > change);
         let update = |entry: &ClusterStatus| match may_amend && entry.replaced_at <= change {
             true => ClusterUpdate::Amendment(entry.snapshot(change)),
             false => ClusterUpdate::Whole(entry.snapshot(0)),
@@ -206,20 +208,20 @@ impl StatusStore {
     /// The cluster's last confirmed session on each replica. Copies of a spoke need never meet on the same one.
     pub(crate) fn confirmed_sessions(&self, cluster: &str) -> Vec<SessionId> {
         let mut sessions = self.remote.map_cluster(cluster, |one| one.confirmed);
-        sessions.extend(self.clusters.lock().get(cluster).map(|entry| entry.confirmed));
+        sessions.extend(self.with_cluster(cluster, |entry| entry.confirmed));
         sessions
     }
 
     /// The number of spokes connected to this replica.
     pub(crate) fn connected_count(&self) -> usize {
-        self.clusters.lock().values().filter(|entry| entry.connection.connected).count()
+        self.clusters.read().values().filter(|entry| entry.lock().connection.connected).count()
     }
 
     /// Drops a removed cluster. Its local status stays as long as its spoke is connected.
     pub(crate) fn forget_cluster(&self, cluster: &str) {
         self.remote.forget_cluster(cluster);
-        let mut clusters = self.clusters.lock();
-        if clusters.get(cluster).is_some_and(|entry| !entry.connection.connected) {
+        let mut clusters = self.clusters.write();
+        if clusters.get_mut(cluster).is_some_and(|entry| !entry.get_mut().connection.connected) {
             clusters.remove(cluster);
         }
         self.change_log.cluster(cluster);
@@ -228,27 +230,25 @@ impl StatusStore {
 
     /// The digest of a cluster's stored reports.
     pub(crate) fn report_digest(&self, cluster: &str) -> Option<Digest> {
-        let clusters = self.clusters.lock();
-        let entry = clusters.get(cluster)?;
-        Some(reports_digest(entry.reports.iter().map(|report| &**report)))
+        self.with_cluster(cluster, |entry| reports_digest(entry.reports.iter().map(|report| &**report)))
     }
 
     /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.
     pub(crate) fn locally_suspended(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
-        let clusters = self.clusters.lock();
-        let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.iter());
+        let reports = self.reports_of(cluster);
         let is_selected = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
         let is_local = |report: &&Arc<Report>| {
             let mut problems = report.problems.iter();
             report.suspended && problems.any(|problem| problem.reason == Some(ProblemReason::SuspendedLocally))
         };
-        reports.filter(is_selected).filter(is_local).map(|report| report.bundle.clone()).collect()
+        reports.iter().filter(is_selected).filter(is_local).map(|report| report.bundle.clone()).collect()
     }
 
     /// Every report received by this replica, with its cluster and session.
     pub(crate) fn reports(&self) -> Vec<(String, SessionId, Arc<Report>)> {
-        let clusters = self.clusters.lock();
-        let of = |(name, entry): (&String, &ClusterStatus)| {
+        let clusters = self.clusters.read();
+        let of = |(name, entry): (&String, &Mutex<ClusterStatus>)| {
+            let entry = entry.lock();
             entry.reports.iter().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
         };
         clusters.iter().flat_map(of).collect()
@@ -256,13 +256,13 @@ impl StatusStore {
 
     /// Like [`Self::reports`], for one bundle in one cluster.
     pub(crate) fn own_report(&self, cluster: &str, bundle: &str) -> Option<(String, SessionId, Arc<Report>)> {
-        let clusters = self.clusters.lock();
-        let entry = clusters.get(cluster)?;
-        Some((cluster.to_owned(), entry.session, Arc::clone(entry.reports.get(bundle)?)))
+        self.with_cluster(cluster, |entry| {
+            Some((cluster.to_owned(), entry.session, Arc::clone(entry.reports.get(bundle)?)))
+        })?
     }
 
     pub(crate) fn reports_of(&self, cluster: &str) -> Vec<Arc<Report>> {
-        self.clusters.lock().get(cluster).map(|entry| entry.reports.iter().cloned().collect()).unwrap_or_default()
+        self.with_cluster(cluster, |entry| entry.reports.iter().cloned().collect()).unwrap_or_default()
     }
 
     /// Stores a report. Returns `false` if the cluster would exceed the bundle limit.
@@ -279,9 +279,7 @@ impl StatusStore {
 
     /// Updates the last-seen time. Like [`Self::add_sent_bytes`], this is too frequent to count as a change.
     pub(crate) fn mark_seen(&self, cluster: &str) {
-        if let Some(entry) = self.clusters.lock().get_mut(cluster) {
-            entry.connection.seen_unix_millis = unix_millis();
-        }
+        self.with_cluster(cluster, |entry| entry.connection.seen_unix_millis = unix_millis());
     }
 
     pub(crate) fn update_connection(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
@@ -296,9 +294,7 @@ impl StatusStore {
     }
 
     pub(crate) fn add_sent_bytes(&self, cluster: &str, bytes: u64) {
-        if let Some(entry) = self.clusters.lock().get_mut(cluster) {
-            entry.connection.sent_delta_bytes += bytes;
-        }
+        self.with_cluster(cluster, |entry| entry.connection.sent_delta_bytes += bytes);
     }
 
     pub(crate) fn update_source(&self, source: &str, change: impl FnOnce(&mut SourceState)) {
@@ -332,23 +328,30 @@ impl StatusStore {
         self.source_state(source).is_some_and(|state| state.unpublished.is_some())
     }
 
+    fn with_cluster<T>(&self, cluster: &str, visit: impl FnOnce(&mut ClusterStatus) -> T) -> Option<T> {
+        self.clusters.read().get(cluster).map(|entry| visit(&mut entry.lock()))
+    }
+
     fn update(&self, cluster: &str, change: impl FnOnce(&mut ClusterStatus)) {
-        let mut clusters = self.clusters.lock();
-        let changed_at = *self.changes.borrow() + 1;
-        let new = || ClusterStatus { replaced_at: changed_at, ..ClusterStatus::default() };
-        let entry = match clusters.get_mut(cluster) {
-            Some(entry) => entry,
-            None => clusters.entry(cluster.to_owned()).or_insert_with(new),
-        };
-        entry.changed_at = changed_at;
+        let next_change = || *self.changes.borrow() + 1;
+        let mut clusters = self.clusters.read();
+        if !clusters.contains_key(cluster) {
+            drop(clusters);
+            let mut all = self.clusters.write();
+            let new = ClusterStatus { replaced_at: next_change(), ..ClusterStatus::default() };
+            all.entry(cluster.to_owned()).or_insert(Mutex::new(new));
+            clusters = RwLockWriteGuard::downgrade(all);
+        }
+        let entry = &mut *clusters[cluster].lock();
+        entry.changed_at = next_change();
         change(entry);
-        // Increment under the lock, so that `changed_since` cannot miss this change.
+        // Increment under both locks, so that `changed_since` cannot miss this change.
         self.notify();
     }
 
     /// Whether the cluster's latest session is on another replica.
     fn is_remote(&self, cluster: &str) -> bool {
-        let here = self.clusters.lock().get(cluster).map(|entry| entry.session);
+        let here = self.with_cluster(cluster, |entry| entry.session);
         self.remote.with_cluster(cluster, |_, one| one.session) > here
     }
 

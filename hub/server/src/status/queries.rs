@@ -70,7 +70,7 @@ impl StatusSource for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let known = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.connection.clone()),
-            false => self.clusters.lock().get(cluster).map(|entry| entry.connection.clone()),
+            false => self.with_cluster(cluster, |entry| entry.connection.clone()),
         };
         let mut connection = known.or_else(|| self.stored_connection(cluster))?;
         if connection.connected {
@@ -99,7 +99,7 @@ impl StatusSource for StatusStore {
                 .remote
                 .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
         }
-        self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
+        self.with_cluster(cluster, |entry| entry.reports.get(bundle).cloned())?
     }
 
     fn live_fields(&self, cluster: &str, bundle: &str) -> Option<(Arc<ReceivedFields>, SessionId)> {
@@ -109,7 +109,7 @@ impl StatusSource for StatusStore {
     fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {
         let since = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
-            false => self.clusters.lock().get(cluster)?.reports.since_unix_millis(bundle),
+            false => self.with_cluster(cluster, |entry| entry.reports.since_unix_millis(bundle))?,
         };
         since.filter(|at| *at > 0)
     }
