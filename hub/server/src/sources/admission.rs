@@ -3,7 +3,7 @@
 //! | the source | waits for |
 //! |---|---|
 //! | is the root, whose next commit may fix the others | nothing |
-//! | got a webhook, a refresh or an approval | a slot among the requested fetches |
+//! | got a webhook, a refresh or an approval | a slot among the requested fetches, or among the requested retries if its last poll failed |
 //! | is polled | its turn to start, and then its probe, which takes no slot |
 //! | then needs a fetch | a slot among the routine fetches, or among the retries if its last poll failed |
 
@@ -21,6 +21,7 @@ use crate::{ROOT_SOURCE, limits};
 pub(super) struct FetchQueues {
     next_start: Mutex<Option<Instant>>,
     requested: FetchLimiter,
+    requested_retries: FetchLimiter,
     pub(super) routine: FetchLimiter,
     retries: FetchLimiter,
 }
@@ -58,8 +59,8 @@ impl Admission {
         self.has_fetched = Some(has_fetched);
     }
 
-    pub(super) async fn request(queues: &FetchQueues, spec: &SourceConfig) -> Admitted {
-        slot(&queues.requested, spec).await
+    pub(super) async fn request(&self, queues: &FetchQueues, spec: &SourceConfig) -> Admitted {
+        slot(if self.has_fetched == Some(false) { &queues.requested_retries } else { &queues.requested }, spec).await
     }
 
     /// Cancel-safe.

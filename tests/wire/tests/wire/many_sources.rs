@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tests_tools::fleet::{Backend, Repo, bundle, wait_for};
 use tests_wire::git_http::GitServer;
 use tests_wire::hub::{Hub, config_map};
@@ -56,5 +56,11 @@ fn unreachable_repositories_on_the_same_server_delay_no_other() -> Result<()> {
         let sources = hub.fleet.drover(&["get", "sources", "-o", "json"])?;
         Ok(sources.matches("cannot be reached: no answer within 30 s").count() >= SILENT)
     })?;
-    applied(&push("three")?).map(drop)
+    // Each of these fetches goes on for 30 seconds.
+    for name in &silent[..=hub_server::limits::FETCHES_PER_HOST_MAX] {
+        ensure!(hub.fleet.drover(&["source", "refresh", name, "--request-timeout", "1s"]).is_err());
+    }
+    let third = push("three")?;
+    hub.fleet.drover(&["source", "refresh", "team", "--request-timeout", "15s"])?;
+    applied(&third).map(drop)
 }
