@@ -24,6 +24,7 @@ Spokes report suspensions, pauses, aborts, rollbacks and pins. The hub has forgo
   `drover freeze` and removals of clusters: repeat them before you resume
   suspensions, pauses, aborts, rollbacks and pins that are not shown above: repeat them before you resume
   approvals and skips: repeat them when a rollout asks for them
+  approvals of force-pushes: repeat those that `drover get sources` asks for
   new API tokens and join tokens: create them again
   clusters that joined or were replaced: join them again with a new token
   a CA rotation: see docs/guides/rotating-the-ca.md

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hub_core::state::Fleet;
 use hub_raft::Leader;
 use prost::Message as _;
 use proto_wire::control::{RefreshOutcome, RefreshSourceRequest, RefreshSourceResponse};
@@ -13,9 +14,12 @@ use tonic::{Code, Status};
 use crate::limits;
 use crate::replicas::Replicas;
 use crate::sources::{PollResult, Triggers};
+use crate::storage::state_machine;
 
 /// How often to look for the poller of a source, which a new leader may not have started yet.
 const POLLER_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// A commit may never be published, for example if a later one overtakes it.
+const PUBLISH_WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(crate) struct SourceRefresher {
@@ -72,7 +76,11 @@ impl SourceRefresher {
                 match Some(&response.commit) {
                     found if found == held.as_ref() => RefreshOutcome::AwaitingApproval,
                     found if found == accepted.as_ref() => RefreshOutcome::Unchanged,
-                    _ => RefreshOutcome::NewCommit,
+                    _ => {
+                        let deadline = deadline.min(Instant::now() + PUBLISH_WAIT_MAX);
+                        let _ = timeout_at(deadline, self.published(name, &response.commit)).await;
+                        RefreshOutcome::NewCommit
+                    }
                 }
             }
         };
@@ -92,6 +100,15 @@ impl SourceRefresher {
             sleep(POLLER_RETRY_DELAY).await;
         }
         Err(no_leader())
+    }
+
+    /// Lets the caller's next command find the commit in the log, on any replica.
+    async fn published(&self, source: &str, commit: &str) {
+        let is_head = |fleet: &Fleet| {
+            fleet.sources().get(source).and_then(|known| known.head.as_ref()).is_some_and(|head| head.commit == commit)
+        };
+        // It fails only if the hub is stopping.
+        let _ = self.replicas.log().subscribe().wait_for(|applied| is_head(state_machine::fleet(applied))).await;
     }
 
     /// The accepted commit, and the one that awaits approval.

@@ -156,7 +156,7 @@ impl Poller {
                 () = trigger.fired() => {}
             }
         }
-        Admission::request(queues, &self.spec).await
+        self.admission.request(queues, &self.spec).await
     }
 
     async fn poll_and_report(&mut self, trigger: &Trigger) -> Result<(), SourceError> {
@@ -301,9 +301,14 @@ impl Poller {
         Ok(())
     }
 
-    /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals.
+    /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals. After a restore
+    /// that commit is the backup's, and would take the clusters back.
     async fn submit_accepted(&mut self, accepted: Option<String>) {
-        let Some(commit) = accepted.filter(|_| self.submitted.is_none()) else { return };
+        let state = self.service.log.state();
+        let source = state.fleet().sources().get(&self.spec.name);
+        let is_due = self.submitted.is_none() && source.is_some_and(|source| state.fleet().is_published(source));
+        drop(state);
+        let (Some(commit), true) = (accepted, is_due) else { return };
         if let Err(reason) = self.submit(commit, None).await {
             warn!(source = self.spec.name, reason = reason.to_string(), "cannot read the accepted commit");
         }

@@ -138,7 +138,7 @@ impl Commands {
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
             Command::SteerRollout(args) => {
-                (super::rollout_actions::action(fleet, &*self.status, &request_id, args)?, String::new())
+                (super::rollout_actions::action(fleet, &self.status, &request_id, args)?, String::new())
             }
             Command::PromoteCommit(args) => (super::promotion::action(fleet, &request_id, args)?, String::new()),
             Command::ApproveRewind(args) => {

@@ -1,22 +1,24 @@
 //! Converts a `SteerRollout` request to an operator action.
 
 use hub_core::planner;
-use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::rollout::State;
+use hub_core::state::{Bundle, Fleet};
+use hub_desired::source::catalog::DefectReason;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use hub_views::status::StatusSource;
+use hub_views::status::StatusSource as _;
 use proto_model::Digest;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::steer_rollout::Order as Wanted;
 use tonic::Status;
 
 use crate::api::invalid::invalid_field;
+use crate::status::StatusStore;
 
 /// The action applies only to the rollout that the operator was shown.
 pub(super) fn action(
     fleet: &Fleet,
-    status: &dyn StatusSource,
+    status: &StatusStore,
     request_id: &str,
     request: SteerRollout,
 ) -> Result<OperatorAction, Status> {
@@ -59,7 +61,7 @@ pub(super) fn action(
                 to: target.map_err(|reason| Status::failed_precondition(format!("{bundle}: {reason}")))?,
             }
         }
-        Wanted::Unpin => RolloutAction::Unpin,
+        Wanted::Unpin => check_unpin(fleet, status, &bundle, known).map(|()| RolloutAction::Unpin)?,
         Wanted::Unspecified => return Err(invalid_field("order", "order is required")),
     };
     let shown = (!goal.is_empty()).then(|| goal[..].try_into().map(Digest)).transpose();
@@ -77,6 +79,34 @@ pub(super) fn action(
         (_, Some(shown)) => shown,
     };
     Ok(OperatorAction::Rollout { bundle, goal, action: order })
+}
+
+/// The goal that waits behind a pin must be that of the newest commit, because an earlier one may still have the fault.
+/// Clients retry after `Unavailable`.
+fn check_unpin(fleet: &Fleet, status: &StatusStore, name: &str, bundle: &Bundle) -> Result<(), Status> {
+    let (source, wanted) = (name.split('/').next().unwrap_or_default(), bundle.goals.wanted().0);
+    let deploys = wanted != bundle.goal() && !fleet.delivery().is_rejected(bundle, wanted);
+    let head = fleet.sources().get(source).and_then(|source| source.head.as_ref());
+    let (Some(head), true) = (head, deploys && bundle.goals.pinned().is_some()) else { return Ok(()) };
+    let message = |cause: &str, next: &str| format!("{cause}, so {name} would get an earlier commit; {next}");
+    if let Some(fetch) = status.last_fetch(source).filter(|fetch| fetch.commit != head.commit) {
+        let cause = format!("the hub has fetched commit {:.8} but not published it", fetch.commit);
+        return Err(Status::unavailable(message(&cause, "see `drover get sources`, and unpin again")));
+    }
+    match status.defects(&head.defects).get(name) {
+        None => Ok(()),
+        Some(defect) if defect.reason == Some(DefectReason::Rendering) => {
+            let cause = format!("commit {:.8} is still being rendered", head.commit);
+            Err(Status::unavailable(message(&cause, "unpin again in a moment")))
+        }
+        Some(_) => {
+            let cause = format!("commit {:.8} has an error", head.commit);
+            Err(Status::failed_precondition(message(
+                &cause,
+                "fix the error that `drover status` shows, and unpin again",
+            )))
+        }
+    }
 }
 
 /// Text to append to the result of an approval of a reverted commit. `fleet` is the state before the action.

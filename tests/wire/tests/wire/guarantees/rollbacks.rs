@@ -68,3 +68,55 @@ fn rollback_takes_objects_back_across_a_merge_and_names_the_store_without_them()
     shop.open_store("s3")?;
     shop.await_output("rollout describe web", "runs without main/worker in s3").map(drop)
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn restore_keeps_a_force_push_that_was_approved_after_the_backup() -> Result<()> {
+    let mut shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    shop.release("2")?;
+    shop.finish()?;
+    let backup = shop.back_up()?;
+    shop.fleet.repo.git(&["reset", "--soft", "HEAD~"])?;
+    shop.write("web/templates/added.yaml", &config_map("added", "3"))?;
+    shop.release_rewritten("3")?;
+    shop.reaches(&STORES, "3")?;
+    let added = shop.until("the new object", || shop.object("s1", "ConfigMap", "added"), |found| !found.is_null())?;
+
+    crate::recovery::restore(&mut shop.fleet, &backup)?;
+    shop.await_output("get sources", "source approve")?;
+    shop.fleet.wait("all clusters to report", |status| status["recovery"]["uncounted"] == 0)?;
+    shop.run("hub resume")?;
+    shop.keeps(&STORES, "3")?;
+    shop.await_output("explain s1 web", "has not read source main")?;
+    shop.run(&format!("source approve main --head {}", shop.fleet.repo.git(&["rev-parse", "HEAD"])?.trim()))?;
+    shop.release("4")?;
+    shop.reaches(&STORES, "4")?;
+    ensure!(shop.object("s1", "ConfigMap", "added")?["metadata"]["uid"] == added["metadata"]["uid"]);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn unpin_deploys_the_newest_commit_or_none() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    shop.release("bad")?;
+    shop.finish()?;
+    shop.run("rollback web")?;
+    shop.reaches(&STORES, "1")?;
+    shop.release("still-bad")?;
+    shop.write("web/templates/web.yaml", "kind: [")?;
+    shop.push()?;
+    let refusal = shop.output("rollback web --unpin")?;
+    ensure!(refusal.contains("has an error, so main/web would get an earlier commit"), "{refusal}");
+    shop.keeps(&STORES, "1")?;
+
+    shop.version("fixed")?;
+    let fix = shop.fleet.repo.commit("fix")?;
+    shop.run("source refresh main")?;
+    ensure!(shop.run("rollback web --unpin")?.contains("follows Git again"));
+    shop.reaches(&STORES, "fixed")?;
+    let history = shop.run("history web")?;
+    let stale = shop.fleet.repo.git(&["rev-parse", &format!("{fix}~2")])?;
+    ensure!(history.contains(&fix[..8]) && !history.contains(&stale[..8]), "{history}");
+    Ok(())
+}
