@@ -285,6 +285,6 @@ BENCH = $(CARGO_TARGET_DIR)/bench
 bench:
 	$(REQUIRE) system --some
 	$(MAKE) install DESTDIR= PREFIX='$(BENCH)'
-	$(CARGO) build --locked --release --target $(TARGET) -p hub-server -p hub-cli -p tests-bench --bin tests-bench
+	$(BUILD) --locked --release --target $(TARGET) -p hub-server -p hub-cli -p tests-bench --bin tests-bench
 	install -t '$(BENCH)/bin' $(RELEASE)/tests-bench
 	'$(BENCH)/bin/tests-bench' page $(if $(ONLY),--only '$(ONLY)') $(if $(LONG),--long)

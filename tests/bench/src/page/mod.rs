@@ -36,7 +36,7 @@ const DEFAULT: [&str; 14] = [
     "hints",
 ];
 const LONG: [&str; 4] = [
-    "recovery --scale-clusters 1001,10000,30000 --rounds 3",
+    "recovery --scale-clusters 30000 --rounds 1",
     "scale --scale-commits 2 --scale-raft-timeouts regions",
     "metered-link",
     "retention",

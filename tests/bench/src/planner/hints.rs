@@ -137,7 +137,7 @@ fn measure(index: &StatusIndex, expected: usize) -> Result<()> {
         let correct = hints.iter().filter(|hint| matches!(hint.attribute, Attribute::Label { key: CAUSE, .. }));
         ensure!(correct.count() == expected, "expected {expected} hints at {CAUSE}: {hints:?}");
     }
-    let measurement = format!("The hints for {expected} different errors");
+    let measurement = format!("The hints, if the number of different errors is {expected}");
     Figure::of_times(measurement, &searches, &summaries, "for the rest of the summary").target(2.0).record();
     Ok(())
 }
