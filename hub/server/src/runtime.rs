@@ -46,6 +46,8 @@ pub(crate) fn panicked(task: &'static str) -> String {
 const SOCKETS_PER_TURN: usize = 24;
 /// A stream that another runtime has woken waits for this many tasks. By default it can be over a hundred.
 const TASKS_PER_REMOTE_WAKE: u32 = 8;
+/// A busy thread begins the next turn after this many tasks. It must exceed those that one turn causes, or the queue grows.
+const TASKS_PER_TURN_MAX: u32 = 512;
 
 /// The threads for TLS handshakes and spokes. On shared threads, Raft's heartbeats and operators' requests would queue behind
 /// thousands of their tasks.
@@ -54,7 +56,8 @@ pub(crate) struct SpokeRuntime(Option<tokio::runtime::Runtime>);
 impl SpokeRuntime {
     pub(crate) fn start() -> std::io::Result<(Self, tokio::runtime::Handle)> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        builder.max_io_events_per_tick(SOCKETS_PER_TURN).global_queue_interval(TASKS_PER_REMOTE_WAKE);
+        builder.max_io_events_per_tick(SOCKETS_PER_TURN).event_interval(TASKS_PER_TURN_MAX);
+        builder.global_queue_interval(TASKS_PER_REMOTE_WAKE);
         let runtime = builder.thread_name("spokes").enable_all().build()?;
         let handle = runtime.handle().clone();
         Ok((Self(Some(runtime)), handle))
