@@ -291,7 +291,9 @@ impl DeliveryView<'_> {
             true => revived::request(self, name, bundle).or_else(|| self.backfill_request(name, bundle)),
             false => revived::request_after_recovery(self, name, bundle),
         };
-        let own = self.delivery.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        // Every source asks after each change, so a search of all bundles would take quadratic time.
+        let prefix = format!("{source}/");
+        let own = self.delivery.bundles.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
         own.filter_map(|(name, bundle)| {
             for_newcomers(name, bundle).or_else(|| passed_release::request(self.delivery, name, bundle))
         })
