@@ -52,9 +52,14 @@ impl Position<'_> {
 
     /// The clusters that have never had the commit's change, which Git has reverted, whatever they have had since.
     fn passed_over_in(&self, bundle: &Bundle) -> RoaringBitmap {
-        if bundle.past.changes().was_reapplied(self.head()) {
+        if bundle.past.changes().reapplied_by(self.head()).is_some() {
             return RoaringBitmap::new();
         }
+        self.missed_before_revert_in(bundle)
+    }
+
+    /// The clusters that did not have the commit's change yet when Git reverted it.
+    fn missed_before_revert_in(&self, bundle: &Bundle) -> RoaringBitmap {
         let own = bundle
             .past
             .reverted_changes()
@@ -186,6 +191,10 @@ impl<'a> Scope<'a> {
             if !earlier.is_empty() {
                 progress.all = earlier;
             }
+        }
+        // Passing the revert shows nothing about the change, so these clusters must pass the commit that repeats it.
+        if let Some(again) = bundle.past.changes().reapplied_by(position.head()).and_then(|id| position.of_later(id)) {
+            progress.ready -= position.missed_before_revert_in(bundle) - self.progress(&again, name, bundle).ready;
         }
         progress.ready &= &progress.all;
         progress.failed = (&progress.failed & &progress.all) - &progress.ready;

@@ -13,7 +13,13 @@ pub(super) struct Position<'a> {
     pub(super) has_results: bool,
 }
 
-impl Position<'_> {
+impl<'a> Position<'a> {
+    /// The position of another commit, if that is a later head.
+    pub(super) fn of_later(&self, commit: &'a str) -> Option<Self> {
+        let at = self.source.heads.iter().rposition(|head| head == commit).filter(|at| *at > self.at)?;
+        Some(Self { commit, at, ..*self })
+    }
+
     /// The first head that includes the commit.
     pub(super) fn head(&self) -> &str {
         self.source.heads.get(self.at).map_or(self.commit, String::as_str)

@@ -69,8 +69,8 @@ pub(super) fn find(
         return found;
     }
     // The first later release may be the revert that Git has taken back since, so only the newest counts.
-    if let Some(newest) =
-        bundle.past.changes().last_commit().filter(|_| bundle.past.changes().was_reapplied(position.head()))
+    if bundle.past.changes().reapplied_by(position.head()).is_some()
+        && let Some(newest) = bundle.past.changes().last_commit()
     {
         skipped.iter_mut().for_each(|(commit, _)| *commit = newest);
     }

@@ -56,6 +56,17 @@ fn later_commits_leave_a_success_alone() {
 }
 
 #[test]
+fn a_commit_that_is_reverted_and_applied_again_waits_for_the_clusters_that_missed_it() {
+    fn apply_again(hub: &mut Hub) -> &mut Hub {
+        hub.waves("", APPROVAL, "").commit(2, "two").settle().commit(3, "one").settle().commit(4, "two").settle()
+    }
+    check(&[
+        (apply_again, InProgress, "approval"),
+        (|hub| apply_again(hub).act(RolloutAction::Approve { wave: 1 }).settle(), Succeeded, ""),
+    ]);
+}
+
+#[test]
 fn a_later_abort_leaves_a_success_alone_while_a_spoke_is_expected_back() {
     let mut hub = Hub::new();
     hub.commit(2, "two").settle().waves("", APPROVAL, "").commit(3, "three").settle().act(RolloutAction::Abort);

@@ -92,11 +92,12 @@ impl GoalChanges {
         Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
     }
 
-    /// Whether a later commit returned to this one's goal, as the revert of its revert does.
+    /// The first later commit that returned to this one's goal, as the revert of its revert does.
     #[must_use]
-    pub fn was_reapplied(&self, commit: &str) -> bool {
+    pub fn reapplied_by(&self, commit: &str) -> Option<&str> {
         let mut changes = self.list.iter().skip_while(|change| change.commit != commit);
-        changes.next().is_some_and(|own| !own.is_reverted && changes.any(|later| later.fingerprint == own.fingerprint))
+        let own = changes.next().filter(|own| !own.is_reverted)?;
+        Some(&changes.find(|later| later.fingerprint == own.fingerprint)?.commit)
     }
 
     #[must_use]
