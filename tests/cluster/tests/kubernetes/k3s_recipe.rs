@@ -17,6 +17,7 @@ use tests_tools::fleet::{self, Fleet};
 use crate::join::{NEXT, chart, commit_example, copy, start_cluster, start_hub, wait_hold};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/provisioned-clusters.md");
+const REFERENCE: &str = include_str!("../../../../docs/reference/spoke.md");
 const SITE: &str = "store-berlin";
 const ADDON: &str = "/apis/k3s.cattle.io/v1/namespaces/kube-system/addons/drover-spoke";
 const INSTALL: &str = r#"
@@ -64,8 +65,8 @@ fn provision(fleet: &Fleet, cluster: &Cluster, runs: impl Fn(&str) -> bool) -> R
 }
 
 fn yaml_block(part: &str) -> Result<&'static str> {
-    let mut blocks = GUIDE.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks.find(|block| block.contains(part)).with_context(|| format!("the guide has no block with {part}"))
+    let mut blocks = REFERENCE.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.find(|block| block.contains(part)).with_context(|| format!("the reference has no block with {part}"))
 }
 
 #[test]

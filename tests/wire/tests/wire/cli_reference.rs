@@ -219,3 +219,17 @@ fn cli_reference_is_up_to_date() {
     let is_current = fs::read_to_string(&path).is_ok_and(|saved| saved == page);
     assert!(is_current, "docs/reference/cli.md is out of date; run `make build`, then rerun this test with UPDATE=1");
 }
+
+#[test]
+fn the_reference_lists_each_hold_once() -> anyhow::Result<()> {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/holds.md"))?;
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let names = Vec::from_iter(rows.filter_map(|row| row.split('|').nth(1)));
+    let kinds = Vec::from_iter((1..200).filter_map(|number| proto_wire::status::HoldKind::try_from(number).ok()));
+    for kind in &kinds {
+        let quoted = format!("`{}`", kind.name());
+        assert_eq!(names.iter().filter(|name| name.contains(&quoted)).count(), 1, "{quoted}");
+    }
+    assert_eq!(names.len(), kinds.len());
+    Ok(())
+}

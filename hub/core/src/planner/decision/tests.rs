@@ -1,4 +1,4 @@
-//! Keeps the manual's copy of the table current.
+//! Keeps the README's copy of the table current.
 
 use super::*;
 
@@ -41,8 +41,8 @@ fn row(reason: Reason, text: &str) -> String {
 }
 
 #[test]
-fn manual_has_the_decision_table() {
+fn readme_has_the_decision_table() {
     let rows: String = Reason::ALL.iter().map(|(reason, text)| row(*reason, text)).collect();
-    let page = include_str!("../../../../../docs/reference/rollout-rules.md");
-    assert!(page.contains(&format!("|---|\n{rows}\n")), "put these rows into docs/reference/rollout-rules.md:\n{rows}");
+    let page = include_str!("../../../README.md");
+    assert!(page.contains(&format!("|---|\n{rows}\n")), "put these rows into hub/core/README.md:\n{rows}");
 }
