@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use tests_sim::recording::{self, RECORD_COMMAND};
-use tests_sim::team::report;
+use tests_sim::team::{Month, report, shrink};
 use tests_sim::{SavedMonth, SavedSeed, Settings, saved_month_name};
 
 /// The first rule that a run broke.
@@ -27,12 +27,24 @@ fn judge(expected: Option<&str>, failure: Option<Failure>) -> Result<(), Failed>
     }
 }
 
+/// Describes the shortest month that still breaks `rule` first.
+fn shrunk_report(month: Month, rule: &str) -> String {
+    let month = shrink(month, |month| month.play().breaches.first().is_some_and(|breach| breach.rule == rule));
+    let played = month.play();
+    played.breaches.first().map(|breach| report(&month, &played.records, breach)).unwrap_or_default()
+}
+
 /// `recorded` is `None` for the months of another file.
 fn play_month(name: &str, line: &'static str, recorded: Option<&str>) -> Result<(), Failed> {
     let saved: SavedMonth = serde_json::from_str(line)?;
     let month = saved.month();
     let played = month.play();
     let breach = played.breaches.first();
+    if let Some(breach) = breach
+        && std::env::var_os("DROVER_SIM_SHRINK").is_some()
+    {
+        return Err(shrunk_report(month, breach.rule).into());
+    }
     let failure = breach.map(|breach| Failure { rule: breach.rule, details: report(&month, &played.records, breach) });
     judge(saved.fails.as_deref(), failure)?;
     let found = recording::line(name, &played);
