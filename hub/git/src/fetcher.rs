@@ -20,7 +20,7 @@ use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 use crate::github_app::{AppTokens, GitHubApp, Permission};
 use crate::rate_limit::RateLimits;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
-use crate::{limits, local, mirror, probe, ssh};
+use crate::{limits, local, mirror, probe};
 
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
@@ -229,7 +229,7 @@ impl Fetcher {
         let pid = child.0.id().unwrap_or_default();
         let is_late = tokio::select! {
             biased;
-            response = exchange(&mut child.0, request, location) => return response.map(Some),
+            response = exchange(&mut child.0, request) => return response.map(Some),
             () = sleep(self.deadline) => true,
             () = outgrown(&mut memory, pid, request.limits.memory_bytes_max) => false,
         };
@@ -350,11 +350,7 @@ async fn prepare(dir: &Path, location: &Location) -> Result<(), FetchError> {
     fs::write(dir.join(GIT_CONFIG), config).await.map_err(mirror)
 }
 
-async fn exchange<T: DeserializeOwned>(
-    child: &mut Child,
-    request: &Request,
-    location: &Location,
-) -> Result<T, FetchError> {
+async fn exchange<T: DeserializeOwned>(child: &mut Child, request: &Request) -> Result<T, FetchError> {
     let bytes_max = if request.update.is_some() { limits::IMAGE_REPORT_BYTES_MAX } else { OUTPUT_BYTES_MAX };
     let source = &request.source;
     let mut request = serde_json::to_vec(request).map_err(|error| failed(source, &error.to_string()))?;
@@ -369,21 +365,13 @@ async fn exchange<T: DeserializeOwned>(
     let status = child.wait().await.map_err(|error| failed(source, &error.to_string()))?;
     drop(stdin);
     let out = String::from_utf8_lossy(&out);
-    let stderr_text = String::from_utf8_lossy(&stderr_text);
     for warning in out.lines().filter_map(|line| line.strip_prefix(WARNING)) {
         tracing::warn!(dir = %source.dir.display(), "{warning}");
     }
     if let Some(response) = out.lines().find_map(|line| line.strip_prefix(RESPONSE)) {
-        let response: Result<T, FetchError> =
-            serde_json::from_str(response).map_err(|error| failed(source, &error.to_string()))?;
-        return match location {
-            Location::Ssh { .. } => {
-                response.map_err(|error| ssh::refine(error, source.credentials.as_deref(), &stderr_text))
-            }
-            Location::Local(_) | Location::Http { .. } => response,
-        };
+        return serde_json::from_str(response).map_err(|error| failed(source, &error.to_string()))?;
     }
-    let stderr_text = printable(stderr_text.trim(), STDERR_CHARS_MAX);
+    let stderr_text = printable(String::from_utf8_lossy(&stderr_text).trim(), STDERR_CHARS_MAX);
     Err(failed(source, &format!("it exited without a response ({status}): {stderr_text}")))
 }
 

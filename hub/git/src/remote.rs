@@ -261,6 +261,14 @@ impl<'a> Remote<'a> {
 
     /// Maps a gix error to an error that tells the operator what to fix.
     pub(crate) fn classify_error(&self, error: &gix::Error) -> FetchError {
+        let error = self.classify_by_message(error);
+        match &self.ssh {
+            Some(ssh) => ssh.explain(error),
+            None => error,
+        }
+    }
+
+    fn classify_by_message(&self, error: &gix::Error) -> FetchError {
         let url = self.location.url();
         let reason = explain(error);
         let all = causes(error).join(": ");

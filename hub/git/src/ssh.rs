@@ -8,13 +8,16 @@ use rustix::process::{getgid, getuid};
 
 use crate::error::{FetchError, STDERR_CHARS_MAX, invalid_credentials, printable};
 use crate::limits;
-use crate::memory_file::MemoryFile;
+use crate::memory_file::{MemoryFile, OutputPipe};
 
 /// Holds the key and known hosts in memory, so that they never appear on disk, in arguments or in the environment.
 pub(crate) struct Ssh {
     key: MemoryFile,
     known_hosts: MemoryFile,
     user: Option<SubstituteUser>,
+    /// gix reads ssh's stderr in a thread that it waits only milliseconds for, so it can lose the cause of a failure.
+    stderr: OutputPipe,
+    credentials: PathBuf,
 }
 
 /// A passwd entry that ssh gets through nss_wrapper. OpenSSH refuses to run under a uid without one, as is common in
@@ -76,7 +79,18 @@ impl Ssh {
         let known_hosts = [known_hosts.as_slice(), b"\n"].concat();
         let memfd = |name, bytes| MemoryFile::new(name, bytes).map_err(|error| invalid_credentials(path, error));
         let user = SubstituteUser::of_this_system().map_err(|error| invalid_credentials(path, error))?;
-        Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)?, user })
+        Ok(Self {
+            key: memfd("key", key)?,
+            known_hosts: memfd("known_hosts", &known_hosts)?,
+            user,
+            stderr: OutputPipe::new().map_err(|error| invalid_credentials(path, error))?,
+            credentials: path.clone(),
+        })
+    }
+
+    /// Refines a connection error with ssh's output since the last error.
+    pub(crate) fn explain(&self, error: FetchError) -> FetchError {
+        refine(error, &self.credentials, &self.stderr.take())
     }
 
     /// The value for `core.sshCommand`. It reads no configuration, never prompts, and trusts only the known hosts.
@@ -84,8 +98,9 @@ impl Ssh {
         let (key, known_hosts) = (self.key.path(), self.known_hosts.path());
         let variables = self.user.as_ref().map(SubstituteUser::variables).unwrap_or_default();
         let connect_secs = limits::SSH_CONNECT_SECS_MAX;
+        let stderr = self.stderr.path();
         format!(
-            "{variables}ssh -F none -T -a -x -i {key} -o UserKnownHostsFile={known_hosts} \
+            "{variables}ssh 2>>{stderr} -F none -T -a -x -i {key} -o UserKnownHostsFile={known_hosts} \
              -o GlobalKnownHostsFile=none -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o BatchMode=yes \
              -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey \
              -o ClearAllForwardings=yes -o ConnectTimeout={connect_secs} -o ServerAliveInterval={connect_secs} \
@@ -113,7 +128,7 @@ fn keyscan_args(url: &str) -> String {
 }
 
 /// Refines a connection error using ssh's stderr. Errors about the repository's content are returned unchanged.
-pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str) -> FetchError {
+fn refine(error: FetchError, credentials: &Path, stderr: &str) -> FetchError {
     let (url, reason) = match &error {
         FetchError::Failed { url, reason }
         | FetchError::Unreachable { url, reason }
@@ -121,8 +136,7 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
         | FetchError::NotARepository { url, reason } => (url.clone(), reason),
         _ => return error,
     };
-    let output = format!("{stderr}\n{reason}");
-    let contains_any = |parts: &[&str]| parts.iter().any(|part| output.contains(part));
+    let contains_any = |parts: &[&str]| parts.iter().any(|part| stderr.contains(part));
     let details = printable_details(stderr, reason);
     if contains_any(&["No user exists for uid"]) {
         let reason = format!(
@@ -145,11 +159,11 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
         return FetchError::Untrusted { url, reason };
     }
     if contains_any(&["Load key", "invalid format", "error in libcrypto"]) {
-        let path = credentials.map(Path::to_owned).unwrap_or_default();
+        let path = credentials.to_owned();
         return FetchError::Credentials { path, reason: "ssh cannot read the private key".to_owned() };
     }
     if matches!(error, FetchError::AccessDenied { .. })
-        || contains_any(&["Permission denied", "Too many authentication failures"])
+        || contains_any(&["Permission denied", "permission denied", "Too many authentication failures"])
     {
         return FetchError::AccessDenied { url, reason: " with the key given".to_owned() };
     }
@@ -189,7 +203,7 @@ mod tests {
         let url = "ssh://git@example.com:2222/a.git";
         let classify = |stderr: &str| {
             let error = FetchError::Failed { url: url.to_owned(), reason: "the line ended".to_owned() };
-            refine(error, Some(Path::new("/c/x")), stderr).to_string()
+            refine(error, Path::new("/c/x"), stderr).to_string()
         };
         for (stderr, expected) in [
             (
@@ -216,7 +230,7 @@ mod tests {
             assert!(error.contains(expected), "{error}");
         }
         let empty = FetchError::Empty { url: url.to_owned() };
-        assert_eq!(refine(empty.clone(), None, "Permission denied"), empty);
+        assert_eq!(refine(empty.clone(), Path::new("/c/x"), "Permission denied"), empty);
     }
 
     #[test]

@@ -340,6 +340,15 @@ async fn distinguishes_ssh_failures() {
 }
 
 #[tokio::test]
+async fn the_cause_of_an_ssh_failure_survives_a_long_banner() {
+    let repo = Repo::new();
+    let mirror = over_ssh(repo.path());
+    let ssh = FakeSsh::new("yes . | head -n 10000 >&2; echo 'Host key verification failed.' >&2; exit 255");
+    let error = ssh.fetcher().fetch(&mirror.source).await.unwrap_err();
+    assert!(matches!(error, FetchError::Untrusted { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn a_hanging_ssh_is_killed_at_the_timeout() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
