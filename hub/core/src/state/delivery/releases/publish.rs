@@ -190,7 +190,11 @@ fn record_head(
     let Some(before) = before else { return };
     let mut bundle = handler.delivery.bundle_or_new(&head.bundle);
     let now = candidate.unwrap_or(&bundle.goals.in_force).clone();
+    let has_edited = bundle.past.changes.last_commit() == Some(commit);
     record_change(handler, &head.bundle, &mut bundle, [before, &now], commit, &head.image_policies);
+    if head.is_rerendering && !has_edited {
+        Arc::make_mut(&mut bundle.past.changes).mark_as_rerendering(commit);
+    }
     handler.delivery.bundles.insert(head.bundle.clone(), Arc::new(bundle));
 }
 
