@@ -438,8 +438,7 @@ impl<'a> Evaluator<'a> {
     fn slots_in_use(&self) -> Slots {
         let (rollout, inputs) = (self.rollout, self.inputs);
         let in_flight = self.all_in_flight();
-        let catching_up =
-            rollout.catch_ups.updating() - &self.unhealthy - &rollout.skipped.0 - &inputs.connectivity.offline;
+        let catching_up = rollout.slots_outside_waves() - &rollout.skipped.0 - &inputs.connectivity.offline;
         let without_evidence = inputs.holds.of(Reason::NoEvidence).difference_len(&rollout.skipped.0);
         Slots {
             updating: in_flight | &catching_up,

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::bundle::update_crashing;
+use crate::state::delivery::rollouts::catch_ups::end_catch_up;
 use crate::state::delivery::rollouts::rollback::update_unrestored;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId};
@@ -201,7 +202,7 @@ pub(in crate::state::delivery) fn application_for_next_rollout(bundle: &Bundle) 
     application
 }
 
-/// Passes the findings of an entry on to `crashGrace` and to a rollback's progress.
+/// Passes the findings of an entry on to `crashGrace`, and to the progress of a rollback or a catch-up.
 pub(in crate::state::delivery) fn follow_findings(bundle: &mut Bundle, before: &Bundle, now_millis: u64) {
     if bundle.findings() == before.findings() {
         return;
@@ -212,6 +213,9 @@ pub(in crate::state::delivery) fn follow_findings(bundle: &mut Bundle, before: &
     }
     for cluster in before.with_effect(|_| true) {
         update_unrestored(bundle, cluster);
+        if bundle.is_passing(cluster) {
+            end_catch_up(bundle, cluster);
+        }
     }
 }
 

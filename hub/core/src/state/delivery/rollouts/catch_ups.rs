@@ -16,7 +16,7 @@ use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId, Column};
 
-/// It passes from one rollout to the next.
+/// It passes from one rollout to the next, also through a rollback.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CatchUps {
@@ -46,6 +46,12 @@ impl CatchUps {
         &self.overdue.0 - &self.installing.0
     }
 
+    pub(super) fn begin(&mut self, cluster: ClusterId, is_installation: bool, now_millis: u64) {
+        self.forget(cluster);
+        self.updating.insert(cluster, now_millis);
+        self.installing.0.extend(is_installation.then_some(cluster));
+    }
+
     pub(super) fn record_overdue(&mut self, clusters: &RoaringBitmap) {
         self.overdue.0.extend(clusters.iter().filter(|cluster| self.updating.remove(cluster).is_some()));
     }
@@ -62,8 +68,15 @@ impl Rollout {
     /// The number of clusters that are updating, in their wave or outside it.
     #[must_use]
     pub fn busy_slots(&self) -> u64 {
-        self.in_flight()
-            + self.catch_ups.updating.keys().filter(|cluster| !self.unhealthy.contains_key(cluster)).count() as u64
+        self.in_flight() + self.slots_outside_waves().len()
+    }
+
+    /// The clusters that take a slot only because they are catching up. A rollback waits for none of them.
+    pub(crate) fn slots_outside_waves(&self) -> RoaringBitmap {
+        if self.is_rollback {
+            return RoaringBitmap::new();
+        }
+        self.catch_ups.updating.keys().copied().filter(|cluster| !self.unhealthy.contains_key(cluster)).collect()
     }
 
     /// The fleet time at which each cluster that is catching up misses its deadline.
@@ -106,9 +119,7 @@ pub(in crate::state::delivery) fn record_catch_ups(
         return;
     };
     for cluster in clusters {
-        catch_ups.forget(cluster);
-        catch_ups.updating.insert(cluster, handler.header.clock_millis());
-        catch_ups.installing.0.extend((!before.assignments.pairs.contains_key(&cluster)).then_some(cluster));
+        catch_ups.begin(cluster, !before.assignments.pairs.contains_key(&cluster), handler.header.clock_millis());
     }
 }
 

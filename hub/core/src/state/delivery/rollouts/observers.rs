@@ -22,7 +22,7 @@ impl DeliveryHandler<'_> {
             let mut bundle = Bundle::clone(bundle);
             match observing {
                 true => leave_rollout(&mut bundle, number),
-                false => join_rollout(&mut bundle, number, self.header.clock_millis()),
+                false => join_rollout(self, &mut bundle, number),
             }
             self.delivery.bundles.insert(name.clone(), Arc::new(bundle));
         }
@@ -74,14 +74,21 @@ fn leave_rollout(bundle: &mut Bundle, cluster: ClusterId) {
     rollout.healthy_since.remove(&cluster);
 }
 
-/// The spoke starts to apply the goal that it already has, so its deadline starts.
-fn join_rollout(bundle: &mut Bundle, cluster: ClusterId, now_millis: u64) {
+/// The spoke starts to apply the assignment that it already has, so it takes a slot, and its deadline starts.
+fn join_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, cluster: ClusterId) {
+    let now_millis = handler.header.clock_millis();
     let has_goal = bundle.has_goal(cluster);
-    let rollout = bundle.rollout.as_mut().filter(|rollout| has_goal && !matches!(rollout.state, State::Aborted(_)));
-    if let Some(rollout) = rollout.map(Arc::make_mut) {
+    let is_assigned = bundle.assignments.pairs.contains_key(&cluster);
+    let is_installation = !bundle.reports.installed().contains(cluster);
+    let Some(rollout) = bundle.rollout.as_mut().map(Arc::make_mut) else { return };
+    if has_goal && !matches!(rollout.state, State::Aborted(_)) {
         rollout.record_assigned(&[cluster].into(), now_millis);
         // Its previous assignment never ran there, so a rollback treats it as a new cluster.
         rollout.previous_pairs.insert(cluster, None);
-        update_rollout_health(bundle, cluster, now_millis);
+    } else if is_assigned && handler.view().logs_decisions() {
+        rollout.catch_ups.begin(cluster, is_installation, now_millis);
+    } else {
+        return;
     }
+    update_rollout_health(bundle, cluster, now_millis);
 }

@@ -204,7 +204,8 @@ pub(in crate::state::delivery) fn replace_goal_for_rollback(
     if last.gate_failure().is_some() {
         broken.0 |= &last.failed.0;
     }
-    bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, ..back }));
+    let catch_ups = last.catch_ups.clone();
+    bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, broken, commit, revision, catch_ups, ..back }));
     bundle.edit_turns(|turns| turns.is_unlinked = true);
     extend_withdrawal_to_queue(handler, bundle);
     record_unrestored(handler, bundle, stranded);

@@ -396,7 +396,7 @@ impl Bundle {
     pub fn rollout_needs_monitoring(&self) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| {
             let has_ended = rollout.state == State::Done && rollout.unhealthy.is_empty() && rollout.deferred.is_empty();
-            !has_ended || !self.is_at_goal()
+            !has_ended || rollout.catch_up_deadlines().next().is_some() || !self.is_at_goal()
         })
     }
 
