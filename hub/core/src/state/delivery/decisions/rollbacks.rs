@@ -150,6 +150,7 @@ fn keep_out_of_undone_commits(view: &DeliveryView<'_>, bundle: &Bundle, target: 
     }
     target.further_back.retain(|_, clusters| !clusters.is_empty());
     target.updated -= &kept;
+    target.unreached |= &kept;
     for (cluster, pair) in target.pairs.iter_mut().filter(|(cluster, _)| kept.contains(*cluster)) {
         *pair = assigned(*cluster).unwrap_or(*pair);
     }
@@ -206,8 +207,11 @@ pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Roll
     let clusters = staying(view, &reached_by_failure(view, bundle, rollout)) - &bundle.goals.other_stages.0;
     let failed = bundle.current_revision().map(|revision| revision.id);
     let ceiling = bundle.past.revisions.iter().rev().skip_while(|revision| Some(revision.id) != failed).nth(1);
+    // Such a site has already gone back, to a release that may be newer than any that the restored hub knows.
+    let undone_before_restore = &bundle.reports.reverted().0 & &bundle.assignments.discovered.0;
+    let returning = &clusters - undone_before_restore;
     let earlier =
-        ways_back((view, bundle), ceiling, &clusters, Newcomers::HaveNoTarget, |cluster| bundle.way_back(cluster));
+        ways_back((view, bundle), ceiling, &returning, Newcomers::HaveNoTarget, |cluster| bundle.way_back(cluster));
 
     let mut plan = RollbackPlan::default();
     for cluster in &clusters {

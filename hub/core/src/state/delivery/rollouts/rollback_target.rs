@@ -164,7 +164,16 @@ impl<'a> DeliveryView<'a> {
             bundle.goals.pinned.is_some()
                 || bundle.past.revisions.completed().any(|completed| completed.id == target.id)
         };
-        last.filter(is_repeated).or_else(|| self.rules().default_rollback(self, bundle)).or(last)
+        let Some(repeated) = last.filter(is_repeated) else {
+            return self.rules().default_rollback(self, bundle).or(last);
+        };
+        if bundle.goals.pinned.is_some() {
+            return Some(repeated);
+        }
+        // The automatic rollback has left clusters of earlier waves alone, and they may have had a later good release.
+        let position = |revision: &Revision| bundle.past.revisions.iter().position(|one| one.id == revision.id);
+        let later = self.rules().default_rollback(self, bundle).filter(|one| position(one) > position(repeated));
+        later.or(Some(repeated))
     }
 
     fn find_revision(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
