@@ -22,8 +22,8 @@ mod suspects;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
-use proto_model::Health;
 use proto_model::verdict::APPLICATION_RULES;
+use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use suspects::{Blame, Suspects};
 
@@ -72,7 +72,11 @@ pub(super) fn new_findings<'a>(
     }
     let dependents = links.dependents(name);
     for (other_name, other) in links.watched_by(name) {
-        judge.watch(other_name, other, dependents.contains_key(other_name) && is_same_source(name, other_name));
+        let is_dependent = dependents.contains_key(other_name) && is_same_source(name, other_name);
+        judge.watch(other_name, other, is_dependent);
+        if is_dependent && bundle.is_soaking() {
+            judge.await_reinstallation(other_name, other);
+        }
     }
     Some(judge.finish()).filter(|findings| findings != bundle.findings())
 }
@@ -90,6 +94,15 @@ fn failing_after_reinstall(bundle: &Bundle) -> RoaringBitmap {
     let failing =
         bundle.reports.failing_alone() - &bundle.reports.installed().0 - &bundle.reports.verdicts().with_own_fault.0;
     failing.into_iter().filter(|cluster| bundle.proofs.proven().contains_key(cluster)).collect()
+}
+
+/// The same, also while its spoke has no verdict yet. Nothing shows that the bundle works beside the others there.
+fn starting_after_reinstall(bundle: &Bundle) -> RoaringBitmap {
+    let reports = &bundle.reports;
+    let unhealthy = &*reports.with_health(Health::Progressing) | &*reports.with_health(Health::Degraded);
+    let starting = unhealthy - &reports.installed().0 - &reports.verdicts().no_evidence.0;
+    let exempt = &reports.verdicts().with_own_fault.0 | &reports.suspended().0 | &*reports.with_sync(Sync::Waiting);
+    (starting - exempt).into_iter().filter(|cluster| bundle.proofs.proven().contains_key(cluster)).collect()
 }
 
 struct Judge<'a> {
@@ -128,7 +141,8 @@ impl<'a> Judge<'a> {
     /// Finds the causes in other bundles where the release itself does not work.
     fn excuse(&mut self) {
         let Self { fleet, links, name, bundle, rollout, .. } = *self;
-        let troubled = (bundle.unready() & &self.scope)
+        let reinstalled = failing_after_reinstall(bundle) | starting_after_reinstall(bundle);
+        let troubled = ((bundle.unready() | &reinstalled) & &self.scope)
             - &bundle.reports.verdicts().with_own_fault.0
             - bundle.reports.apply_failed();
         if troubled.is_empty() {
@@ -147,8 +161,9 @@ impl<'a> Judge<'a> {
             self.add(Effect::DependencyDown, other_name, down);
         }
         let suspects = Suspects::of(fleet, links.watchers_of(bundle), name, bundle);
-        let starting = bundle.updating(&troubled) - &failing - &*bundle.reports.with_health(Health::Degraded);
-        for cluster in troubled - starting {
+        let starting =
+            bundle.updating(&troubled) - &failing - &*bundle.reports.with_health(Health::Degraded) - reinstalled;
+        for cluster in if suspects.has_general_suspect() { troubled } else { troubled - starting } {
             let effect = match suspects.blame(name, cluster) {
                 Blame::Alone | Blame::Unexplained => continue,
                 Blame::Shared { bundle, .. } if !failing.contains(cluster) => Effect::BrokenBy(bundle.into()),
@@ -229,6 +244,15 @@ impl<'a> Judge<'a> {
             &other.reports.suspended().0 | &other.assignments.removing().0 | &other.reports.verdicts().with_own_fault.0;
         let unrecovered = &hold.clusters.0 - &other.reports.installed().0 - exempt;
         unrecovered.into_iter().filter(|cluster| other.assigned().contains_key(cluster)).collect()
+    }
+
+    /// Holds the release until a dependent has started beside it. An installation from before the release says nothing about it.
+    fn await_reinstallation(&mut self, name: &'a str, other: &Bundle) {
+        let starting = (starting_after_reinstall(other) & &self.scope) - &self.rollout.passed.0;
+        let is_since_release =
+            |cluster: &ClusterId| other.reports.generation(*cluster) >= self.bundle.reports.generation(*cluster);
+        let starting = self.rollout.without_exempt(&starting).into_iter().filter(is_since_release).collect();
+        self.wait(Effect::NeighbourUnready, name, starting, false);
     }
 
     fn watch(&mut self, name: &'a str, other: &'a Bundle, is_dependent: bool) {

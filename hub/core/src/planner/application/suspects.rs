@@ -2,6 +2,7 @@
 //!
 //! The candidates are the bundle's own assignment and those of the bundles that watch it. The suspects are the oldest release
 //! whose wave has not ended there, and every change after it. If all those waves have ended, any unfinished rollout counts.
+//! A bundle without waves has no rollout, so it counts while the broken bundle also fails without its own release.
 
 use roaring::RoaringBitmap;
 
@@ -40,6 +41,7 @@ struct Candidate<'a> {
     cleared: RoaringBitmap,
     /// For a dependency, the clusters in which it does not work itself.
     down: RoaringBitmap,
+    is_suspected_everywhere: bool,
 }
 
 impl Candidate<'_> {
@@ -77,6 +79,10 @@ impl<'a> Suspects<'a> {
         let dependencies = fleet.delivery().dependencies(victim);
         let failing = victim.reports.failing_alone() & &victim.reports.installed().0;
         all.insert(name, victim);
+        let own_release = victim.rollout.as_deref().filter(|_| victim.is_soaking());
+        let fails_without_release = own_release.is_some_and(|rollout| {
+            is_as_common_elsewhere(rollout, victim, &victim.unready(), &rollout.application.baseline(name).unready.0)
+        });
         let candidate = |(other, bundle): (&'a str, &'a Bundle)| {
             let down = if dependencies.contains_key(other) { bundle.unready() } else { RoaringBitmap::new() };
             let mut on_trial = RoaringBitmap::new();
@@ -87,13 +93,19 @@ impl<'a> Suspects<'a> {
                 on_trial = rollout.without_exempt(&rollout.moved.0);
                 cleared = if is_common { on_trial.clone() } else { before & &on_trial };
             }
-            Candidate { name: other, bundle, on_trial, cleared, down }
+            let is_suspected_everywhere = bundle.rollout.is_none() && fails_without_release;
+            Candidate { name: other, bundle, on_trial, cleared, down, is_suspected_everywhere }
         };
         Self { fleet, name, victim, candidates: all.into_iter().map(candidate).collect() }
     }
 
     fn candidate(&self, name: &str) -> Option<&Candidate<'a>> {
         self.candidates.iter().find(|candidate| candidate.name == name)
+    }
+
+    /// Whether a bundle without waves may have broken the victim, wherever that is updated next.
+    pub(super) fn has_general_suspect(&self) -> bool {
+        self.candidates.iter().any(|candidate| candidate.is_suspected_everywhere)
     }
 
     pub(super) fn is_unready_elsewhere(&self, release: &str) -> bool {
@@ -129,7 +141,11 @@ impl<'a> Suspects<'a> {
         };
         let in_wave = first_of(&|other| other.is_in_wave(cluster));
         let first = in_wave.or_else(|| first_of(&|other| other.on_trial.contains(cluster)));
-        let recent = || open().filter(|other| other.bundle.reports.generation(cluster) >= first);
+        let is_recent = |other: &&Candidate<'a>| {
+            let generation = other.bundle.reports.generation(cluster);
+            generation >= first || other.is_suspected_everywhere && generation.is_some()
+        };
+        let recent = || open().filter(is_recent);
         let suspects = || recent().filter(|other| !other.is_rolled_back());
         match suspects().find(is_other_change) {
             Some(other) if suspects().all(|suspect| is_other_change(&suspect)) => Blame::Other(other.name),
