@@ -33,6 +33,9 @@ pub struct Trial {
     pub cut_off_millis: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted: Option<Reverted>,
+    /// Another bundle whose trial was open when either of the two was reverted. The site cannot tell which cut it off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrent: Option<String>,
 }
 
 /// The state that a revert restores.
@@ -116,7 +119,7 @@ impl Trial {
             return Some(self);
         }
         let terms = RevertPermit::clone(new.permit.revert.as_ref()?);
-        Some(Self { terms, cut_off_millis: 0, reverted: None, ..self })
+        Some(Self { terms, cut_off_millis: 0, reverted: None, concurrent: None, ..self })
     }
 }
 
@@ -148,7 +151,7 @@ impl Ledger {
             let old = old_entries.get(name).or(before.lost.get(name)).and_then(Entry::assignment);
             let begin = |fallback: Fallback| {
                 let terms = RevertPermit::clone(new.permit.revert.as_ref()?);
-                Some(Trial { id, terms, fallback, cut_off_millis: 0, reverted: None })
+                Some(Trial { id, terms, fallback, cut_off_millis: 0, reverted: None, concurrent: None })
             };
             let trial = match (old, before.trials.get(name)) {
                 (None, _) => begin(Fallback::Uninstall),
@@ -173,6 +176,14 @@ impl Ledger {
         }
         (trial.cut_off_millis, trial.reverted) = (0, Some(Reverted { assigned, cause: cause.to_owned() }));
         *entry = trial.fallback.entry();
+        let mut concurrent = None;
+        for (name, other) in self.trials.iter_mut().filter(|(_, other)| other.reverted.is_none()) {
+            other.concurrent.get_or_insert_with(|| bundle.to_owned());
+            concurrent.get_or_insert_with(|| name.clone());
+        }
+        if let Some(trial) = self.trials.get_mut(bundle) {
+            trial.concurrent = trial.concurrent.take().or(concurrent);
+        }
     }
 
     /// Lets the hub's assignment run without a way back.

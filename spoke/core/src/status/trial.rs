@@ -21,6 +21,7 @@ pub(crate) fn amend(ledger: &Ledger, report: &mut Report) {
         // The health of the earlier content says nothing about the assigned one.
         (report.sync, report.health) = (Sync::Failed, Health::Unknown);
         report.release = Default::default();
+        let message = message + &other_suspect(trial, &report.bundle).unwrap_or_default();
         ObjectProblem::new(None, true, abridge_message(&message)).with_reason(ProblemReason::CutOff)
     } else if is_ready {
         let message = "waiting to confirm the change with a new connection to the hub (revertIfCutOff)";
@@ -30,6 +31,13 @@ pub(crate) fn amend(ledger: &Ledger, report: &mut Report) {
     };
     let (problems, more) = cap(std::iter::once(problem).chain(std::mem::take(&mut report.problems)).collect());
     (report.problems, report.problems_more) = (problems, report.problems_more + more);
+}
+
+/// A reader may lack access to other sources, so it does not name their bundles.
+fn other_suspect(trial: &Trial, bundle: &str) -> Option<String> {
+    let other = trial.concurrent.as_deref()?;
+    let name = if other.split('/').next() == bundle.split('/').next() { other } else { "another bundle" };
+    Some(format!("; a change of {name} was unconfirmed at the same time, and may be the cause instead"))
 }
 
 /// Describes a trial that has failed.

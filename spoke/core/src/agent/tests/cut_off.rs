@@ -80,6 +80,19 @@ fn one_probe_after_the_settle_time_confirms_for_good() {
 }
 
 #[test]
+fn changes_that_are_undone_together_name_each_other() {
+    for (other, shown) in [("main/cache", "main/cache"), ("team/cache", "another bundle")] {
+        let mut world = changed(&good(), &bad());
+        world.assign(other, settings(), &[config("b", "1")]);
+        world.assign_with(other, settings(), &[config("b", "2")], guarded(2));
+        world.advance(SETTLE + AFTER);
+        let warning = format!("a change of {shown} was unconfirmed at the same time, and may be the cause instead");
+        assert!(world.summary(WEB).contains(&warning), "{}", world.summary(WEB));
+        assert!(world.summary(other).contains("was unconfirmed at the same time"), "{}", world.summary(other));
+    }
+}
+
+#[test]
 fn reverts_despite_an_open_stream_and_only_a_retry_applies_again() {
     let mut world = changed(&good(), &bad());
     world.advance(SETTLE + AFTER - 1);
