@@ -61,6 +61,8 @@ exemptions! {
         SplitCommitAfterCommand,
         /// In a cluster that was offline, suspended, new or relabelled at any time since the commit
         SplitCommitAfterAbsence,
+        /// The dependent has finished a release of its own between the undone commits, and the rollback has warned of that
+        SplitCommitWithWarning,
     }
     "A rollback reaches the newest good revision" {
         /// After a hub restore
@@ -88,8 +90,6 @@ exemptions! {
     "A good release does not fail" {
         /// Any cluster of the bundle was offline, also one that the release had not reached
         FailureBesideOfflineCluster,
-        /// A dependency broke the bundle around a rename, a new installation, or a hub restore to which no spoke that knew of it reports
-        BlameWithoutBaseline,
         /// A bundle that it needs, and does not name in `dependsOn`, was down
         UndeclaredDependencyDown,
     }
@@ -112,6 +112,8 @@ exemptions! {
         BrokenClusterTakesNoSlot,
         /// Once its rollout has ended, a cluster whose dependency is down takes no slot
         DependencyDownTakesNoSlot,
+        /// A cluster that waits for another bundle to recover takes no slot, within its wave's failure budget
+        ToleratedWaitTakesNoSlot,
         /// Clusters in which two bundles exchange objects take no slot
         TransferTakesNoSlot,
     }

@@ -37,11 +37,15 @@ fn has_new_content_since(past: &Past, order: &Order, at: u64) -> bool {
     let Some(before) = past.pushes.iter().rfind(|push| push.at <= at) else { return true };
     let app = order.bundle.app;
     let is_new = |push: &Push| push.tree.content(app).manifest != past.head.tree.content(app).manifest;
-    // The hub's update of another image is nobody's answer to a withdrawn release.
-    let is_by_person = past.pushes.iter().skip(before.number + 1).any(|push| {
+    // The hub's update of another image is nobody's answer to a withdrawn release, and nor is a commit after the command.
+    let since = past.pushes.iter().skip(before.number + 1);
+    let by_people = Vec::from_iter(since.filter(|push| push.updated_image.is_none() && push.at <= order.at));
+    let changes = |push: &Push, cluster| {
         let parent = push.ancestors.last().map(|number| &past.pushes[*number]);
-        push.updated_image.is_none() && parent.is_none_or(|parent| parent.tree.content(app) != push.tree.content(app))
-    });
+        parent.is_none_or(|parent| parent.tree.revision(app, cluster) != push.tree.revision(app, cluster))
+    };
+    let is_by_person =
+        past.head.tree.targets(order.bundle).all(|cluster| by_people.iter().any(|push| changes(push, cluster)));
     is_by_person && past.pushes.iter().take(before.number + 1).all(is_new)
 }
 
@@ -62,8 +66,7 @@ fn is_blamed_for_db(past: &Past, order: &Order) -> bool {
         run.bundle.app == App::Db && !is_declared && past.setup.takes_web_down(run.revision, run.cluster)
     };
     order.bundle.app == App::Web
-        && (past.is_broken_without_baseline(order.bundle, 0)
-            || past.exempts(Exemption::UndeclaredDependencyDown, past.runs.iter().any(is_undeclared)))
+        && past.exempts(Exemption::UndeclaredDependencyDown, past.runs.iter().any(is_undeclared))
 }
 
 /// Whether the hub's update of an image has replaced a bad tag that a person wrote.

@@ -5,7 +5,7 @@
 use super::command::Verb;
 use super::event::Views;
 use super::git::{App, Env, Quality};
-use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Period, Push, Run};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
 use super::setup::{Bundle, SOAK_MILLIS};
 use super::{Verdict, gates};
 use crate::exemptions::Exemption;
@@ -62,24 +62,6 @@ impl Past {
             })
         };
         bundle.app == App::Web && self.members(bundle).any(undoes_shared)
-    }
-
-    /// Whether `db` broke `web` where the hub has no earlier state to compare: around a restore, a rename or a new
-    /// installation. `web` is then judged alone.
-    pub(super) fn is_broken_without_baseline(&self, bundle: Bundle, from: u64) -> bool {
-        let runs = self.members(bundle).flat_map(|cluster| self.runs_in(cluster, App::Db));
-        let mut breaking = runs.filter(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
-        let lacks_baseline = |run: &Run| {
-            let during = run.from.saturating_sub(SOAK_MILLIS)..=run.until;
-            let is_rename =
-                |pair: &[Push]| pair[0].tree.renames != pair[1].tree.renames && during.contains(&pair[1].at);
-            let is_join =
-                |period: &Period| period.condition == Condition::Joined(run.cluster) && during.contains(&period.from);
-            self.is_unreported(bundle, run.from)
-                || self.pushes.windows(2).any(is_rename)
-                || self.periods.iter().any(is_join)
-        };
-        self.exempts(Exemption::BlameWithoutBaseline, bundle.app == App::Web && breaking.any(lacks_baseline))
     }
 
     /// Whether a bundle's part of a commit may have failed together with the other application's, which has been changed or
@@ -159,10 +141,22 @@ pub(super) fn rollback_splits_no_commit(past: &Past, views: &Views) -> Verdict {
         let is_disturbed = db.is_site_revert
             || past.was_absent(Exemption::SplitCommitAfterAbsence, cluster, push.at)
             || past.exempts(Exemption::SplitCommitAfterRestore, past.was(Condition::HubPaused, push.at))
-            || past.exempts(Exemption::SplitCommitAfterCommand, is_steered);
+            || past.exempts(Exemption::SplitCommitAfterCommand, is_steered)
+            || past.exempts(Exemption::SplitCommitWithWarning, has_warned_of_own_release(past, db, push));
         if is_split && !is_disturbed {
             return Err(format!("{cluster} keeps c{:03} in web, although it was rolled back in db", push.number));
         }
     }
     Ok(())
+}
+
+/// Whether the rollback that `db` runs has passed over a commit for `web` alone, and has said that `web` stays.
+fn has_warned_of_own_release(past: &Past, db: &Run, undone: &Push) -> bool {
+    let restored = past.commits_of(db).next().map_or(0, |push| push.number);
+    let is_own_release = |pair: &[Push]| {
+        let is_changed = |app: App| pair[0].tree.revision(app, db.cluster) != pair[1].tree.revision(app, db.cluster);
+        is_changed(App::Web) && !is_changed(App::Db)
+    };
+    past.pushes.get(restored..undone.number).is_some_and(|pushes| pushes.windows(2).any(is_own_release))
+        && past.orders_for(db.bundle).any(|order| order.at >= undone.at && order.answer.contains("keeps its part"))
 }

@@ -366,7 +366,6 @@ impl Past {
         self.had_own_failure(bundle, from)
             || bundle.app == App::Web
                 && self.exempts(Exemption::UndeclaredDependencyDown, self.runs.iter().any(takes_web_down))
-            || self.is_broken_without_baseline(bundle, from)
             || (bundle.app == App::Db || breaks_web()) && self.may_share_fate(bundle, from)
     }
 

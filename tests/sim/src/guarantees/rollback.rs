@@ -68,7 +68,7 @@ fn moves_only_what_the_failure_reached(past: &Past, delivery: &Delivery) -> Verd
             && past.commits_of(&previous).any(|push| push.number == failed);
         run.until >= previous.from && may_have_failed(past, run) && (failed <= own || is_same_release)
     };
-    if past.runs_of(delivery.bundle).any(is_cause) || past.is_broken_without_baseline(delivery.bundle, previous.from) {
+    if past.runs_of(delivery.bundle).any(is_cause) {
         return Ok(());
     }
     Err(format!("{delivery} in an automatic rollback, although the failed release never reached it"))
@@ -212,8 +212,13 @@ fn moves_a_cluster(past: &Past, views: &Views) -> Verdict {
         let is_first = !past.shown(order.bundle).any(|shown| shown.at <= order.at && shown.rollout.is_rollback);
         let has_moved =
             past.runs_of(order.bundle).any(|run| run.from >= order.at || run.undoes.is_some() && run.until > order.at);
-        // Undoing a rename or a new rendering changes no revision.
+        // Undoing a rename, a new rendering, or a split or merge without a release changes no revision.
+        let only_moves_objects = order.rollout.commit.is_some_and(|target| {
+            let (target, head) = (&past.pushes[target].tree, &past.head.tree);
+            target.is_split != head.is_split && target.apps == head.apps
+        });
         if order.verb == Verb::RollBack(None)
+            && !only_moves_objects
             && past.head.tree.names(order.bundle).len() == 1
             && !past.was(Condition::RenderingChanged, 0)
             && is_first

@@ -55,6 +55,12 @@ impl Moves<'_> {
         {
             updating -= &rollout.blocked.0;
         }
+        let waiting = bundle.with_effect(|effect| !effect.counts_against_release()) & &rollout.blocked.0;
+        let lost = (&waiting | &rollout.failed.0).intersection_len(&rollout.members.0);
+        let is_tolerated = !waiting.is_empty() && lost <= rollout.policy.failure_budget.of(rollout.members.0.len());
+        if context.exemptions.applies(Exemption::ToleratedWaitTakesNoSlot, is_tolerated) {
+            updating -= waiting & &rollout.members.0;
+        }
         if context.exemptions.applies(Exemption::BrokenClusterTakesNoSlot, rollout.is_rollback) {
             updating -= &rollout.broken.0 | &rollout.blocked.0 | bundle.failing();
             // The log shows a cluster as offline only if it was replaced and has not joined again.
