@@ -33,6 +33,7 @@ mod races;
 mod random_faults;
 mod recorder;
 mod removal;
+mod removed_fields;
 mod resume;
 mod rollbacks;
 mod safety;

@@ -164,7 +164,7 @@ fn keep_replicas(update: &mut Update<'_>) {
     }
 }
 
-fn maintained_annotations(manifest: &Json) -> Vec<String> {
+pub(crate) fn maintained_annotations(manifest: &Json) -> Vec<String> {
     const PREFIXES: [&str; 9] = [
         "deployment.kubernetes.io/",
         "deprecated.daemonset.template.generation",

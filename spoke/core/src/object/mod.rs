@@ -28,6 +28,7 @@ pub(crate) mod problem;
 pub mod progressive;
 pub mod prune;
 pub(crate) mod recreation;
+pub mod removed_fields;
 pub(crate) mod scaler;
 pub(crate) mod secret;
 pub(crate) mod secret_variables;

@@ -19,6 +19,7 @@ use crate::object::diff::{self, ApplyReason, LiveState, LiveSummary, SyncAction}
 use crate::object::health::Checks;
 use crate::object::hook_run::Role;
 use crate::object::manual_fields;
+use crate::object::removed_fields::FieldSet;
 use crate::object::target::Target;
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
@@ -37,6 +38,8 @@ pub(super) struct ObjectState {
     pub(super) target: Option<Target>,
     /// Digest of the desired manifest, its owner marks and its ignore rules.
     pub(super) desired_digest: Digest,
+    /// The fields that Git has removed, until an apply shows that they are gone.
+    pub(super) removed_fields: FieldSet,
     /// The inventory entry.
     pub(super) tracked: Tracked,
     pub(super) stored: StoredEntry,

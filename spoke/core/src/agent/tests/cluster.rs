@@ -141,7 +141,14 @@ impl World {
             }
             Op::ListPods { labels, page, .. } => vec![done(Outcome::Pods(self.pods(&labels, page.as_deref())))],
             Op::ListPage(query) => {
-                let items = self.objects.iter().filter(|(one, _)| one.kind == query.kind.kind);
+                let is_selected = |object: &Json| {
+                    let field = |path: &str| path.split('.').fold(object, |value, key| &value[key]);
+                    query.fields.iter().all(|(path, value)| field(path) == value)
+                };
+                let items = self
+                    .objects
+                    .iter()
+                    .filter(|(one, item)| one.kind == query.kind.kind && is_selected(&item.manifest));
                 vec![done(Outcome::Page { items: items.map(|(_, item)| item.manifest.clone()).collect(), next: None })]
             }
             Op::As(_, op) => self.execute(id, *op),
@@ -251,6 +258,7 @@ impl World {
         let status = stored.manifest.get("status").cloned();
         let stays_paused = stored.manifest["spec"]["paused"] == true && manifest["spec"]["paused"].is_null();
         stored.manifest = manifest;
+        (self.mutate)(&mut stored.manifest);
         if stays_paused {
             stored.manifest["spec"]["paused"] = true.into();
         }

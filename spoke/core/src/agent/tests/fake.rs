@@ -37,6 +37,8 @@ pub(super) struct World {
     pub(super) failures: BTreeMap<String, Failure>,
     /// Kinds whose objects reject every update.
     pub(super) immutable: BTreeSet<String>,
+    /// Changes each applied object before it is stored, as defaults and mutating webhooks do.
+    pub(super) mutate: fn(&mut Json),
     pub(super) stores_fail: bool,
     /// Writes of records with this key prefix fail because the ledger is full.
     pub(super) full: Option<String>,
@@ -115,6 +117,7 @@ impl World {
             namespaces: ["default", "shop"].map(str::to_owned).into(),
             failures: BTreeMap::new(),
             immutable: BTreeSet::new(),
+            mutate: |_| {},
             stores_fail: false,
             full: None,
             is_response_lost: false,

@@ -85,7 +85,12 @@ impl BundleReconciler<'_> {
         super::reclaim::begin(bundle, &objects, self.now);
         let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
         order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
-        bundle.objects.values_mut().for_each(|object| (object.target, object.preflight.single_write) = (None, None));
+        for (identity, object) in &mut bundle.objects {
+            object.preflight.single_write = None;
+            if let Some((old, new)) = object.target.take().zip(objects.targets.get(identity)) {
+                object.removed_fields.add_removed(&old.fields, &new.fields);
+            }
+        }
         let count = bundle.objects.len();
         for (identity, target) in objects.targets {
             let object = bundle.objects.entry(identity).or_insert_with(|| {

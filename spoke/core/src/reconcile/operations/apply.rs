@@ -13,6 +13,7 @@ use super::upgrade::{self, Stepped, await_upgrade_step};
 use super::{ObjectHandler, Task, marks};
 use crate::ledger::trial::Provenance;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
+use crate::object::removed_fields::Apply;
 use crate::object::{kept_values, lost_fields, managed_fields, overridden_values, platform_entries};
 use crate::port::{Failure, Live, MUST_NOT_EXIST, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::Bundle;
@@ -240,10 +241,15 @@ fn with_precondition(identity: &Identity, observed: &LiveState, mut manifest: Js
     manifest
 }
 
-/// Notes the fields that the API server has stored with another value than it was sent.
+/// Notes the fields that the API server has stored with another value than it was sent, or although Git has removed them.
 fn record_overridden(handler: &mut ObjectHandler<'_>, sent: &Json, live: &Live) -> Option<()> {
+    let manager = handler.field_manager();
     let object = handler.object_mut()?;
-    let fields = overridden_values::find(sent, live.object.as_deref()?, &object.target.as_ref()?.ignored);
+    let apply =
+        Apply { sent, stored: live.object.as_deref()?, manager: &manager, ignored: &object.target.as_ref()?.ignored };
+    let mut fields = overridden_values::find(sent, apply.stored, apply.ignored);
+    let restored = object.removed_fields.retain_restored(&live.identity.kind, &apply);
+    fields.extend(restored.iter().map(|pointer| format!("{pointer} (removed in Git)")));
     let fields = (!fields.is_empty()).then(|| drift::list_pointers(&fields).into());
     if object.baseline.overridden != fields {
         object.baseline.overridden = fields;
