@@ -77,7 +77,7 @@ pub const POD_NODE_CHECK_SECS: u64 = 10;
 pub const NODE_READ_MILLIS: u64 = 10_000;
 /// After this time without a change, a soaking workload's Pods are read less often.
 pub const SOAK_QUIET_MILLIS: u64 = 600_000;
-/// That interval.
+/// That interval. It also applies to a workload whose template the release has not changed.
 pub const SOAK_QUIET_READ_MILLIS: u64 = 30_000;
 /// How long a release waits for the reads that record the state before it.
 pub const BASELINE_WAIT_MILLIS: u64 = 10_000;

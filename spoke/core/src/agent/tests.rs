@@ -34,6 +34,7 @@ mod random_faults;
 mod recorder;
 mod removal;
 mod removed_fields;
+mod restarts;
 mod resume;
 mod rollbacks;
 mod safety;

@@ -1,6 +1,6 @@
 //! Decides when to read a workload's Pods, and what they mean for its health.
 //!
-//! Pods are read only while their workload is not Healthy, or while a rollout updates it and soaks its new template.
+//! Pods are read only while their workload is not Healthy, or while a rollout soaks a release of its bundle.
 //! A finding replaces the workload's message, and makes it
 //! Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
 //! database, a Secret or a node.
@@ -14,7 +14,7 @@ use proto_model::{Digest, Health, ProblemReason};
 use super::exposure::Exposure;
 use crate::effect::Now;
 use crate::limits;
-use crate::object::health::pods::{Cause, Evictions, Finding, PodFacts, Revision};
+use crate::object::health::pods::{Cause, Evictions, Finding, PodFacts, RestartScan, Restarts, Revision};
 use crate::object::health::{Assessment, Explanation, Workload};
 
 #[derive(Debug, Default)]
@@ -44,6 +44,7 @@ struct SubjectState {
     facts: PodFacts,
     job: JobProgress,
     evictions: Evictions,
+    restarts: Restarts,
     /// The shortest run that has ended by design.
     planned_run_secs: Option<u64>,
     /// It lacks ready Pods only because of such exits.
@@ -111,6 +112,7 @@ pub(super) struct MonitorInputs<'a> {
     pub(super) exposure: Exposure,
     pub(super) replaces_stuck_pods: bool,
     pub(super) is_soaking: bool,
+    pub(super) has_new_template: bool,
     pub(super) now: Now,
 }
 
@@ -134,6 +136,23 @@ impl PodMonitor {
 
     pub(super) fn cannot_count_evictions(&self) -> bool {
         self.state.evictions.is_forbidden
+    }
+
+    pub(super) fn restarts(&mut self) -> &mut Restarts {
+        &mut self.state.restarts
+    }
+
+    /// Whether a container of an unchanged template has restarted since the release.
+    pub(super) fn has_restarted_since_release(&self) -> bool {
+        self.state.restarts.has_restarted
+    }
+
+    /// Returns whether the finding of this read counts. A workload that was restarting before the release is judged as
+    /// outside a rollout, where only its own status can begin a diagnosis.
+    pub(super) fn on_restarts(&mut self, scan: &RestartScan, facts: &PodFacts) -> bool {
+        self.state.restarts.finish_scan(scan, facts);
+        let reads_healthy = matches!(self.state.assessed, Some((Health::Healthy, ..))) && self.finding().is_none();
+        !(reads_healthy && self.state.restarts.was_restarting())
     }
 
     pub(super) fn planned_run_secs(&self) -> Option<u64> {
@@ -229,7 +248,7 @@ impl PodMonitor {
             }
             self.state.facts = PodFacts::default();
             let is_watched = inputs.is_soaking && may_relapse && workload.is_observed && !self.is_reading;
-            return is_watched.then(|| self.state.next_soak_read(unchanged_millis));
+            return is_watched.then(|| self.next_soak_read(inputs.has_new_template, unchanged_millis));
         }
         self.state.schedule_read(workload, was_healthy, now);
         self.state.diagnosis = self.judge(inputs, unchanged_millis);
@@ -237,6 +256,16 @@ impl PodMonitor {
             diagnosis.overrides_healthy = is_crashing && may_relapse;
         }
         self.state.read_due_at.filter(|_| workload.is_observed && !self.is_reading)
+    }
+
+    fn next_soak_read(&self, has_new_template: bool, unchanged_millis: u64) -> u64 {
+        if !has_new_template && self.is_stale {
+            // Restarts count from this read on.
+            return 0;
+        }
+        let is_quiet = !has_new_template || unchanged_millis >= limits::SOAK_QUIET_MILLIS;
+        let slowest = if is_quiet { limits::SOAK_QUIET_READ_MILLIS } else { 0 };
+        self.state.last_read_at.map_or(0, |at| at + self.state.read_interval.max(slowest))
     }
 
     /// Returns whether the same template was Healthy until now.
@@ -398,11 +427,6 @@ impl SubjectState {
             Pods::Read(Some(_)) | Pods::Forbidden(_) => false,
         };
         is_planned && workload.is_observed && has_all_pods
-    }
-
-    fn next_soak_read(&self, unchanged_millis: u64) -> u64 {
-        let slowest = if unchanged_millis >= limits::SOAK_QUIET_MILLIS { limits::SOAK_QUIET_READ_MILLIS } else { 0 };
-        self.last_read_at.map_or(0, |at| at + self.read_interval.max(slowest))
     }
 
     fn schedule_read(&mut self, workload: &Workload, was_healthy: bool, now: u64) {

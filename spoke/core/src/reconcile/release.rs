@@ -150,6 +150,7 @@ impl Bundle {
             if let Some(monitor) = &mut object.readiness.pods {
                 monitor.is_stale = notice.is_some_and(|notice| notice.is_soaking);
             }
+            object.reset_restarts(needs_baseline);
             let baseline = &mut object.baseline;
             baseline.must_resume &= rollback.is_some();
             baseline.symptom.take_if(|_| is_healthy);

@@ -240,6 +240,14 @@ fn remark(object: &ObjectState) -> Option<String> {
                 .into(),
         );
     }
+    let mut monitors = object.judged().behind().chain([object.judged()]).filter_map(Judgement::pods);
+    if object.is_healthy() && monitors.any(|(_, monitor)| monitor.has_restarted_since_release()) {
+        return Some(
+            "has had a container restart since the release, which did not change its Pods; check that the release is not \
+             the cause"
+                .into(),
+        );
+    }
     object.readiness.owned.as_ref()?.abandoned_job_note()
 }
 

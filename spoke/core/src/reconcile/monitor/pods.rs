@@ -62,7 +62,8 @@ fn update_monitor<'a>(object: &'a mut ObjectState, bundle: &PassContext) -> Opti
         is_established: !bundle.is_judging,
         runs_behind_pause: judged.manually_paused().is_some() && workload.pods.updated > 0,
         exposure: judged.exposure(),
-        is_soaking: bundle.is_soaking && judged.has_new_template() && object.is_applied() && !bundle.needs_baseline,
+        is_soaking: bundle.is_soaking && object.is_applied() && !bundle.needs_baseline,
+        has_new_template: judged.has_new_template(),
         now: bundle.now,
     };
     let mut due_at = object.readiness.pods.get_or_insert_default().update(&inputs);
@@ -152,11 +153,16 @@ impl Monitor<'_> {
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
         // A failed Job is explained by its last attempt.
         let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
+        let restarts = monitor.restarts().start_scan();
         let mut scan = Box::new(PodScan::new(revision, reported));
         scan.nodes = self.nodes.unusable(self.now);
         scan.is_soaking = self.bundle.release.is_soaking
             && self.object(identity).is_some_and(|object| object.judged().has_new_template());
         let is_judging = self.bundle.is_judging() && !self.bundle.release.state.needs_baseline;
+        let is_applied = self.object(identity).is_some_and(ObjectState::is_applied);
+        if is_judging && is_applied && self.bundle.release.is_soaking && !scan.is_soaking {
+            scan.restarts = Some(restarts);
+        }
         scan.planned_exits = self.object(identity).and_then(|object| object.judged().planned_exits(is_judging));
         self.list_pods(identity, read, scan, None);
     }
@@ -263,8 +269,10 @@ impl Monitor<'_> {
         // The decision needs all Pods, and a status that is not about to change.
         let is_certain = is_complete && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
         let (pages, facts) = (scan.pages, scan.facts.clone());
+        let counts = scan.restarts.as_ref().is_none_or(|restarts| monitor.on_restarts(restarts, &facts));
         let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
-        self.finish_pod_read(identity, read, ReadResult::Found { finding: finding.map(Box::new), facts, pages });
+        let finding = if counts { finding.map(Box::new) } else { None };
+        self.finish_pod_read(identity, read, ReadResult::Found { finding, facts, pages });
         if let Some(pod) = stuck.filter(|_| replaces_stuck_pods && is_certain) {
             self.delete_stuck_pod(identity, read, pod);
         }

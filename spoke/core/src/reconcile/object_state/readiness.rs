@@ -227,6 +227,14 @@ impl ObjectState {
         }
     }
 
+    /// Also for the workloads behind it.
+    pub(crate) fn reset_restarts(&mut self, follows_proven: bool) {
+        if let Some(monitor) = &mut self.readiness.pods {
+            monitor.restarts().on_new_release(follows_proven);
+        }
+        self.owned_mut().for_each(|(_, workload)| workload.reset_restarts(follows_proven));
+    }
+
     /// Keeps the cause of a failed Job or hook Pod that is about to be deleted.
     pub(crate) fn remember_failure(&mut self, identity: &Identity) {
         let Some(live) = self.live().filter(|live| self.tracked.finished == Some(false) && live.deleting.is_none())

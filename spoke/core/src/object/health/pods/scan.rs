@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::evictions::PodTimes;
 use super::stuck::{PodState, StuckPod, StuckSearch};
-use super::{Cause, Controller, Finding, Inspector, Revision, UnusableNodes, Workload, events, wording};
+use super::{Cause, Controller, Finding, Inspector, RestartScan, Revision, UnusableNodes, Workload, events, wording};
 use crate::limits;
 use crate::object::health::Explanation;
 use crate::object::pod::{PlannedExits, Pod};
@@ -26,6 +26,8 @@ pub(crate) struct PodScan {
     pub(crate) nodes: Arc<UnusableNodes>,
     /// The Pods are new, so that all their restarts are the release's.
     pub(crate) is_soaking: bool,
+    /// Set during a soak if the Pods are older than the release.
+    pub(crate) restarts: Option<RestartScan>,
     pub(crate) planned_exits: Option<PlannedExits>,
     /// During a soak, the current revision's Pods if their controller deletes evicted ones.
     pub(crate) followed: PodTimes,
@@ -65,6 +67,7 @@ impl PodScan {
             facts: PodFacts::default(),
             nodes: Arc::default(),
             is_soaking: false,
+            restarts: None,
             planned_exits: None,
             followed: PodTimes::new(),
         }
@@ -108,8 +111,15 @@ impl PodScan {
                 return self.keep_worst(pod, inspector.eviction_loop(self.evictions));
             }
         }
-        let finding =
-            inspector.inspect().or_else(|| inspector.slow_crash_loop().filter(|_| self.is_soaking && is_updated));
+        let mut counts_slow_crashes = self.is_soaking;
+        if let Some(restarts) = &mut self.restarts {
+            restarts.add(pod, now);
+            counts_slow_crashes = restarts.keeps_restarting(pod);
+        }
+        let mut finding = inspector.inspect();
+        if finding.is_none() && counts_slow_crashes && is_updated {
+            finding = inspector.slow_crash_loop();
+        }
         if !pod.has_ended() {
             self.add_facts(pod, finding.as_ref(), is_updated, now);
         }

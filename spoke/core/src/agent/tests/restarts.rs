@@ -1,0 +1,143 @@
+//! Tests releases that make the containers of an unchanged workload restart, while its Pods read Ready.
+
+use proto_model::variant::Settings;
+use proto_model::verdict::Rollback;
+use proto_model::verdict::Verdict::{Failing, Passing, Pending};
+use serde_json::{Value as Json, json};
+
+use super::fake::{config, permit};
+use super::shop::{SHOP, Shop, deployment, ready};
+use crate::object::health::pods::tests::{exit, running};
+
+const NOTE: &str = "has had a container restart since the release";
+
+fn objects(setting: &str) -> [Json; 2] {
+    [deployment("worker", 1), config("settings", setting)]
+}
+
+/// The container exits after this time, and is ready again at once. Its workload's status does not change.
+fn restart_after<'a>(shop: &'a mut Shop, pod: &str, run_secs: u64) -> &'a mut Shop {
+    let now = shop.after(run_secs).now();
+    let status = &mut shop.world.object_mut(pod).manifest["status"]["containerStatuses"][0];
+    let mut last = exit(1, "Error", now);
+    last["terminated"]["startedAt"] = status["state"]["running"]["startedAt"].take();
+    status["restartCount"] = (status["restartCount"].as_u64().unwrap() + 1).into();
+    status["lastState"] = last;
+    status["state"] = running(now, true)["state"].take();
+    shop
+}
+
+fn installed() -> Shop {
+    let mut shop = Shop::new(&objects("1"));
+    shop.pods("worker", &[ready(), ready()]).after(60);
+    shop
+}
+
+#[test]
+fn restarts_of_an_unchanged_workload_fail_the_release() {
+    let mut shop = installed();
+    restart_after(shop.release(&objects("2")), "worker-0", 60).after(30).is(Passing, NOTE);
+    restart_after(&mut shop, "worker-0", 30).after(30).is(Failing, "Pod worker-0, container app");
+    assert!(!shop.world.report(SHOP).has_crashing_update(), "the other Pod works, so the node may be at fault");
+    shop.assign(&objects("1"), permit(0), Some(Rollback::default())).after(150).is(Passing, "");
+    assert_eq!(shop.status().notes, []);
+}
+
+#[test]
+fn one_early_restart_of_an_unchanged_workload_pauses_the_soak() {
+    let mut shop = installed();
+    let young = running(shop.now(), true);
+    shop.pods("worker", &[young]).release(&objects("2"));
+    restart_after(&mut shop, "worker-0", 60).after(30).is(Pending, "exit code 1").after(150).is(Passing, NOTE);
+}
+
+#[test]
+fn slow_restarts_count_from_the_release() {
+    let mut shop = installed();
+    for _ in 0..5 {
+        restart_after(&mut shop, "worker-0", 600);
+    }
+    shop.after(7_200).release(&objects("2"));
+    for verdict in [Passing, Passing, Failing] {
+        restart_after(&mut shop, "worker-0", 600).after(30).is(verdict, "");
+    }
+    // A fix replaces no Pod either, so the last exit stays in the status.
+    shop.release(&objects("3")).after(30).is(Passing, "");
+    for verdict in [Passing, Passing, Failing] {
+        restart_after(&mut shop, "worker-0", 600).after(30).is(verdict, "");
+    }
+}
+
+#[test]
+fn workload_that_restarted_before_the_release_only_gets_a_note() {
+    for run_secs in [60, 600] {
+        let mut shop = installed();
+        for _ in 0..3 {
+            restart_after(&mut shop, "worker-0", run_secs);
+        }
+        let notes = format!("{:?}", shop.release(&objects("2")).after(5).is(Passing, "").status().notes);
+        assert!(!notes.contains(NOTE), "{notes}");
+        for _ in 0..4 {
+            restart_after(&mut shop, "worker-0", run_secs).after(30).is(Passing, NOTE);
+        }
+    }
+}
+
+#[test]
+fn earlier_evictions_of_an_unchanged_workload_do_not_count() {
+    let mut shop = installed();
+    let mut evicted = shop.world.object_mut("worker-0").manifest.clone();
+    let message = "Usage of EmptyDir volume \"tmp\" exceeds the limit \"1Mi\". ";
+    evicted["status"] = json!({"phase": "Failed", "reason": "Evicted", "message": message});
+    for number in 2..6 {
+        evicted["metadata"]["name"] = format!("worker-{number}").into();
+        shop.world.put(evicted.clone());
+    }
+    shop.release(&objects("2")).after(120).is(Passing, "");
+}
+
+#[test]
+fn pods_of_an_unchanged_workload_are_read_slowly_and_only_during_the_rollout() {
+    let lists = |shop: &mut Shop| {
+        shop.world.log();
+        shop.after(300).world.log().iter().filter(|line| *line == "list Pod").count()
+    };
+    let mut shop = installed();
+    assert_eq!(lists(&mut shop), 0);
+    assert_eq!(lists(shop.release(&objects("2"))), 10);
+    assert_eq!(lists(shop.end_rollout()), 0);
+}
+
+/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
+#[test]
+fn known_fault_restarts_in_another_bundle_go_unnoticed() {
+    let mut shop = Shop::new(&[config("settings", "1")]);
+    shop.world.assign("main/other", Settings::default(), &[deployment("worker", 1)]);
+    shop.pods("worker", &[ready()]).after(60).release(&[config("settings", "2")]);
+    for _ in 0..4 {
+        restart_after(&mut shop, "worker-0", 60);
+    }
+    assert_eq!(shop.after(30).is(Passing, "").status().notes, []);
+    let other = shop.world.report("main/other");
+    assert!(other.is_passing() && other.release.notes.is_empty());
+}
+
+/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
+#[test]
+fn known_fault_restarts_behind_an_unchanged_resource_go_unnoticed() {
+    let cache = |version: u32| {
+        json!({"apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": "main", "namespace": "shop"},
+            "spec": {"version": version}})
+    };
+    for (version, verdict) in [(1, Passing), (2, Failing)] {
+        let mut shop = Shop::new(&[cache(1), config("settings", "1")]);
+        let mut worker = deployment("worker", 1);
+        worker["metadata"]["ownerReferences"] = json!([{"uid": shop.world.object_mut("main").uid}]);
+        shop.world.put(worker);
+        shop.pods("worker", &[ready()]).after(60).release(&[cache(version), config("settings", "2")]);
+        for _ in 0..4 {
+            restart_after(&mut shop, "worker-0", 60);
+        }
+        assert_eq!(shop.after(30).is(verdict, "").status().notes, []);
+    }
+}
