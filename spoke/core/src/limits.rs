@@ -110,6 +110,8 @@ pub const OWNER_SCAN_PAGES: usize = 10;
 pub const OWNER_SETTLE_MILLIS: u64 = 3_000;
 /// An operator's Job that is this much older than the spoke's notice of a change still belongs to it.
 pub const OWNER_JOB_SLACK_SECS: u64 = 2;
+/// How long the soak pauses after an operator's Job has failed and was deleted.
+pub const DELETED_JOB_PAUSE_SECS: u64 = 60;
 /// Objects between a resource and its workload.
 pub const OWNER_DEPTH_MAX: usize = 4;
 /// Such objects that are read for one release.

@@ -2,19 +2,23 @@
 //!
 //! A CronJob's Jobs are first read just after the change is applied. Those that are created later have the new template.
 
+use proto_model::decrypted::Redactor;
 use proto_model::time::parse_unix_secs;
+use proto_model::{Health, ProblemReason};
 use serde_json::Value as Json;
 
+use super::job_events::{EventCheck, EventScan};
 use super::outages::Outages;
 use crate::ledger::release::CronJobRuns;
 
 /// The reasons of the Event with which the Job controller gives up.
-const FAILURE_REASONS: [&str; 5] =
+pub(super) const FAILURE_REASONS: [&str; 5] =
     ["BackoffLimitExceeded", "DeadlineExceeded", "PodFailurePolicy", "FailedIndexes", "MaxFailedIndexesExceeded"];
 
 #[derive(Debug, Default)]
 pub(crate) struct JobCheck {
     failure: Option<FailedRuns>,
+    pub(super) events: EventCheck,
 }
 
 #[derive(Debug)]
@@ -31,6 +35,7 @@ pub(super) struct JobScan {
     finished: Vec<FinishedJob>,
     /// The name and scheduled time of a CronJob's last Job, if that may have been deleted between two reads.
     unseen: Option<(String, u64)>,
+    pub(super) events: EventScan,
 }
 
 #[derive(Debug)]
@@ -48,6 +53,7 @@ impl JobScan {
     /// Returns whether the Job has finished.
     pub(super) fn add_job(&mut self, job: &Json) -> bool {
         self.newest_created_at = self.newest_created_at.max(created_at(job));
+        self.events.add_job(job);
         self.unseen.take_if(|(name, _)| job["metadata"]["name"] == **name);
         let condition = |name: &str| {
             let mut all = job["status"]["conditions"].as_array().into_iter().flatten();
@@ -72,6 +78,7 @@ impl JobScan {
             && let Some(ended_at) = time("lastSuccessfulTime")
         {
             self.newest_created_at = self.newest_created_at.max(ended_at);
+            self.events.last_started_at = self.events.last_started_at.max(ended_at);
             self.finished.push(FinishedJob { name: String::new(), created_at: ended_at, failure: None });
         }
         if (has_ttl || spec["failedJobsHistoryLimit"] == 0)
@@ -82,6 +89,19 @@ impl JobScan {
             let name = cron_job["metadata"]["name"].as_str().unwrap_or_default();
             self.unseen = Some((format!("{name}-{}", scheduled_at / 60), scheduled_at));
         }
+    }
+
+    /// For a `FailedCreate` Event. `is_about_owner` is whether it is about the owner's CronJob.
+    pub(super) fn add_refusal(&mut self, event: &Json, is_about_owner: bool, redactor: Option<&Redactor>) {
+        if is_about_owner {
+            self.events.add_refused_job(event, self.newest_created_at, redactor);
+        } else {
+            self.events.add_refused_pod(event, redactor);
+        }
+    }
+
+    pub(super) fn ignore_failed_jobs(&mut self) {
+        self.finished.retain(|job| job.failure.is_none());
     }
 
     /// The Job whose Events are to be read. The controller can miss a success, so only they prove a failure.
@@ -111,7 +131,9 @@ impl JobScan {
 
     /// The record to start with, if this is the first read since the last proven release.
     pub(super) fn baseline(&self, changed_at: Option<u64>) -> CronJobRuns {
-        let was_failing = self.last_finished(changed_at.unwrap_or(u64::MAX)).is_some_and(|job| job.failure.is_some());
+        let until = changed_at.unwrap_or(u64::MAX);
+        let was_failing =
+            self.last_finished(until).is_some_and(|job| job.failure.is_some()) || self.events.has_refused_job(until);
         CronJobRuns { was_failing, counted_after: changed_at, has_run: false }
     }
 
@@ -139,8 +161,12 @@ impl CronJobRuns {
 }
 
 impl JobCheck {
-    pub(super) fn failure(&self) -> Option<&str> {
-        self.failure.as_ref().map(|failure| failure.message.as_str())
+    pub(super) fn problem(&self) -> Option<(Health, ProblemReason, &str)> {
+        if let Some(failure) = &self.failure {
+            return Some((Health::Degraded, ProblemReason::JobFailed, &failure.message));
+        }
+        let (reason, message) = self.events.problem.as_ref()?;
+        Some((Health::Progressing, *reason, message))
     }
 
     pub(super) fn keeps_failing(&self) -> bool {

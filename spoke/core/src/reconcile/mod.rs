@@ -15,6 +15,7 @@ mod foreign_services;
 mod hook_effects;
 mod inspect;
 mod inventories;
+mod job_events;
 mod job_runs;
 mod leftovers;
 mod live_diff;

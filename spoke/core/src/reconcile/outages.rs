@@ -82,7 +82,7 @@ impl Outages {
         // The Jobs of a CronJob are excused one by one.
         if object.judged().is_own_fault()
             || object.judged().has_failed_for_good()
-            || object.judged().job_failure().is_some()
+            || object.judged().job_problem().is_some()
         {
             return None;
         }
@@ -176,7 +176,7 @@ pub(super) fn is_down(bundle: &Bundle) -> bool {
                 let judged = object.judged();
                 let is_unhealthy = object.live().is_some_and(|live| !live.assessment.is_routine)
                     && matches!(judged.own_health().0, Health::Progressing | Health::Degraded)
-                    && judged.job_failure().is_none()
+                    && judged.job_problem().is_none()
                     && !judged.is_unanalysed();
                 is_unhealthy && (identity.kind.group == "apps" || !health::is_built_in(&identity.kind.group))
                     || judged.behind().filter_map(Judgement::lasting_workload).any(Workload::is_down)

@@ -1,4 +1,4 @@
-//! The workloads behind a custom resource or CronJob that a release changes.
+//! The workloads behind a custom resource that a release changes, or behind any CronJob of its bundle.
 //!
 //! Each gets an [`ObjectState`] of its own, with a baseline and a Pod monitor, so the rules for a bundle's own workloads
 //! judge it. Its owner then has the worse of its own standing and theirs.
@@ -15,11 +15,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto_model::{Health, Identity};
+use proto_model::{Health, Identity, ProblemReason};
 
+use super::job_events::JobContext;
 use super::job_runs::JobCheck;
 use super::object_state::{Judgement, ObjectState, Standing};
-use super::outages::Outages;
 use super::owner_scan::Found;
 use crate::ledger::release::Baseline;
 use crate::object::diff::{LiveState, LiveSummary};
@@ -63,7 +63,8 @@ impl OwnedWorkloads {
     }
 
     /// Judges the Jobs of an owner that has its change. Leaves only those in `found` that are to be followed.
-    pub(super) fn on_jobs(&mut self, found: &mut Found, owner: &mut Baseline, outages: &Outages) {
+    pub(super) fn on_jobs(&mut self, found: &mut Found, owner: &mut Baseline, context: &JobContext<'_>) {
+        let outages = context.outages;
         for (identity, cause) in self.job_failures.extract_if(.., |identity, _| !found.workloads.contains_key(identity))
         {
             // An operator may delete a Job that has succeeded, and leave no trace of that.
@@ -74,7 +75,13 @@ impl OwnedWorkloads {
             self.jobs.forget_deleted_failure(&found.jobs);
         }
         let runs = owner.cron_job.get_or_insert_with(|| Box::new(found.jobs.baseline(self.changed_at)));
+        if !context.is_changed {
+            // Such a CronJob is judged only by whether its Jobs can start.
+            found.jobs.ignore_failed_jobs();
+            found.jobs_created_at.clear();
+        }
         self.jobs.on_read(&found.jobs, runs, outages);
+        self.jobs.events.on_read(&found.jobs.events, runs, context);
         let earlier = found.jobs_created_at.iter().filter(|(_, created_at)| runs.is_earlier(**created_at));
         self.abandoned_jobs = earlier.map(|(identity, _)| identity.clone()).collect();
         found.jobs_created_at.retain(|_, created_at| runs.counts(*created_at, outages));
@@ -174,8 +181,8 @@ impl<'a> Judgement<'a> {
         self.object.readiness.owned.as_ref().map(|owned| &owned.jobs)
     }
 
-    pub(super) fn job_failure(self) -> Option<&'a str> {
-        self.job_check()?.failure()
+    pub(super) fn job_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
+        self.job_check()?.problem()
     }
 
     fn failed_attempt(self) -> Option<&'a Finding> {
@@ -184,7 +191,7 @@ impl<'a> Judgement<'a> {
 
     /// Whether it must be followed beyond its rollout.
     pub(super) fn has_trouble_behind(self) -> bool {
-        self.job_failure().is_some()
+        self.job_problem().is_some()
             || self.is_unanalysed()
             || self.object.readiness.owned.as_ref().is_some_and(|owned| owned.may_have_stuck_job())
             || self

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::decrypted::Redactor;
 use proto_model::{Digest, GroupKind, Identity};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -36,6 +37,9 @@ const KINDS: [(&str, &str); 7] = [
     ("apps/v1", "ReplicaSet"),
     ("v1", "Pod"),
 ];
+
+/// Selects the Events that [`super::job_events`] judges.
+const JOB_WARNINGS: [(&str, &str); 2] = [("involvedObject.apiVersion", "batch/v1"), ("type", "Warning")];
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -95,6 +99,10 @@ pub(super) struct OwnerScan {
     page: Option<(Vec<Json>, Option<String>)>,
     /// The owner that is being read.
     asked: Option<OwnerReference>,
+    /// Of all Jobs in the namespace.
+    job_uids: BTreeSet<String>,
+    /// The names of the CronJobs that no resource owns.
+    independent_cron_jobs: BTreeSet<String>,
 }
 
 enum Search {
@@ -119,7 +127,9 @@ impl OwnerScan {
             _ if roots.iter().all(|root| is_cron_job(&root.identity)) => &KINDS[..2],
             _ => &KINDS[..],
         };
-        let kinds = wanted.iter().rev().map(|(api_version, kind)| GroupKind::of(api_version, kind)).collect();
+        let needs_events = !namespace.is_empty() && roots.iter().any(|root| root.was_applied);
+        let wanted = wanted.iter().chain(needs_events.then_some(&("v1", "Event")));
+        let kinds = wanted.rev().map(|(api_version, kind)| GroupKind::of(api_version, kind)).collect();
         Self {
             namespace,
             roots,
@@ -130,6 +140,8 @@ impl OwnerScan {
             kinds,
             page: None,
             asked: None,
+            job_uids: BTreeSet::new(),
+            independent_cron_jobs: BTreeSet::new(),
         }
     }
 
@@ -169,6 +181,10 @@ impl OwnerScan {
             Outcome::Page { items, next } => (items, next),
             Outcome::Got(live) => (Vec::from_iter(live.and_then(|live| live.object).map(Arc::unwrap_or_clone)), None),
             other => match into_failure(other).reason {
+                Reason::Forbidden if self.kinds.last().is_some_and(|kind| kind.is("", "Event")) => {
+                    self.roots.iter_mut().for_each(|root| root.found.jobs.events.is_forbidden = true);
+                    (Vec::new(), None)
+                }
                 Reason::Forbidden => {
                     let kind = asked.as_ref().map(|owner| &owner.kind).or(self.kinds.last().map(|kind| &kind.kind));
                     self.forbidden.insert(kind.map_or("Event", String::as_str).to_owned());
@@ -191,20 +207,34 @@ impl OwnerScan {
     }
 
     fn query(&self, kind: GroupKind, page: Option<String>) -> PageQuery {
+        let fields: &[_] = if kind.is("", "Event") { &JOB_WARNINGS } else { &[] };
+        let fields = fields.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
         let (kind, namespace) = (Kind { kind, version: "v1".into() }, self.namespace.clone());
-        PageQuery { kind, namespace, labels: BTreeMap::new(), fields: BTreeMap::new(), page }
+        PageQuery { kind, namespace, labels: BTreeMap::new(), fields, page }
     }
 
     /// Returns the owner that must be read first, if there is one.
     fn add(&mut self, kind: &GroupKind, object: &Json) -> Option<OwnerReference> {
         let (uid, owners) = (metadata(object, "uid"), references(object));
+        if kind.kind == "Event" {
+            self.add_warning(object);
+            return None;
+        }
         if kind.kind == "CronJob" {
-            let own = self.roots.iter_mut().filter(|root| root.uid == uid);
-            own.for_each(|root| root.found.jobs.add_cron_job(object));
-            if !owners.is_empty() {
+            for root in self.roots.iter_mut().filter(|root| root.uid == uid) {
+                root.found.jobs.add_cron_job(object);
+                // The watch of a CronJob has only its metadata, and an Event may quote its template.
+                root.owner.redactor = Redactor::of(object);
+            }
+            if owners.is_empty() {
+                self.independent_cron_jobs.insert(metadata(object, "name").to_owned());
+            } else {
                 self.ancestry.insert(uid.to_owned(), owners);
             }
             return None;
+        }
+        if kind.kind == "Job" {
+            self.job_uids.insert(uid.to_owned());
         }
         if kind.group == "apps" && owners.is_empty() {
             let installers = self.roots.iter_mut().filter(|root| root.owner.has_installed(object));
@@ -217,6 +247,28 @@ impl OwnerScan {
             Search::None => {}
         }
         None
+    }
+
+    fn add_warning(&mut self, event: &Json) {
+        let Ok(subject) = OwnerReference::deserialize(&event["involvedObject"]) else { return };
+        if event["reason"] == "FailedCreate" {
+            let search = self.search(std::slice::from_ref(&subject), limits::OWNER_DEPTH_MAX);
+            for (index, root) in self.roots.iter_mut().enumerate() {
+                let is_about_owner = matches!(search, Search::Root(found) if found == index);
+                root.found.jobs.add_refusal(event, is_about_owner, root.owner.redactor.as_ref());
+            }
+        } else if self.may_be_deleted_job_of_resource(&subject) {
+            let resources = self.roots.iter_mut().filter(|root| !is_cron_job(&root.identity));
+            resources.for_each(|root| root.found.jobs.events.add_deleted_job(event, &root.identity.name));
+        }
+    }
+
+    fn may_be_deleted_job_of_resource(&self, subject: &OwnerReference) -> bool {
+        let knows_all_jobs = !self.forbidden.contains("Job") && self.roots.iter().all(|root| !root.found.is_incomplete);
+        let is_scheduled = subject.name.rsplit_once('-').is_some_and(|(cron_job, minute)| {
+            self.independent_cron_jobs.contains(cron_job) && minute.parse::<u64>().is_ok()
+        });
+        subject.kind == "Job" && knows_all_jobs && !self.job_uids.contains(&subject.uid) && !is_scheduled
     }
 
     fn search(&self, owners: &[OwnerReference], depth: usize) -> Search {

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::Digest;
 use proto_model::hook::Event;
 use proto_model::stored::is_default;
 use proto_model::verdict::RolloutNotice;
+use proto_model::{Digest, Identity};
 
 use super::bundle_state::Bundle;
 use super::failed_logs::FailedLog;
@@ -34,6 +34,10 @@ pub(super) struct ReleaseTracker {
     /// A scan for the workloads behind its resources is in flight.
     pub(super) is_scanning: bool,
     pub(super) ancestry: Ancestry,
+    /// It changes an object that decides whether the API server admits Jobs and Pods.
+    pub(super) changes_admission: bool,
+    /// When it last had objects to apply or prune.
+    pub(super) written_at: Option<u64>,
     pub(super) failed_log: Option<Box<FailedLog>>,
     /// No paused Deployment is resumed before this time, after an attempt has failed.
     pub(super) resume_due_at: u64,
@@ -140,6 +144,7 @@ impl Bundle {
             .retain(|service| !is_under_way && (!needs_baseline || checks.has_lost(&service.identity)));
         self.release.state = next;
         self.release.baseline_deadline = None;
+        self.release.changes_admission &= !needs_baseline;
         self.release.outages.on_new_release();
         self.release.failed_log.take_if(|_| rollback.is_none());
         for object in self.objects.values_mut() {
@@ -147,6 +152,7 @@ impl Bundle {
             let is_unserved = object.readiness.loss.take().is_some() || !previous.has_passed;
             object.readiness.endpoints = None;
             object.readiness.exposure = None;
+            object.readiness.job_note = None;
             if let Some(monitor) = &mut object.readiness.pods {
                 monitor.is_stale = notice.is_some_and(|notice| notice.is_soaking);
             }
@@ -249,6 +255,7 @@ impl Bundle {
     pub(super) fn observe_release(&mut self, now: u64) {
         let Release { has_passed, needs_baseline, rollback, .. } = self.release.state;
         let is_judging = self.is_judging();
+        self.observe_writes(now);
         if self.is_pruning && rollback.is_none() {
             self.follow_replaced_workloads();
         }
@@ -267,6 +274,10 @@ impl Bundle {
                 workload.readiness.has_run |= workload.is_healthy() || workload.judged().is_only_scaling_up();
             }
             if !object.is_applied() {
+                if !object.baseline.is_changed {
+                    // The record of an unchanged CronJob omits its failed Jobs.
+                    object.baseline.cron_job = None;
+                }
                 object.baseline.is_changed |= !object.is_idle_hook();
                 object.baseline.is_unreverted = false;
                 object.baseline.must_resume = rollback.is_some() && object.judged().manually_paused().is_some();
@@ -294,6 +305,20 @@ impl Bundle {
         }
         if hook_effects::record(self) || is_changed {
             self.mark_release_unsaved(now);
+        }
+    }
+
+    fn observe_writes(&mut self, now: u64) {
+        // Until then, a desired object can look obsolete.
+        if !self.is_fully_planned() {
+            return;
+        }
+        if self.is_pruning || !self.is_applied() {
+            self.release.written_at = Some(now);
+        }
+        if self.is_judging() && !self.release.changes_admission {
+            self.release.changes_admission =
+                self.objects.iter().any(|(identity, object)| changes_admission(identity, object));
         }
     }
 
@@ -329,7 +354,19 @@ impl Bundle {
     }
 }
 
-fn is_being_read(identity: &proto_model::Identity, object: &ObjectState) -> bool {
+fn changes_admission(identity: &Identity, object: &ObjectState) -> bool {
+    match (identity.kind.group.as_str(), identity.kind.kind.as_str()) {
+        ("", "ServiceAccount") | ("scheduling.k8s.io", "PriorityClass") | ("node.k8s.io", "RuntimeClass") => {
+            object.awaits_pruning()
+        }
+        ("", "Namespace" | "ResourceQuota" | "LimitRange") | ("admissionregistration.k8s.io", _) => {
+            object.target.is_some() && (object.baseline.is_changed || !object.is_applied())
+        }
+        _ => false,
+    }
+}
+
+fn is_being_read(identity: &Identity, object: &ObjectState) -> bool {
     let has_status = || crate::object::health::depth(&identity.kind) == crate::port::Depth::Whole;
     let is_unobserved =
         object.observed == LiveState::Unknown && object.exists() && object.target.is_some() && has_status();

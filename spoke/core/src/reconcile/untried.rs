@@ -4,22 +4,33 @@ use proto_model::Identity;
 
 use super::bundle_state::Bundle;
 use super::object_state::ObjectState;
+use crate::object::workload_owner::is_cron_job;
+
+const UNTRIED_ADMISSION: &str = "has had no successful Job since the release, which changes an account, quota or policy \
+                                 that its Pods may depend on";
 
 pub(super) struct UntriedChanges<'a> {
     /// The workloads that keep running.
     workloads: Vec<(&'a Identity, &'a ObjectState)>,
+    changes_admission: bool,
 }
 
 impl<'a> UntriedChanges<'a> {
     pub(super) fn of(bundle: &'a Bundle) -> Self {
         Self {
             workloads: bundle.targets().filter(|(_, object)| object.judged().lasting_workload().is_some()).collect(),
+            changes_admission: bundle.release.changes_admission,
         }
     }
 
     pub(super) fn note(&self, identity: &Identity, object: &ObjectState) -> Option<String> {
-        if !object.baseline.is_changed || !object.is_applied() || !object.is_healthy() {
+        if !object.is_applied() || !object.is_healthy() {
             return None;
+        }
+        if !object.baseline.is_changed {
+            let has_not_run =
+                is_cron_job(identity) && object.baseline.cron_job.as_ref().is_some_and(|runs| !runs.has_run);
+            return (has_not_run && self.changes_admission).then(|| UNTRIED_ADMISSION.to_owned());
         }
         if is_delegated(object) || object.readiness.is_stopped_by_hand {
             return None;

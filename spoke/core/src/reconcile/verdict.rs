@@ -248,7 +248,8 @@ fn remark(object: &ObjectState) -> Option<String> {
                 .into(),
         );
     }
-    object.readiness.owned.as_ref()?.abandoned_job_note()
+    let abandoned = object.readiness.owned.as_ref().and_then(|owned| owned.abandoned_job_note());
+    abandoned.or_else(|| object.readiness.job_note.clone())
 }
 
 fn missing_permission(object: &ObjectState, nodes: &NodeMonitor) -> Option<String> {

@@ -11,6 +11,7 @@ use crate::object::health;
 use crate::object::workload_owner::is_cron_job;
 use crate::port::Outcome;
 use crate::reconcile::bundle_state::Bundle;
+use crate::reconcile::job_events::JobContext;
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::owner_scan::{Found, OwnerScan, Root};
 use crate::reconcile::request::Request;
@@ -22,7 +23,8 @@ impl Monitor<'_> {
         let owners = bundle.objects.iter().filter(|(_, object)| {
             object.readiness.owned.is_some() || object.live().is_some_and(|live| live.owner.is_some())
         });
-        let owners = Vec::from_iter(owners.map(|(identity, object)| (identity.clone(), is_followed(bundle, object))));
+        let owners =
+            Vec::from_iter(owners.map(|(identity, object)| (identity.clone(), is_followed(bundle, identity, object))));
         let mut next = None;
         for (identity, is_followed) in owners {
             let Some(object) = bundle.objects.get_mut(&identity) else { continue };
@@ -80,7 +82,9 @@ impl Monitor<'_> {
     }
 
     fn finish_scan_of_owners(&mut self, scan: OwnerScan, is_complete: bool) {
+        let unix_secs = self.env.cx.time().unix_millis / 1_000;
         let bundle = &mut *self.bundle;
+        let written_at = bundle.release.written_at.map_or(0, |at| unix_secs.saturating_sub((self.now - at) / 1_000));
         bundle.release.is_scanning = false;
         // Otherwise the next scan would not notice that an owner may still not be read.
         bundle.release.ancestry = if scan.forbidden.is_empty() { scan.ancestry } else { <_>::default() };
@@ -105,7 +109,15 @@ impl Monitor<'_> {
             let before = (baseline.cron_job.clone(), baseline.unchecked.take());
             if was_applied {
                 baseline.unchecked = unchecked(&scan.forbidden, &found, baseline);
-                owned.on_jobs(&mut found, baseline, &bundle.release.outages);
+                let context = JobContext {
+                    outages: &bundle.release.outages,
+                    is_changed: baseline.is_changed || !is_cron_job(&identity),
+                    changes_admission: bundle.release.changes_admission,
+                    written_at,
+                    now: unix_secs,
+                };
+                owned.on_jobs(&mut found, baseline, &context);
+                readiness.job_note.clone_from(&owned.jobs.events.note);
             }
             owned.on_workloads(found.workloads, baseline);
             if (&baseline.cron_job, &baseline.unchecked) != (&before.0, &before.1) {
@@ -128,13 +140,15 @@ fn unchecked(forbidden: &BTreeSet<String>, found: &Found, owner: &Baseline) -> O
     Some(Box::new(reason))
 }
 
-fn is_followed(bundle: &Bundle, object: &ObjectState) -> bool {
+fn is_followed(bundle: &Bundle, identity: &Identity, object: &ObjectState) -> bool {
     let release = &bundle.release;
     // The rollout goes on while the hub is unreachable.
     let has_begun = object.readiness.owned.is_some() || !object.baseline.owned.is_empty();
     let is_judged = release.is_soaking || !release.state.has_passed && (release.state.rollback.is_some() || has_begun);
     let is_owner = object.target.is_some() && object.live().is_some_and(|live| live.owner.is_some());
-    is_owner && (is_judged && bundle.changes(object) || object.judged().has_trouble_behind())
+    // Any release can keep a CronJob from starting, for example by using up a quota.
+    let is_affected = bundle.changes(object) || is_cron_job(identity);
+    is_owner && (is_judged && is_affected || object.judged().has_trouble_behind())
 }
 
 /// Returns when its workloads are to be read next.

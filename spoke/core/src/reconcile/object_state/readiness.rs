@@ -44,6 +44,8 @@ pub(in crate::reconcile) struct Readiness {
     pub(crate) exposure: Option<Exposure>,
     /// Set for a custom resource or CronJob whose workloads are being followed.
     pub(crate) owned: Option<Box<OwnedWorkloads>>,
+    /// From the Events of its Jobs. It outlasts the rollout.
+    pub(crate) job_note: Option<String>,
     /// Its controller is busy with routine work, which the release has not caused.
     pub(crate) is_routine: bool,
     /// The outage that explains why it does not work.

@@ -71,8 +71,8 @@ pub(crate) enum Loss {
 impl<'a> Judgement<'a> {
     /// A problem that the object's status does not show.
     pub(super) fn hidden_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
-        if let Some(message) = self.job_failure() {
-            return Some((Health::Degraded, ProblemReason::JobFailed, message));
+        if let Some(problem) = self.job_problem() {
+            return Some(problem);
         }
         if self.is_held_by_pause() {
             let message = "is paused in the cluster, not in Git, and has not finished its update; run `kubectl rollout resume` for it";
