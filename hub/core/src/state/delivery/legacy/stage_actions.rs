@@ -8,11 +8,15 @@ use crate::state::delivery::legacy::actions::accept_reverted;
 use crate::state::delivery::legacy::restores::confirm_after_recovery;
 use crate::state::delivery::legacy::stages::promote;
 use crate::state::delivery::releases::promotion::Candidate;
-use crate::state::delivery::releases::promotion::actions::{is_behind, is_blocked, promotable, wave_to_approve};
+use crate::state::delivery::releases::promotion::actions::{is_behind, promotable, wave_to_approve};
 use crate::state::delivery::releases::promotion::advance::is_force_pushed;
 use crate::state::delivery::releases::promotion::eligibility::is_eligible;
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, Refused, results};
+use crate::state::{Bundle, Delivery, Refused, results};
+
+fn is_blocked(delivery: &Delivery, name: &str) -> bool {
+    delivery.bundles.get(name).is_some_and(|bundle| delivery.is_rejected(bundle, bundle.goals.wanted().0))
+}
 
 pub(super) fn promote_commit(
     handler: &mut DeliveryHandler<'_>,

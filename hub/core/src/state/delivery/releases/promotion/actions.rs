@@ -32,8 +32,14 @@ impl Delivery {
 
 /// A promotion does not lift the block on content that has failed in the stage itself. The commit still becomes the
 /// goal, because only that can be retried.
-pub(in crate::state::delivery) fn is_blocked(delivery: &Delivery, name: &str) -> bool {
-    delivery.bundles.get(name).is_some_and(|bundle| delivery.is_rejected(bundle, bundle.goals.wanted().0))
+///
+/// A rollout that has started is not blocked, even if its goal has since lost the cluster that made it count as a fix.
+fn is_blocked(delivery: &Delivery, name: &str) -> bool {
+    delivery.bundles.get(name).is_some_and(|bundle| {
+        let release = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback);
+        let has_started = release.is_some_and(|rollout| matches!(rollout.state, State::Running | State::Paused(_)));
+        !has_started && delivery.is_rejected(bundle, bundle.goals.wanted().0)
+    })
 }
 
 /// Starts an eligible commit unless it is the current one, and approves a wave.
