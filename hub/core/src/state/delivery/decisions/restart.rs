@@ -28,5 +28,8 @@ fn has_fix(view: &DeliveryView<'_>, bundle: &Bundle, failed: &OtherPart) -> bool
     let is_retried = failed.has_failed
         && !bundle.has_stopped()
         && bundle.rollout.as_ref().is_some_and(|rollout| rollout.failed.0.is_subset(&rollout.accepted_failures.0));
-    is_changed || is_retried
+    let has_arrived = !failed.outdated.is_empty()
+        && !bundle.has_stopped()
+        && bundle.rollout.as_ref().is_some_and(|rollout| failed.outdated.0.is_subset(&rollout.moved.0));
+    is_changed || is_retried || has_arrived
 }

@@ -7,11 +7,14 @@
 //! | `web` fails, and `db` works | yes | yes, because either part may be at fault |
 //! | both fail | no | yes |
 //!
+//! The broken `web` can fail `db` again before its fix has come through its waves. The arrival of that fix restarts `db` too.
+//!
 //! **Invariant:** a record is about one commit of its bundle, and a restart uses it up.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +41,9 @@ pub(in crate::state::delivery) struct OtherPart {
     pub(in crate::state::delivery) commit: String,
     /// Whether its rollout has failed clusters too, so that its retry counts as a fix.
     pub(in crate::state::delivery) has_failed: bool,
+    /// The failed clusters that its rollout had yet to update. Their update counts as a fix.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub(in crate::state::delivery) outdated: Bits,
 }
 
 impl OtherPart {
@@ -45,6 +51,7 @@ impl OtherPart {
         Self {
             commit: bundle.current_revision().map(|revision| revision.commit.clone()).unwrap_or_default(),
             has_failed: bundle.rollout.as_ref().is_some_and(|rollout| !rollout.failed.is_empty()),
+            outdated: Bits::default(),
         }
     }
 }
@@ -67,7 +74,10 @@ pub(super) fn record_joint_failures(
         let dependent = bundle.harmed_dependent(cluster).and_then(|other| view.delivery.bundles.get_key_value(other));
         if let Some((other_name, other)) = dependent.filter(|(other_name, other)| is_shared(other_name, other, cluster))
         {
-            parts.insert(other_name.clone(), OtherPart::of(other));
+            let part = parts.entry(other_name.clone()).or_insert_with(|| OtherPart::of(other));
+            if other.is_soaking() && !other.has_goal(cluster) {
+                part.outdated.0.insert(cluster);
+            }
             harmed.insert(cluster);
         }
     }
@@ -82,7 +92,7 @@ pub(super) fn record_joint_failures(
         } else if other.is_rolling_back() && !other.has_goal(cluster) {
             // It has failed a moment earlier.
             let commit = view.delivery.assigned_commit(other, cluster).unwrap_or_default().to_owned();
-            parts.insert(other_name.to_owned(), OtherPart { commit, has_failed: true });
+            parts.insert(other_name.to_owned(), OtherPart { commit, has_failed: true, outdated: Bits::default() });
         }
     }
     set_parts(bundle, parts);
