@@ -14,6 +14,7 @@ use hub_desired::waves::WaveGroup;
 use proto_model::report::truncate_message;
 pub use response::{Measurement, Series, parse_response};
 
+use crate::planner::WaveProgress;
 use crate::state::rollout::Rollout;
 use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
 use crate::state::{Bundle, Fleet, GateBreach, GateResult, GateVerdict};
@@ -60,8 +61,8 @@ impl GateScheduler {
         for (name, bundle) in fleet.bundles() {
             let Some(rollout) = bundle.rollout.as_deref() else { continue };
             let Some(server) = &rollout.policy.prometheus else { continue };
-            let current =
-                rollout.current.as_ref().filter(|_| is_soaking(rollout)).map(|group| (group, &rollout.members));
+            let is_soaking = rollout.awaits_gates() && WaveProgress::of(bundle, rollout).is_soaking();
+            let current = rollout.current.as_ref().zip(is_soaking.then_some(&rollout.members));
             for (group, members) in
                 rollout.watched_gates().map(|passed| (&passed.group, &passed.members)).chain(current)
             {
@@ -119,14 +120,6 @@ fn is_gating(rollout: &Rollout, group: &WaveGroup) -> bool {
     rollout.current.as_ref() == Some(group) && !rollout.active_gates().is_empty()
 }
 
-/// Whether the wave has gates, and all clusters that it has updated so far are healthy.
-fn is_soaking(rollout: &Rollout) -> bool {
-    let is_updating = |cluster: &u32| {
-        rollout.members.contains(*cluster) && !rollout.failed.contains(*cluster) && !rollout.skipped.contains(*cluster)
-    };
-    rollout.awaits_gates() && !rollout.unhealthy.keys().any(is_updating)
-}
-
 /// Empty if there is no cluster to measure, as when the wave only removes the bundle.
 fn filled_gates(
     fleet: &Fleet,
@@ -139,6 +132,11 @@ fn filled_gates(
     let mut clusters = bundle.gated_clusters(rollout, members);
     // A cluster with a head start runs another commit.
     clusters -= &rollout.turns.ahead.0;
+    // A cluster that cannot try the release must not fail it. But a gate without any cluster would pass.
+    let without_evidence = bundle.without_evidence();
+    if !clusters.is_subset(&without_evidence) {
+        clusters -= without_evidence;
+    }
     // Cluster names are DNS labels, so they need no escaping.
     let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
     if names.is_empty() {
