@@ -62,6 +62,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) in_window: RoaringBitmap,
     /// Whether the current wave waits for another bundle's later wave, which may in turn wait for this bundle.
     pub(super) is_stalled: bool,
+    /// Whether the current wave must exchange objects with a bundle whose rollout has stopped or is paused.
+    pub(super) has_stopped_partner: bool,
     pub(super) busy_slots: u64,
     pub(super) slots: Slots,
     /// Rollout steps to apply before the moves.
@@ -95,6 +97,7 @@ impl<'a> BundlePlan<'a> {
             kept: BTreeMap::new(),
             in_window: RoaringBitmap::new(),
             is_stalled: false,
+            has_stopped_partner: false,
             busy_slots: 0,
             slots: Slots::default(),
             steps: Vec::new(),

@@ -15,6 +15,7 @@ use super::bundle_plan::{BundlePlan, Pull};
 use super::decision::Reason;
 use super::guard::{Facts, RemovalCache};
 use crate::limits;
+use crate::state::rollout::State;
 use crate::state::{Bundle, ClusterId, Fleet};
 
 /// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
@@ -74,6 +75,7 @@ fn links(plans: &[BundlePlan<'_>]) -> BTreeMap<u32, Vec<(usize, usize)>> {
 }
 
 /// Where one side of a transfer cannot move for a cause of its own, the waves of all sides go on without the cluster.
+/// Elsewhere they wait, also for a side that has stopped.
 pub(super) fn leave_behind(fleet: &Fleet, plans: &mut [BundlePlan<'_>]) {
     for (cluster, links) in links(plans) {
         let is_stuck = |(old, new): &&(usize, usize)| {
@@ -89,6 +91,22 @@ pub(super) fn leave_behind(fleet: &Fleet, plans: &mut [BundlePlan<'_>]) {
             if let Some(plan) = plans.get_mut(at).filter(|plan| !plan.is_left_behind(cluster)) {
                 plan.hold(Reason::TransferLeftBehind, cluster);
             }
+        }
+        mark_stopped_partners(plans, cluster, &links);
+    }
+}
+
+fn mark_stopped_partners(plans: &mut [BundlePlan<'_>], cluster: ClusterId, links: &[(usize, usize)]) {
+    let has_stopped = |plan: &BundlePlan<'_>| {
+        let release = plan.bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback);
+        release.is_some_and(|rollout| !matches!(rollout.state, State::Running | State::Done))
+    };
+    for (own, partner) in links.iter().flat_map(|(old, new)| [(*old, *new), (*new, *old)]) {
+        if plans.get(partner).is_some_and(has_stopped)
+            && let Some(plan) = plans.get_mut(own).filter(|plan| !plan.is_left_behind(cluster))
+            && let Some(rollout) = &plan.bundle.rollout
+        {
+            plan.has_stopped_partner |= rollout.members.contains(cluster) && !rollout.deferred.contains(cluster);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | has a change left that the head has taken back | nobody has approved it since | those clusters are held, and it makes way |
 //! | waits for a dependency's part of its commit | that has stopped, or a newer commit has replaced it | it makes way |
+//! | waits for the other side of a transfer | that has stopped, or is paused | it makes way |
 //! | only waits for maintenance windows | it has no approval, and has used no window | it makes way |
 //! | the same | otherwise | it goes on, and its first wave gets a *head start* with the newer commit |
 //!
@@ -159,13 +160,15 @@ pub(super) fn make_way(
     }
 }
 
-/// The dependency's fix may need this bundle's part of the fix in its first wave.
+/// Whether the rollout waits for another bundle's part of its commit, which will not come by itself. That bundle's fix may
+/// need this bundle's part of the fix in its first wave.
 fn has_lost_other_part(fleet: &Fleet, plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {
     let is_newer = |commit: &str| fleet.commit_order(plan.name, commit, &rollout.commit).is_gt();
     let waits = plan.dependencies.iter().filter(|wait| wait.shared_commit.is_some());
-    let mut awaited = waits.filter_map(|wait| fleet.bundles().get(&wait.bundle));
-    !rollout.is_awaiting_approval()
-        && awaited.any(|other| other.has_stopped() || other.current_revision().is_some_and(|own| is_newer(&own.commit)))
+    let mut awaited = waits.filter_map(|wait| fleet.bundles().get(&wait.bundle).map(|other| &**other));
+    let is_lost =
+        |other: &Bundle| other.has_stopped() || other.current_revision().is_some_and(|own| is_newer(&own.commit));
+    !rollout.is_awaiting_approval() && (plan.has_stopped_partner || awaited.any(is_lost))
 }
 
 fn only_waits_for_windows(plan: &BundlePlan<'_>, rollout: &Rollout) -> bool {
