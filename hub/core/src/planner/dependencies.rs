@@ -72,11 +72,7 @@ pub(super) fn hold(
             [(name, bundle), (&dependency.bundle, other)],
             &(&unready & other.reports.settled()),
         );
-        let mut unready = unready - joint;
-        // A site that has undone a transfer has it ahead again, and the dependency fails on the objects until then.
-        if bundle.past.transfer_partners().any(|partner| partner == dependency.bundle) {
-            unready -= (&bundle.reports.reverted().0 & other.reports.apply_failed()) - &other.reports.reverted().0;
-        }
+        let unready = unready - joint - undone_transfers(bundle, &dependency.bundle, other);
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
 
@@ -142,7 +138,8 @@ pub fn shared_commit_waits(
         if due.is_empty() || !is_same_source(name, other_name) {
             continue;
         }
-        waits.extend(fleet.missing_parts(bundle, other, due).into_iter().map(|part| DependencyWait {
+        let due = due - undone_transfers(bundle, other_name, other);
+        waits.extend(fleet.missing_parts(bundle, other, &due).into_iter().map(|part| DependencyWait {
             bundle: other_name.to_owned(),
             site_label: None,
             shared_commit: Some(part.commit),
@@ -192,6 +189,15 @@ fn moving_together(
     together
 }
 
+/// The sites that have undone a bundle's side of a transfer to its dependency. The dependency fails on those objects until
+/// the bundle is updated, so the bundle must not wait for it there.
+fn undone_transfers(bundle: &Bundle, other_name: &str, other: &Bundle) -> RoaringBitmap {
+    if !bundle.past.transfer_partners().any(|partner| partner == other_name) {
+        return RoaringBitmap::new();
+    }
+    (&bundle.reports.reverted().0 & other.reports.apply_failed()) - &other.reports.reverted().0
+}
+
 /// A rollback never waits, because it may be the remedy for a failed dependency.
 fn site_dependencies<'a>(
     fleet: &'a Fleet,
@@ -203,7 +209,7 @@ fn site_dependencies<'a>(
 }
 
 /// The clusters in which a dependency lacks a change up to the commit that the dependent bundle deploys.
-fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &Bundle) -> RoaringBitmap {
+pub(super) fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &Bundle) -> RoaringBitmap {
     let latest = other.goals.latest_goal();
     let mut outdated: RoaringBitmap =
         latest.changed_keys(other.assigned()).filter(|cluster| latest.contains_key(cluster)).collect();
