@@ -59,8 +59,9 @@ fn stalled_clusters(fleet: &Fleet, bundle: &Bundle) -> Option<RoaringBitmap> {
     Some(pending | &rollout.blocked.0).filter(|clusters| !clusters.is_empty())
 }
 
+/// In a later stage, the commits that await promotion count as queued.
 fn lacks_only_queued_goal(bundle: &Bundle, cluster: u32) -> bool {
-    bundle.has_goal(cluster) && bundle.goals.wanted().0.get(&cluster) != bundle.goal().get(&cluster)
+    bundle.has_goal(cluster) && bundle.goals.latest_goal().get(&cluster) != bundle.goal().get(&cluster)
 }
 
 /// Which bundles wait for which. Apart from the first step of a path it ignores in which cluster they do, so it can
@@ -91,18 +92,27 @@ impl<'a> WaitGraph<'a, '_> {
         None
     }
 
-    /// Bundles whose queued goal this one must move together with or wait for, or that own an object which it failed to apply.
+    /// Bundles whose queued goal this one must move together with or wait for, that own an object which it failed to apply, or
+    /// that hold it by failing in clusters which their queued goal changes.
     fn awaited_queued_goals(&mut self, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> Vec<String> {
         let transfers = self.queued.awaited(self.fleet, self.facts, name, bundle).into_iter();
         let transfers = transfers.filter(|(_, there)| !there.is_disjoint(clusters)).map(|(other, _)| other);
         let failed = bundle.reports.apply_failed() & clusters;
         let due = bundle.rollout.as_ref().map(|rollout| &rollout.members.0 & clusters).unwrap_or_default();
-        let at_sites = dependencies::site_waits(self.fleet, name, bundle).into_iter().filter(|(on, there)| {
-            let other = self.fleet.bundles().get(&on.bundle).filter(|other| other.goals.queued().is_some());
-            other.is_some_and(|other| (there & &due).iter().any(|cluster| lacks_only_queued_goal(other, cluster)))
+        let at_sites = dependencies::site_waits(self.fleet, name, bundle).into_iter();
+        let at_sites = at_sites.map(|(on, there)| (on.bundle, there & &due));
+        let current = self.current_dependencies(bundle, &due).into_iter().filter_map(|other| {
+            let behind = dependencies::behind(self.fleet, name, bundle, &other, self.fleet.bundles().get(&other)?);
+            Some((other, behind & &due))
+        });
+        let broken = bundle.findings().iter().filter(|one| one.effect.is_unresolved() && one.bundle != name);
+        let broken = broken.map(|finding| (finding.bundle.clone(), &finding.clusters.0 & clusters));
+        let outdated = at_sites.chain(current).chain(broken).filter(|(other, there)| {
+            let other = self.fleet.bundles().get(other);
+            other.is_some_and(|other| there.iter().any(|cluster| lacks_only_queued_goal(other, cluster)))
         });
         transfers
-            .chain(at_sites.map(|(on, _)| on.bundle))
+            .chain(outdated.map(|(other, _)| other))
             .chain(self.queued.releasing(self.fleet, self.facts, (name, bundle), &failed).map(str::to_owned))
             .collect()
     }
@@ -120,14 +130,19 @@ impl<'a> WaitGraph<'a, '_> {
         let at_sites = dependencies::site_waits(self.fleet, name, bundle)
             .into_iter()
             .filter(|(_, there)| !there.is_disjoint(clusters));
+        let dependencies = dependencies.map(|on| on.bundle).chain(at_sites.map(|(on, _)| on.bundle));
+        let dependencies = dependencies.chain(self.current_dependencies(bundle, clusters));
+        partners.into_iter().map(str::to_owned).chain(dependencies).collect()
+    }
+
+    /// The dependencies with `until: current` of the goals that `clusters` still lack.
+    fn current_dependencies(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> BTreeSet<String> {
         let goals: BTreeSet<Digest> = clusters
             .iter()
             .filter(|at| !bundle.has_goal(*at))
             .filter_map(|at| Some(self.fleet.goal(bundle, at)?.variant))
             .collect();
-        let of_goals = goals.iter().filter_map(|variant| self.facts.depends_on(variant)).flatten();
-        let dependencies = dependencies.chain(of_goals.filter(|on| on.until == Until::Current));
-        let dependencies = dependencies.map(|on| on.bundle).chain(at_sites.map(|(on, _)| on.bundle));
-        partners.into_iter().map(str::to_owned).chain(dependencies).collect()
+        let dependencies = goals.iter().filter_map(|variant| self.facts.depends_on(variant)).flatten();
+        dependencies.filter(|on| on.until == Until::Current).map(|on| on.bundle).collect()
     }
 }
