@@ -22,7 +22,9 @@ use super::hold_kind::{Hold, HoldKind, hold, hold_with};
 use super::message::{Message, advice};
 use super::replica::StatusSource;
 use super::rollout_progress::{OwnHold, describe_awaited};
-use super::rollout_stop::{active_rollout, end_of_rollback, failure_advice, pinned_name, waits_for_fix};
+use super::rollout_stop::{
+    active_rollout, end_of_rollback, failure_advice, has_withdrawn_release, pinned_name, waits_for_fix,
+};
 use super::target::ClusterBundle;
 use super::words::attributed_to;
 
@@ -586,7 +588,8 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     }
     let mut attempts =
         bundle.past.rollouts().iter().rev().filter(|record| !record.is_rollback && !record.state.is_refused());
-    let last_attempt = attempts.find(|record| record.release == rollout.release);
+    let same_release = attempts.clone().find(|record| record.release == rollout.release);
+    let last_attempt = same_release.or_else(|| attempts.find(|record| has_withdrawn_release(bundle, record)));
     if let Some(aborted) = last_attempt.filter(|one| matches!(one.state, State::Aborted(_)) && one.failed.is_empty()) {
         return Arc::new(Rollout { state: aborted.state.clone(), ..(**rollout).clone() });
     }

@@ -71,6 +71,12 @@ pub(super) fn wants_rejected_content(bundle: &Bundle) -> bool {
     bundle.proofs.rejected_in().iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
 }
 
+/// Whether a rollout deployed the bundle's withdrawn release. Later commits can repeat that under other digests.
+pub(super) fn has_withdrawn_release(bundle: &Bundle, record: &RolloutRecord) -> bool {
+    let own = bundle.proofs.withdrawal().as_ref().filter(|withdrawal| withdrawal.origin.is_none());
+    !record.state.is_refused() && own.is_some_and(|own| !own.commit().is_empty() && own.commit() == record.commit)
+}
+
 /// Whether a bundle stays behind Git until Git changes, or an operator deploys the withdrawn release after all.
 pub(super) fn waits_for_fix(bundle: &Bundle) -> bool {
     let has_stopped = |rollout: &Rollout| rollout.is_rollback || matches!(rollout.state, State::Aborted(_));
@@ -124,10 +130,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
             let cause = match bundle.proofs.withdrawal().as_ref().and_then(|withdrawal| withdrawal.origin.as_ref()) {
-                Some(origin) => format!("this release has objects that were withdrawn in {origin}"),
-                None => "this release was stopped earlier".to_owned(),
+                Some(origin) => format!("this release has objects that were withdrawn in {origin}").into(),
+                None => last_attempt(&|record| has_withdrawn_release(bundle, record))
+                    .map_or_else(|| "this release was stopped earlier".into(), |stop| stop.message),
             };
-            let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, &cause));
+            let stop = stop.unwrap_or_else(|| Stop::new(RolloutState::Aborted, cause, false));
             let retry = match fleet.delivery().withdrawn_by(bundle) {
                 Some(earlier) => Message::new(format!("retry it in {earlier} first")),
                 None => advice("run ", format!("drover rollout retry {name}"), ""),

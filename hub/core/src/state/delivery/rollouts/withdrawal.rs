@@ -60,7 +60,8 @@ pub struct WithdrawnPair {
 }
 
 impl Withdrawal {
-    pub(super) fn commit(&self) -> &str {
+    #[must_use]
+    pub fn commit(&self) -> &str {
         &self.commit
     }
 
