@@ -13,7 +13,6 @@ use std::sync::Arc;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use crate::state::backfill::GoalId;
 use crate::state::command::{BundleHead, GoalPart, Publish};
 use crate::state::delivery::assignments::applied::record_charts;
 use crate::state::delivery::garbage::sweep;
@@ -29,6 +28,7 @@ use crate::state::delivery::restores::strays::welcome_back;
 use crate::state::delivery::rollouts::approvals::update_exemptions;
 use crate::state::delivery::rollouts::history::record_release;
 use crate::state::delivery::rollouts::policies::replace_outdated_rollouts;
+use crate::state::delivery::rollouts::proven::withdraw_completed;
 use crate::state::delivery::rollouts::supersede::{handle_new_goal, start_queued};
 use crate::state::delivery::rollouts::withdrawal::follow_rendering;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
@@ -319,12 +319,7 @@ fn withdraw_removed_commits(handler: &mut DeliveryHandler<'_>, source: &str, com
             continue;
         }
         let mut bundle = Bundle::clone(known);
-        removed.into_iter().for_each(|id| bundle.past.unmark_completed(id));
-        let kept = bundle.past.revisions.completed().next().map(|revision| GoalId::Revision(revision.id));
-        let pairs = kept.map(|id| handler.delivery.retained_pairs(&bundle, id)).unwrap_or_default();
-        bundle.proofs.proven =
-            pairs.into_iter().map(|(cluster, pair)| (cluster, handler.delivery.pairs.intern(pair))).collect();
-        bundle.proofs.missed.0.clear();
+        withdraw_completed(handler.delivery, &mut bundle, &removed);
         // An observer would apply the removed commit when it stops observing, so the planner must recall that.
         for (&cluster, &pair) in
             known.assigned().iter().filter(|(cluster, _)| handler.membership.is_observing(**cluster))

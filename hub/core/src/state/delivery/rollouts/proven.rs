@@ -2,14 +2,18 @@
 //!
 //! **Invariant:** content from a rollout that did not complete stays unproven, whichever rollout follows.
 
+use std::sync::Arc;
+
 use hub_desired::goal::Bits;
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use crate::state::backfill::GoalId;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::assignments::track_record::drop_needless_last_good;
 use crate::state::delivery::rollouts::approvals::record_approvals;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, ClusterId, Column, Effect, PairId};
+use crate::state::{Bundle, ClusterId, Column, Delivery, Effect, PairId, Revision};
 
 /// Call it before an unfinished rollout is replaced. The clusters that its waves have gone on without can still catch up.
 pub(in crate::state::delivery) fn record_missed(bundle: &mut Bundle) {
@@ -97,8 +101,7 @@ fn mark_goal_proven(bundle: &mut Bundle) {
         bundle.proofs.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
     } else {
         let earlier = std::mem::replace(&mut bundle.proofs.proven, bundle.goals.in_force.clone());
-        let is_completed = bundle.past.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
-        if rollout.is_rollback && !is_completed {
+        if rollout.is_rollback && !has_completed(bundle, &rollout) {
             // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
             bundle.proofs.unproven.0 |= earlier.changed_set(&bundle.goals.in_force) & &rollout.moved.0;
         }
@@ -148,6 +151,49 @@ pub(in crate::state::delivery) fn unmark_proven(bundle: &mut Bundle, clusters: &
             bundle.proofs.proven.remove(&cluster);
         }
     }
+}
+
+/// Makes the last completed revision besides `withdrawn` the proven one. Without one, new clusters wait for their wave.
+pub(in crate::state::delivery) fn withdraw_completed(
+    delivery: &mut Delivery,
+    bundle: &mut Bundle,
+    withdrawn: &[Digest],
+) {
+    withdrawn.iter().for_each(|id| bundle.past.unmark_completed(*id));
+    let kept = bundle.past.revisions.completed().next().map(|revision| GoalId::Revision(revision.id));
+    let pairs = kept.map(|id| delivery.retained_pairs(bundle, id)).unwrap_or_default();
+    bundle.proofs.proven = pairs.into_iter().map(|(cluster, pair)| (cluster, delivery.pairs.intern(pair))).collect();
+    bundle.proofs.missed.0.clear();
+}
+
+/// Call it when the automatic rollback of `failed` has begun. That rollout may only have brought a completed revision to
+/// further clusters, as after a relabel. A cluster that has nothing to return to withdraws nothing from the others.
+pub(super) fn withdraw_rolled_back(delivery: &mut Delivery, bundle: &mut Bundle, failed: &Rollout) {
+    let mut clusters = failed.failed.0.clone();
+    if !has_completed(bundle, failed) {
+        clusters &= &failed.approval_scope.exempt.0;
+    }
+    let goes_back = |cluster: &ClusterId| bundle.goal().contains_key(cluster) && !bundle.has_goal(*cluster);
+    let undone =
+        clusters.iter().filter(goes_back).filter_map(|cluster| Some((cluster, delivery.assigned(bundle, cluster)?)));
+    let undone = Vec::from_iter(undone);
+    if undone.is_empty() {
+        return;
+    }
+    let is_undone = |revision: &&Revision| {
+        let pairs = delivery.retained_pairs(bundle, GoalId::Revision(revision.id));
+        undone.iter().any(|(cluster, pair)| pairs.get(cluster) == Some(pair))
+    };
+    let withdrawn = Vec::from_iter(bundle.past.revisions.completed().take_while(is_undone).map(|revision| revision.id));
+    if !withdrawn.is_empty() {
+        withdraw_completed(delivery, bundle, &withdrawn);
+        // This described the withdrawn revision, and the earlier one may predate the count of approvers.
+        Arc::make_mut(&mut bundle.past.revisions).is_approved_by_people = false;
+    }
+}
+
+fn has_completed(bundle: &Bundle, rollout: &Rollout) -> bool {
+    bundle.past.revisions.completed().any(|revision| Some(revision.id) == rollout.revision)
 }
 
 /// Records the unproven clusters before a rollout is cut short. Its content is proven only in healthy clusters of

@@ -24,7 +24,7 @@ use crate::state::delivery::rollouts::actions::{reject, reject_pairs};
 use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::delivery::rollouts::history::archive_rollout;
 use crate::state::delivery::rollouts::observers::has_only_observed;
-use crate::state::delivery::rollouts::proven::record_unproven;
+use crate::state::delivery::rollouts::proven::{record_unproven, withdraw_rolled_back};
 use crate::state::delivery::rollouts::supersede::new_rollout;
 use crate::state::delivery::rollouts::withdrawal::extend_withdrawal_to_queue;
 use crate::state::rollout::{Attribution, Rollout, State};
@@ -154,6 +154,7 @@ pub(super) fn roll_back_failed(handler: &mut DeliveryHandler<'_>, bundle: &mut B
     if let Some(plan) = handler.ask_rollback(&next, |rules, view| rules.automatic_rollback(view, &next)) {
         let goal = plan.goal(handler.delivery, &next);
         start_rollback(handler, &mut next, goal, plan.revision, &plan.stranded);
+        withdraw_rolled_back(handler.delivery, &mut next, &rollout);
         *bundle = next;
     }
 }
