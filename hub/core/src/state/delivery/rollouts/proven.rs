@@ -42,8 +42,12 @@ pub(in crate::state::delivery) fn drop_unproven_variants(handler: &DeliveryHandl
     let Some(last) = bundle.rollout.as_ref().filter(|last| last.state == State::Done && !last.is_rollback) else {
         return;
     };
-    // The proofs of an inherited rollout are from the bundle's former name.
-    if last.entered.is_empty() {
+    // The proofs of an inherited rollout are from the bundle's former name. After a force-push, they are from
+    // an earlier rollout, whose variants no cluster need run any more.
+    let mut candidates = bundle.goals.stage.iter().flat_map(|stage| &stage.candidates);
+    let is_force_pushed =
+        candidates.any(|one| one.is_force_pushed && last.revision.is_some_and(|id| one.revisions.contains(&id)));
+    if last.entered.is_empty() || is_force_pushed && !has_completed(bundle, last) {
         return;
     }
     let variant = |pair: &PairId| handler.delivery.pairs.pair(*pair).map(|pair| pair.variant);
