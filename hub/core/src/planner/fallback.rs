@@ -24,7 +24,7 @@ use super::succession::RevertFinder;
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::state::rollout::{Rollout, State};
-use crate::state::{Bundle, ClusterId, Fleet, PairId};
+use crate::state::{Bundle, ClusterId, Fleet};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fallback {
@@ -52,7 +52,8 @@ pub(super) fn plan_fallback(
             || matches!(rollout.state, State::Aborted(_))
     };
     let Some(rollout) = bundle.rollout.as_deref() else { return Fallback::default() };
-    if bundle.proofs.proven().is_empty() && bundle.past.rollouts().is_empty() && bundle.past.transfers().is_empty() {
+    if bundle.proofs.proven().is_empty() && bundle.past.rollouts().is_empty() && bundle.past.transfers().is_empty()
+    {
         return Fallback::default();
     }
     // No dependency holds a cluster that is to lose the bundle, so it must not catch up either.
@@ -68,7 +69,7 @@ pub(super) fn plan_fallback(
     // An expedite lets only the goal itself through a freeze or a closed window.
     waiting -= &bundle.assignments.frozen().clusters.0;
     waiting -= inputs.windowed(&rollout.policy, plan.members.waves()).closed;
-    let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
+    let disproven = LazyCell::new(|| Disproven::of(fleet, bundle));
     let mut fallback = Fallback::default();
     let new =
         plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.assignments.removing().0));
@@ -76,7 +77,7 @@ pub(super) fn plan_fallback(
         |(cluster, pair)| {
             let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
             fallback.awaits_other_bundle |= !is_free;
-            is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
+            is_free && can_run(fleet, facts, *cluster, pair) && !disproven.rules_out(fleet, bundle, *cluster, pair)
         },
     );
     let installs: BTreeMap<ClusterId, Pair> = installs.collect();
@@ -93,7 +94,7 @@ pub(super) fn plan_fallback(
         slots.updating |= bundle.reports.unconfirmed().key_set() - &inputs.connectivity.disconnected;
     }
     let mut catch_ups = for_reconnected_clusters(fleet, (facts, hub), plan, rollout, missed.clusters());
-    catch_ups.retain(|_, (pair, _)| !disproven.contains(&pair.variant));
+    catch_ups.retain(|cluster, (pair, _)| !disproven.rules_out(fleet, bundle, *cluster, pair));
     for cluster in &with_slots(plan, rollout, slots, catch_ups.keys().copied().collect()) {
         let Some((pair, permit)) = catch_ups.remove(&cluster) else { continue };
         fallback.assignments.entry((Route::CatchUp, pair)).or_default().insert(cluster);
@@ -114,25 +115,46 @@ fn with_slots(plan: &BundlePlan<'_>, rollout: &Rollout, slots: &mut Slots, waiti
 
 /// Variants that failed or were aborted in some cluster and are healthy in none. `proven` can contain them: a manual
 /// rollback proves its release without waiting for healthy clusters, and a proven release can fail later.
-fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
-    // A new cluster's own variant is healthy nowhere, and only its variables may have been withdrawn.
-    let has_other_proof = |(cluster, pair): &(ClusterId, PairId)| {
-        !bundle.assigned().contains_key(cluster)
-            && bundle.proofs.proven().get(cluster).is_some_and(|proven| proven != pair)
-    };
-    let rejected = bundle.proofs.rejected_in().iter().filter(|rejection| !has_other_proof(rejection));
-    let rejected = rejected.filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
-    let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
-    if !variants.is_empty() {
+#[derive(Default)]
+struct Disproven {
+    variants: BTreeSet<Digest>,
+    /// Those that were withdrawn only together with new variables. A backfill renders the proven commit anew, so after an
+    /// upgrade of the hub it can yield such a variant, although the peers are healthy on that commit.
+    with_new_variables: BTreeSet<Digest>,
+}
+
+impl Disproven {
+    fn of(fleet: &Fleet, bundle: &Bundle) -> Self {
+        let mut found = Self::default();
+        for (cluster, id) in bundle.proofs.rejected_in() {
+            let Some(rejected) = fleet.pair_of(Some(*id)) else { continue };
+            match fleet.pair_of(bundle.proofs.proven().get(cluster).copied()) {
+                // A new cluster's own variant is healthy nowhere, and only its variables may have been withdrawn.
+                Some(proven) if proven != rejected && !bundle.assigned().contains_key(cluster) => continue,
+                Some(proven) if proven.variables != rejected.variables => {
+                    found.with_new_variables.insert(rejected.variant)
+                }
+                _ => found.variants.insert(rejected.variant),
+            };
+        }
+        if found.variants.is_empty() && found.with_new_variables.is_empty() {
+            return found;
+        }
         // After a rename, the peers still run the bundle under its old name.
         let removed = fleet.bundles().values().map(|other| &**other).filter(|other| !other.declaration.declared());
         for owner in removed.chain([bundle]) {
             for pair in owner.reports.settled().iter().filter_map(|cluster| fleet.assigned(owner, cluster)) {
-                variants.remove(&pair.variant);
+                found.variants.remove(&pair.variant);
+                found.with_new_variables.remove(&pair.variant);
             }
         }
+        found
     }
-    variants
+
+    fn rules_out(&self, fleet: &Fleet, bundle: &Bundle, cluster: ClusterId, pair: &Pair) -> bool {
+        let is_proven = fleet.pair_of(bundle.proofs.proven().get(&cluster).copied()) == Some(*pair);
+        self.variants.contains(&pair.variant) || !is_proven && self.with_new_variables.contains(&pair.variant)
+    }
 }
 
 fn can_run(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId, pair: &Pair) -> bool {
