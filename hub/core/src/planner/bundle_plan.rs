@@ -20,7 +20,7 @@ use super::succession::HeadStart;
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::state::command::BundleMoves;
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, ClusterId, Finding, Fleet};
+use crate::state::{Bundle, ClusterId, Finding, Fleet, has_reverted_assignment};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
 /// bundles whose waves or windows never coincide would wait for each other forever.
@@ -161,10 +161,16 @@ impl<'a> BundlePlan<'a> {
 
     pub(super) fn find_taken_back(&mut self, disconnected: &RoaringBitmap) {
         let bundle = self.bundle;
+        // A new or replaced cluster has nothing else to keep, and gets the release that its peers run.
+        let installs_proven = |cluster: &ClusterId| {
+            !bundle.reports.installed().contains(*cluster)
+                && !bundle.assignments.applied().has_earlier(*cluster)
+                && bundle.proofs.proven().get(cluster) == bundle.assigned().get(cluster)
+        };
         let is_taken_back = |cluster: &ClusterId| {
-            let commit = bundle.assignments.commits().get(*cluster);
             bundle.reports.unconfirmed().contains_key(cluster)
-                && commit.is_some_and(|commit| bundle.past.changes().was_taken_back(commit) == Some(true))
+                && has_reverted_assignment(bundle, *cluster)
+                && !installs_proven(cluster)
         };
         let away = (disconnected & &self.members.off_goal) - &bundle.assignments.frozen().taken_back.0;
         let away = away - self.holds.of(Reason::Recovery) - self.holds.of(Reason::Observing);

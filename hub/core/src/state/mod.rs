@@ -59,6 +59,7 @@ pub use collections::{Column, Grouped, Interner, PairId, PairIds};
 pub use delivery::assignments::applied::{AppliedContent, Deployed};
 pub use delivery::assignments::moves::{HeldDeletion, held_digest};
 pub use delivery::assignments::parking::Frozen;
+pub(crate) use delivery::assignments::parking::has_reverted_assignment;
 pub use delivery::assignments::track_record::TrackRecord;
 pub use delivery::bundle::{
     Assignments, Bundle, Declaration, Deletions, Goals, GuardHold, Past, Proofs, Reports, StoredBundle,

@@ -66,6 +66,11 @@ impl AppliedContent {
         clusters - &self.current.0 - &self.started.0
     }
 
+    /// Whether the cluster has begun to apply anything before its assignment.
+    pub(crate) fn has_earlier(&self, cluster: ClusterId) -> bool {
+        self.earlier.contains_key(&cluster) || self.abandoned.contains_key(&cluster)
+    }
+
     pub fn is_truncated(&self, cluster: ClusterId) -> bool {
         self.truncated.contains(cluster)
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::state::delivery::assignments::parking::has_reverted_assignment;
 use crate::state::delivery::bundle::{adopt_guard, update_rollout_health};
 use crate::state::delivery::restores::evidence::forget_missing;
 use crate::state::delivery::rollouts::approvals::update_exemptions;
@@ -51,7 +52,9 @@ pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<
         let Some(&pair) = known.assigned().get(&number).filter(|_| known.rollout.is_some()) else { continue };
         let has_reverted = known.reports.reverted().contains(number);
         let has_failed = has_failed_release(known, number) || handler.view().has_failed_revision(known, number);
-        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed {
+        // A new cluster gets the proven revision even after its revert.
+        let is_taken_back = has_reverted_assignment(known, number) && known.proofs.proven.get(&number) != Some(&pair);
+        if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed || is_taken_back {
             let mut bundle = Bundle::clone(known);
             bundle.mark_removed(number);
             forget_missing(&mut bundle, number);

@@ -121,6 +121,12 @@ pub(in crate::state::delivery) fn catches_up_in_rollback(bundle: &Bundle, cluste
         && !goes_back(bundle, cluster)
 }
 
+/// Whether Git has taken back the commit of a cluster's assignment, and the goal has other content.
+pub(crate) fn has_reverted_assignment(bundle: &Bundle, cluster: ClusterId) -> bool {
+    let commit = bundle.assignments.commits.get(cluster);
+    !bundle.has_goal(cluster) && commit.is_some_and(|commit| bundle.past.changes.was_taken_back(commit) == Some(true))
+}
+
 pub(super) fn park_taken_back(bundle: &mut Bundle, clusters: &RoaringBitmap, moved: &mut BTreeSet<u32>) {
     if clusters.is_empty() {
         return;
