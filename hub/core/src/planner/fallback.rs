@@ -52,7 +52,7 @@ pub(super) fn plan_fallback(
             || matches!(rollout.state, State::Aborted(_))
     };
     let Some(rollout) = bundle.rollout.as_deref() else { return Fallback::default() };
-    if bundle.proofs.proven().is_empty() && bundle.past.rollouts().is_empty() && bundle.past.transfers().is_empty()
+    if bundle.proofs.proven().is_empty() && bundle.past.rollouts().is_empty() && bundle.past.before_rename().is_empty()
     {
         return Fallback::default();
     }

@@ -107,6 +107,7 @@ impl Bundle {
         // Records of rollouts keep naming it, and `frozen` is updated at the end of the entry.
         self.goals.other_stages.0.remove(cluster);
         self.goals.relabels.forget(cluster);
+        self.past.before_rename.remove(&cluster);
         self.deletions.deleted.remove(&cluster);
         self.deletions.emptied.remove(&cluster);
         self.proofs.track_record.forget(cluster);

@@ -31,6 +31,7 @@ pub(super) fn used_pairs(delivery: &Delivery) -> PairIds {
                 .chain(bundle.proofs.track_record.pairs())
                 .chain(bundle.proofs.recalled.iter().flat_map(|recalled| recalled.awaited.values()))
                 .chain(bundle.past.transfers.iter().flat_map(|transfer| transfer.pairs()))
+                .chain(bundle.past.before_rename.values())
                 .chain(bundle.proofs.withdrawal.iter().flat_map(|withdrawal| withdrawal.pairs()))
                 .chain(bundle.goals.stage.iter().flat_map(|stage| stage.pairs()))
                 .chain(bundle.proofs.rejected_in.iter().map(|(_, pair)| pair))

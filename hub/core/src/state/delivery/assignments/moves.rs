@@ -17,6 +17,7 @@ use crate::state::delivery::assignments::parking::{catches_up_in_rollback, park_
 use crate::state::delivery::assignments::track_record::{record_failed_catch_ups, record_failures, record_unrepaired};
 use crate::state::delivery::bundle::GuardHold;
 use crate::state::delivery::releases::reverted_commits::record_deployed_anyway;
+use crate::state::delivery::releases::revived::record_origin_commit;
 use crate::state::delivery::releases::withheld::drop_withheld_from_proven;
 use crate::state::delivery::restores::evidence::forget_missing;
 use crate::state::delivery::rollouts::application::{follow_findings, record_baselines};
@@ -120,6 +121,7 @@ pub(in crate::state::delivery) fn apply_moves(
     }
     if let Some(origin) = &moves.withdrawn_in {
         inherit_withdrawal(handler, &mut bundle, origin);
+        record_origin_commit(handler.delivery, &mut bundle);
     }
     update_proven(&mut bundle, &moves.steps);
     if moves.steps.contains(&Step::End) {

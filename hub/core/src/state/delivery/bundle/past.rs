@@ -6,7 +6,8 @@ use imbl::{OrdMap, Vector};
 use proto_model::Digest;
 
 use crate::state::{
-    ClusterId, CommitResults, GoalChanges, Grouped, PastTransfer, Release, RevertedChange, Revisions, RolloutRecord,
+    ClusterId, Column, CommitResults, GoalChanges, Grouped, PairId, PastTransfer, Release, RevertedChange, Revisions,
+    RolloutRecord,
 };
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,6 +29,9 @@ pub struct Past {
     pub(in crate::state::delivery) results: Arc<CommitResults>,
     /// Oldest first.
     pub(in crate::state::delivery) transfers: Vector<PastTransfer>,
+    /// After a folder's rename, until a revision completes: the former bundle's last completed commit, as rendered for the
+    /// clusters that have joined since. From level 12.
+    pub(in crate::state::delivery) before_rename: Column<PairId>,
 }
 
 impl Past {
@@ -69,6 +73,10 @@ impl Past {
 
     pub fn transfers(&self) -> &Vector<PastTransfer> {
         &self.transfers
+    }
+
+    pub(crate) fn before_rename(&self) -> &Column<PairId> {
+        &self.before_rename
     }
 
     /// The last commit that changed the goal from Git.

@@ -124,6 +124,8 @@ pub struct StoredBundle {
     pub changes: Arc<GoalChanges>,
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     pub past_transfers: Vector<PastTransfer>,
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
+    pub before_rename: Column<PairId>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
@@ -197,6 +199,7 @@ impl From<Bundle> for StoredBundle {
             joint_failure: proofs.joint_failure,
             changes: past.changes,
             past_transfers: past.transfers,
+            before_rename: past.before_rename,
             depends_on: declaration.depends_on,
             keeps_stuck_pods: declaration.keeps_stuck_pods,
             overrides: declaration.overrides,
@@ -209,6 +212,7 @@ impl From<Bundle> for StoredBundle {
 impl From<StoredBundle> for Bundle {
     fn from(mut stored: StoredBundle) -> Self {
         let reports = stored.take_reports();
+        let past = stored.take_past();
         Self {
             declaration: Declaration {
                 path: stored.path,
@@ -230,18 +234,7 @@ impl From<StoredBundle> for Bundle {
                 other_stages: stored.other_stages,
                 relabels: stored.relabels,
             },
-            past: Past {
-                rollouts: stored.history,
-                release: stored.release,
-                releases: stored.releases,
-                revisions: stored.revisions,
-                charts: stored.charts,
-                behind_since: stored.behind_since,
-                reverted_changes: stored.reverted_changes,
-                changes: stored.changes,
-                results: stored.results,
-                transfers: stored.past_transfers,
-            },
+            past,
             assignments: Assignments {
                 pairs: stored.assigned,
                 removing: stored.removing,
@@ -280,6 +273,22 @@ impl From<StoredBundle> for Bundle {
 }
 
 impl StoredBundle {
+    fn take_past(&mut self) -> Past {
+        Past {
+            rollouts: take(&mut self.history),
+            release: self.release,
+            releases: take(&mut self.releases),
+            revisions: take(&mut self.revisions),
+            charts: take(&mut self.charts),
+            behind_since: take(&mut self.behind_since),
+            reverted_changes: take(&mut self.reverted_changes),
+            changes: take(&mut self.changes),
+            results: take(&mut self.results),
+            transfers: take(&mut self.past_transfers),
+            before_rename: take(&mut self.before_rename),
+        }
+    }
+
     fn take_reports(&mut self) -> Reports {
         Reports {
             unconfirmed: take(&mut self.unconfirmed),

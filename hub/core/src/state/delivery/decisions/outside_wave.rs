@@ -113,8 +113,15 @@ impl DeliveryView<'_> {
         clusters: &RoaringBitmap,
     ) -> BTreeMap<ClusterId, Pair> {
         let Some(rollout) = bundle.rollout.as_ref().filter(|_| !clusters.is_empty()) else { return BTreeMap::new() };
-        let new = clusters.iter().filter(|cluster| !bundle.assigned().contains_key(cluster)).collect();
-        let installs = BTreeMap::from_iter(self.delivery.first_installs(bundle, &new));
+        let new: RoaringBitmap = clusters.iter().filter(|cluster| !bundle.assigned().contains_key(cluster)).collect();
+        let renamed = |cluster: ClusterId| {
+            Some((cluster, self.delivery.pair_of(bundle.past.before_rename.get(&cluster).copied())?))
+        };
+        let installs = if bundle.proofs.proven.is_empty() {
+            BTreeMap::from_iter(new.iter().filter_map(renamed))
+        } else {
+            BTreeMap::from_iter(self.delivery.first_installs(bundle, &new))
+        };
         let passed = partly_passed(self, bundle);
         let mut targets = BTreeMap::new();
         for (group, members) in groups.iter().filter(|(_, members)| !members.is_disjoint(clusters)) {
@@ -122,14 +129,7 @@ impl DeliveryView<'_> {
             for cluster in members & clusters {
                 let target = match self.delivery.assigned(bundle, cluster) {
                     Some(assigned) => self.catch_up(bundle, &passed, cluster, assigned),
-                    None => {
-                        let renamed = || {
-                            self.delivery
-                                .pair_of(bundle.past.content_before_rename(cluster))
-                                .filter(|_| bundle.proofs.proven.is_empty())
-                        };
-                        self.first_install(bundle, &cleared, cluster, installs.get(&cluster).copied().or_else(renamed))
-                    }
+                    None => self.first_install(bundle, &cleared, cluster, installs.get(&cluster).copied()),
                 };
                 targets.extend(target.map(|pair| (cluster, pair)));
             }

@@ -18,5 +18,5 @@ pub(in crate::state) mod relabels;
 pub(in crate::state::delivery) mod rename;
 pub(in crate::state) mod reverted_commits;
 pub(in crate::state) mod revisions;
-mod revived;
+pub(super) mod revived;
 pub(in crate::state::delivery) mod withheld;

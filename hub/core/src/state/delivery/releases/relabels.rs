@@ -70,7 +70,7 @@ fn open_goals(bundle: &Bundle) -> impl Iterator<Item = &Column<PairId>> {
 }
 
 fn drop_earlier_revisions_of(delivery: &Delivery, bundle: &mut Bundle, cluster: ClusterId) {
-    bundle.past.set_content_before_rename(cluster, None);
+    bundle.past.before_rename.remove(&cluster);
     let before = bundle.clone();
     let mut contents = delivery.contents_of(&before, cluster);
     contents.iter_mut().rev().skip(1).for_each(|content| *content = None);

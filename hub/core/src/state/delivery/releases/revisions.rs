@@ -386,6 +386,7 @@ impl Past {
     /// Makes a revision the default target of later rollbacks.
     pub(in crate::state::delivery) fn mark_completed(&mut self, id: Digest) {
         self.unmark_completed(id);
+        self.before_rename.clear();
         let completed = &mut Arc::make_mut(&mut self.revisions).completed;
         completed.push(id);
         completed.drain(..completed.len().saturating_sub(limits::RELEASES_KEPT));

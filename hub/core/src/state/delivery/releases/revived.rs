@@ -8,15 +8,18 @@
 //! |---|---|
 //! | is rolled back, and `shop` follows | as `shop`, like its peers |
 //! | has not completed its first rollout | as `web`, because `shop` is being removed |
+//! | repeats a release that was withdrawn in `shop` | the same |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::goal::Pair;
+use proto_model::Digest;
 
 use super::backfill::{Backfill, BackfillRequest, GoalId, RetainedGoal, fill_revisions};
+use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
-use crate::state::{Bundle, ClusterId, Delivery};
+use crate::state::{Bundle, ClusterId, Delivery, is_same_source};
 
 /// The declared bundle that has taken objects over from an undeclared one.
 struct Successor<'a> {
@@ -26,28 +29,64 @@ struct Successor<'a> {
     commit: &'a str,
 }
 
-fn successor<'a>(delivery: &'a Delivery, name: &str, former: &Bundle) -> Option<Successor<'a>> {
+fn successor<'a>(delivery: &'a Delivery, name: &str, former: &'a Bundle) -> Option<Successor<'a>> {
     if former.declaration.declared || former.goals.stale || former.assigned().is_empty() {
         return None;
     }
-    let is_waiting = |own: &str, bundle: &Bundle| {
+    let commit = |own: &str, bundle: &'a Bundle| {
         if former.is_rolling_back() {
-            return former.followed_rollback().is_some() && bundle.is_rolling_back();
+            let follows = former.followed_rollback().is_some() && bundle.is_rolling_back();
+            return if follows { bundle.past.commit_before_transfer(name) } else { None };
+        }
+        let is_unfinished = (bundle.is_soaking() || bundle.has_stopped()) && !bundle.is_rolling_back();
+        if !is_unfinished || !bundle.proofs.proven.is_empty() {
+            return None;
+        }
+        if is_withdrawn_rename(delivery, name, own, bundle) {
+            // A force-push may have removed that commit since.
+            let recorded = &bundle.proofs.withdrawal.as_ref()?.origin_commit;
+            return commit_for_new_clusters(former).filter(|commit| commit == recorded);
         }
         // After a merge or a split, no single bundle stands for the former one.
         let is_rename = bundle.past.revision_before_first_transfer().is_some()
             && bundle.past.transfer_partners().all(|partner| partner == name)
             && former.past.transfer_partners().all(|partner| partner == own);
-        is_rename
-            && bundle.proofs.proven.is_empty()
-            && (bundle.is_soaking() || bundle.has_stopped())
-            && !bundle.is_rolling_back()
+        if is_rename { bundle.past.commit_before_transfer(name) } else { None }
     };
-    let mut others =
-        delivery.bundles.iter().filter(|(own, bundle)| bundle.declaration.declared && is_waiting(own, bundle));
-    others.find_map(|(own, bundle)| {
-        Some(Successor { name: own, bundle, commit: bundle.past.commit_before_transfer(name)? })
-    })
+    let mut others = delivery.bundles.iter().filter(|(_, bundle)| bundle.declaration.declared);
+    others.find_map(|(own, bundle)| Some(Successor { name: own, bundle, commit: commit(own, bundle)? }))
+}
+
+/// Whether `bundle` has the objects of a release that was withdrawn in `former`. No cluster hands them over then, so only
+/// the withdrawal links the two.
+fn is_withdrawn_rename(delivery: &Delivery, former: &str, name: &str, bundle: &Bundle) -> bool {
+    let Some(withdrawal) = &bundle.proofs.withdrawal else { return false };
+    if withdrawal.origin.as_deref() != Some(former) || !bundle.past.transfers.is_empty() {
+        return false;
+    }
+    // Another bundle that leaves or enters those clusters may be part of a merge or a split.
+    let leaves_or_enters = |other: &Bundle| {
+        let is_new_or_gone = !other.declaration.declared || other.past.revisions.completed().next().is_none();
+        is_new_or_gone && withdrawal.samples.iter().any(|sample| !other.has_goal(sample.cluster))
+    };
+    let mut others = delivery.bundles.iter().filter(|(other, _)| *other != former && *other != name);
+    !others.any(|(other, bundle)| is_same_source(other, name) && leaves_or_enters(bundle))
+}
+
+/// Call it when a bundle has inherited a withdrawal.
+pub(in crate::state::delivery) fn record_origin_commit(delivery: &Delivery, bundle: &mut Bundle) {
+    let Some(withdrawal) = bundle.proofs.withdrawal.as_mut().map(Arc::make_mut) else { return };
+    let origin = withdrawal.origin.as_ref().and_then(|origin| delivery.bundles.get(origin));
+    withdrawal.origin_commit = origin.and_then(|origin| commit_for_new_clusters(origin)).unwrap_or_default().into();
+}
+
+/// The last commit that a bundle completed before it left Git or gave objects away, if that has all its approvals.
+pub(in crate::state::delivery) fn commit_for_new_clusters(bundle: &Bundle) -> Option<&str> {
+    if has_unapproved_proof(bundle) {
+        return None;
+    }
+    let last = bundle.past.revisions.completed().find(|revision| revision.release != Digest::default())?;
+    (!last.commit.is_empty()).then_some(&last.commit)
 }
 
 /// `None` unless the peers of a new cluster run this bundle, and Git no longer has it.
@@ -63,7 +102,7 @@ pub(super) fn request(view: &DeliveryView<'_>, name: &str, former: &Bundle) -> O
                 && !bundle.assignments.unrestored.contains_key(cluster)
                 && !former.goal().contains_key(cluster)
         } else {
-            !bundle.assignments.is_deployed_to(*cluster) && bundle.past.content_before_rename(*cluster).is_none()
+            !bundle.assignments.is_deployed_to(*cluster) && !bundle.past.before_rename.contains_key(cluster)
         };
         has_joined && lacks_content && !former.assignments.is_deployed_to(*cluster)
     };
@@ -119,10 +158,6 @@ pub(super) fn backfill(handler: &mut DeliveryHandler<'_>, command: &Backfill) {
         former.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
         handler.delivery.bundles.insert(command.bundle.clone(), Arc::new(former));
     } else if let Some(name) = successor(handler.delivery, &command.bundle, &former).map(|one| one.name.to_owned()) {
-        handler.delivery.edit(&name, |bundle| {
-            for (cluster, pair) in pairs {
-                bundle.past.set_content_before_rename(cluster, Some(pair));
-            }
-        });
+        handler.delivery.edit(&name, |bundle| bundle.past.before_rename.extend(pairs));
     }
 }

@@ -26,8 +26,8 @@ use crate::state::backfill::GoalId;
 use crate::state::command::BundleMoves;
 use crate::state::delivery::assignments::track_record::{has_worked, inherit_track_record};
 use crate::state::delivery::decisions::target::is_ruled_out;
+use crate::state::delivery::releases::revived::commit_for_new_clusters;
 use crate::state::delivery::rollouts::actions::reject;
-use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::delivery::rollouts::rollback::{replace_goal_for_rollback, revision_of};
 use crate::state::delivery::rollouts::shared_commits::take_dependents_back;
 use crate::state::delivery::rollouts::supersede::{as_failed, start_next_rollout};
@@ -56,14 +56,11 @@ pub struct PastTransfer {
     /// The commit of its last completed revision, for new clusters; empty if there is none. From level 12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     other_commit: String,
-    /// After a rename: that commit's content for the clusters that have joined since. From level 12.
-    #[serde(default, skip_serializing_if = "Column::is_empty")]
-    newcomers: Column<PairId>,
 }
 
 impl PastTransfer {
     pub(in crate::state::delivery) fn pairs(&self) -> impl Iterator<Item = &PairId> {
-        self.other_pairs.values().chain(self.newcomers.values())
+        self.other_pairs.values()
     }
 }
 
@@ -87,7 +84,7 @@ pub(in crate::state::delivery) fn record_transfer(
     let is_same = |transfer: &PastTransfer| transfer.revision == revision && transfer.other == other_name;
     if !bundle.past.transfers.iter().any(is_same) {
         let is_first = bundle.past.revisions.iter().next().is_some_and(|first| first.id == revision)
-            && bundle.assignments.pairs.is_empty();
+            && bundle.assignments.pairs.keys().all(|cluster| bundle.past.before_rename.contains_key(cluster));
         let earlier =
             other.last_completed_revision().or_else(|| other.past.revisions.iter().rev().nth(1)).filter(|_| is_first);
         let targets = bundle.goals.in_force.keys().copied().collect();
@@ -104,7 +101,6 @@ pub(in crate::state::delivery) fn record_transfer(
             other_guard: other.deletions.guard.clone(),
             other_path: other.declaration.path.clone(),
             other_commit: String::new(),
-            newcomers: Column::new(),
         });
         bundle.past.transfers =
             bundle.past.transfers.skip(bundle.past.transfers.len().saturating_sub(limits::RELEASES_KEPT));
@@ -318,17 +314,6 @@ pub(super) fn begin_following(
 }
 
 impl Past {
-    pub(in crate::state::delivery) fn content_before_rename(&self, cluster: ClusterId) -> Option<PairId> {
-        self.transfers.iter().find_map(|transfer| transfer.newcomers.get(&cluster)).copied()
-    }
-
-    pub(in crate::state::delivery) fn set_content_before_rename(&mut self, cluster: ClusterId, pair: Option<PairId>) {
-        for transfer in self.transfers.iter_mut() {
-            transfer.newcomers.remove(&cluster);
-            transfer.newcomers.extend(pair.map(|pair| (cluster, pair)));
-        }
-    }
-
     /// The commit that a bundle had completed when it gave this one objects.
     pub(in crate::state::delivery) fn commit_before_transfer(&self, other: &str) -> Option<&str> {
         let transfer = self.transfers.iter().rfind(|transfer| transfer.other == other)?;
@@ -374,8 +359,7 @@ pub(in crate::state::delivery) fn keep_proofs_of_previous_owners(
         let Some(old) = handler.delivery.bundles.get(from).filter(|old| !old.is_rolling_back()).cloned() else {
             continue;
         };
-        let mut completed = old.past.revisions.completed().filter(|revision| revision.release != Digest::default());
-        let commit = completed.next().filter(|_| !has_unapproved_proof(&old)).map(|revision| &revision.commit);
+        let commit = commit_for_new_clusters(&old);
         let good =
             clusters.0.iter().filter_map(|cluster| Some((cluster, before_failure(handler.delivery, &old, cluster)?)));
         let good = Vec::from_iter(good);
@@ -386,7 +370,7 @@ pub(in crate::state::delivery) fn keep_proofs_of_previous_owners(
             let current = new.current_revision().map(|revision| revision.id);
             let is_new = |transfer: &&mut PastTransfer| transfer.other == from && Some(transfer.revision) == current;
             for transfer in new.past.transfers.iter_mut().filter(is_new) {
-                transfer.other_commit = commit.cloned().unwrap_or_default();
+                transfer.other_commit = commit.unwrap_or_default().into();
                 let recorded =
                     Vec::from_iter(good.iter().filter(|(cluster, _)| transfer.other_pairs.contains_key(cluster)));
                 transfer.other_pairs.extend(recorded.into_iter().copied());

@@ -33,6 +33,9 @@ const SAMPLES_MAX: usize = 8;
 pub struct Withdrawal {
     /// The bundle in which the release was withdrawn, if that is another one.
     pub origin: Option<String>,
+    /// The commit that `origin` had completed, for new clusters; empty if there is none. From level 12.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(in crate::state::delivery) origin_commit: String,
     pub clusters: Bits,
     /// One cluster for each kind of change that the release made.
     pub samples: Vec<WithdrawnPair>,
@@ -147,6 +150,7 @@ pub(in crate::state::delivery) fn record_withdrawal(
     let commit = rollout.commit.clone();
     bundle.proofs.withdrawal = Some(Arc::new(Withdrawal {
         origin: None,
+        origin_commit: String::new(),
         failed_with: None,
         awaits_rendering: false,
         clusters: Bits(pairs.iter().map(|(cluster, _)| *cluster).collect()),
