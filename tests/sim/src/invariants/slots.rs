@@ -55,7 +55,8 @@ impl Moves<'_> {
         {
             updating -= &rollout.blocked.0;
         }
-        let waiting = bundle.with_effect(|effect| !effect.counts_against_release()) & &rollout.blocked.0;
+        let waiting =
+            rollout.application.clusters_where(|effect| !effect.counts_against_release()) & &rollout.blocked.0;
         let lost = (&waiting | &rollout.failed.0).intersection_len(&rollout.members.0);
         let is_tolerated = !waiting.is_empty() && lost <= rollout.policy.failure_budget.of(rollout.members.0.len());
         if context.exemptions.applies(Exemption::ToleratedWaitTakesNoSlot, is_tolerated) {

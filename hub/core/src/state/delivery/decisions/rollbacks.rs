@@ -94,11 +94,14 @@ pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> O
         let assigned = delivery.assigned(bundle, cluster);
         let is_uncleared = content.contains_key(&cluster) && !gets_ceiling(cluster);
         target.is_cleared_everywhere &= !is_uncleared;
-        let has_only_origin =
-            is_uncleared && !earlier.contains_key(&cluster) && bundle.past.revision_before_first_transfer().is_some();
+        let origin = bundle.past.revision_before_first_transfer();
+        let has_only_origin = is_uncleared && !earlier.contains_key(&cluster) && origin.is_some();
         let returns_to_origin = has_only_origin || !content.contains_key(&cluster) && bundle.past.is_origin(to);
         if returns_to_origin && bundle.past.was_installed_by_transfer(cluster) {
             // Its objects return to the bundle that had them then.
+            if has_only_origin && let Some(origin) = origin {
+                target.further_back.entry(origin.commit.clone()).or_default().insert(cluster);
+            }
             continue;
         }
         let pair = match earlier.get(&cluster) {

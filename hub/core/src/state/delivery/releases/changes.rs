@@ -45,9 +45,9 @@ struct GoalChange {
     /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
     fingerprint: u64,
     is_reverted: bool,
-    /// Whether the hub only rendered the same files differently while that commit was the head. From level 12.
+    /// Whether that commit did not edit the bundle: the hub rendered it differently, or a new cluster got its values. From level 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_rerendering: bool,
+    is_incidental: bool,
     /// The clusters that it changed, if those are only a few of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     only: Option<Bits>,
@@ -164,13 +164,13 @@ impl GoalChanges {
     /// The last commit that edited the bundle, up to `commit`; empty if that is the bundle's first content.
     pub(in crate::state::delivery) fn commit_at(&self, sources: &Sources, commit: &str) -> &str {
         let included = self.list.get(..=self.index_at(sources, commit)).unwrap_or_default();
-        included.iter().rfind(|change| !change.is_rerendering).map_or("", |change| &change.commit)
+        included.iter().rfind(|change| !change.is_incidental).map_or("", |change| &change.commit)
     }
 
-    /// Call it after [`record_change`], if `commit` has not edited the bundle.
-    pub(super) fn mark_as_rerendering(&mut self, commit: &str) {
-        if let Some(last) = self.list.last_mut().filter(|last| last.commit == commit) {
-            last.is_rerendering = true;
+    /// Call it after [`record_change`], if that commit has not edited the bundle.
+    pub(super) fn mark_as_incidental(&mut self) {
+        if let Some(last) = self.list.last_mut() {
+            last.is_incidental = true;
         }
     }
 
@@ -195,7 +195,7 @@ impl GoalChanges {
     ) -> impl DoubleEndedIterator<Item = SharedChange<'a>> {
         self.list.iter().enumerate().filter_map(|(own, change)| {
             let (other, same) = others.list.iter().enumerate().rfind(|(_, same)| same.commit == change.commit)?;
-            let edits_both = !change.commit.is_empty() && !change.is_rerendering && !same.is_rerendering;
+            let edits_both = !change.commit.is_empty() && !change.is_incidental && !same.is_incidental;
             let stands = edits_both && !change.is_reverted;
             let only = [change.only.as_ref(), same.only.as_ref()];
             stands.then_some(SharedChange {
@@ -285,7 +285,7 @@ impl GoalChanges {
             only = only.zip(first.only.as_ref()).map(|(now, first)| Bits(now.0 | &first.0));
             only.take_if(|only| only.0.len() > LISTED_CLUSTERS_MAX as u64);
         }
-        let is_rerendering = repeated.as_ref().is_some_and(|first| first.is_rerendering);
+        let is_incidental = repeated.as_ref().is_some_and(|first| first.is_incidental);
         let image_policies = repeated.map_or_else(|| image_policies.clone(), |first| first.image_policies);
         if let Some(same) = self.list.iter().rposition(|earlier| earlier.fingerprint == fingerprint) {
             for (index, change) in self.list.iter_mut().enumerate().skip(same) {
@@ -297,7 +297,7 @@ impl GoalChanges {
             image_policies,
             fingerprint,
             is_reverted: false,
-            is_rerendering,
+            is_incidental,
             only,
             content: Some(Arc::new(content)),
             passed_over: None,

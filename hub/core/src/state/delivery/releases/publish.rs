@@ -192,8 +192,14 @@ fn record_head(
     let now = candidate.unwrap_or(&bundle.goals.in_force).clone();
     let has_edited = bundle.past.changes.last_commit() == Some(commit);
     record_change(handler, &head.bundle, &mut bundle, [before, &now], commit, &head.image_policies);
-    if head.is_rerendering && !has_edited {
-        Arc::make_mut(&mut bundle.past.changes).mark_as_rerendering(commit);
+    let is_joining = |cluster: ClusterId| {
+        let earlier = before.get(&cluster);
+        let lacked_values = handler.delivery.is_withheld(earlier) && !handler.delivery.is_pending(earlier);
+        (earlier.is_none() || lacked_values) && !bundle.assigned().contains_key(&cluster)
+    };
+    let is_recorded = !has_edited && bundle.past.changes.last_commit() == Some(commit);
+    if is_recorded && (head.is_rerendering || before.changed_keys(&now).all(is_joining)) {
+        Arc::make_mut(&mut bundle.past.changes).mark_as_incidental();
     }
     handler.delivery.bundles.insert(head.bundle.clone(), Arc::new(bundle));
 }
