@@ -39,7 +39,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with: {go-version: "1.26", cache: false}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
     - run: .ci/prepare test
     - run: sysctl --ignore --write kernel.apparmor_restrict_unprivileged_userns=0

@@ -20,7 +20,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - run: make check-tag dist-cli
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v6
       with: {name: mac, path: dist}
 
   linux:
@@ -47,9 +47,9 @@ jobs:
       with: {persist-credentials: false}
     - uses: actions/setup-go@v6
       with: {go-version: "1.26", cache: false}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {name: mac, path: dist}
     - run: .ci/prepare dist
     - run: make dist
