@@ -149,8 +149,13 @@ pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<St
         )
     });
     let split = super::application::rollback_warnings(&after, name, after.bundles().get(name)?);
-    let lapsed = super::lapse::rollback_warning(fleet.bundles().get(name)?, to);
-    lapsed.into_iter().chain(partners).chain(dependents).chain(split).reduce(|all, next| format!("{all}; {next}"))
+    let bundle = fleet.bundles().get(name)?;
+    let ahead = list_clusters(fleet, &bundle.past.clusters_ahead_of_origin(to)).map(|clusters| {
+        format!("warning: a newer, unfinished release had reached {clusters} before the move, and is restored there")
+    });
+    let lapsed = super::lapse::rollback_warning(bundle, to);
+    let notes = lapsed.into_iter().chain(partners).chain(ahead).chain(dependents).chain(split);
+    notes.reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {

@@ -1,6 +1,6 @@
 //! Takes seeded charts with hooks through their life, with Drover and with the real Helm, and compares the results.
 //!
-//! Each expected difference is a row of "Differences from Helm" in `docs/guides/helm.md`.
+//! Each expected difference is a row of "Differences from Helm" in `docs/reference/helm.md`.
 
 use std::collections::BTreeMap;
 

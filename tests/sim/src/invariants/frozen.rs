@@ -91,7 +91,9 @@ impl Model {
             for (cluster, known) in before.clusters().iter().filter(|(_, known)| before.is_resynced(known)) {
                 let was = old.and_then(|old| before.assigned(old, known.number));
                 let is = after.assigned(bundle, known.number);
-                if was == is {
+                // A replaced cluster is empty, so taking a withdrawn assignment from it changes nothing there.
+                let is_replaced = after.clusters().get(cluster).is_some_and(|now| now.incarnation != known.incarnation);
+                if was == is || is.is_none() && is_replaced {
                     continue;
                 }
                 let deployment = (known.number, name.clone());

@@ -51,6 +51,14 @@ fn check_moves(
     let maintenance = maintenance(before, context.catalog);
     // Leaving clusters and removals that follow a transfer are exempt.
     let mut given = pacing::assigned_clusters(moves, before) - pacing::removed_by_transfer(entry, moves, bundle);
+    // So is the removal from a cluster that already has the bundle of its new stage.
+    let has_new_stage = |cluster: &u32| {
+        let mut others =
+            after.bundles().iter().filter(|(name, other)| **name != moves.bundle && other.goals.stage().is_some());
+        bundle.goals.other_stages().contains(*cluster)
+            && others.any(|(_, other)| other.assigned().contains_key(cluster))
+    };
+    given -= given.iter().filter(has_new_stage).collect::<RoaringBitmap>();
     // A cluster that moves jointly with another bundle may use that bundle's window.
     given -= pacing::moved_jointly(entry, moves) & with_windows(entry, moves, before, &maintenance);
     moves.fallbacks.iter().for_each(|(_, clusters)| given |= &clusters.0);

@@ -213,6 +213,8 @@ fn change_current_rollout(
         RolloutAction::Abort => {
             let aborted = bundle.goals.in_force.clone();
             reject(handler.delivery, &mut bundle, &aborted, &rollout);
+            // A fix for another bundle must not restart a release that an operator has stopped.
+            bundle.proofs.joint_failure = None;
         }
         // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
         RolloutAction::Retry { cluster: None } if !rollout.is_rollback => clear_rejected(&mut bundle),

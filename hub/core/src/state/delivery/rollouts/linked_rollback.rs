@@ -56,6 +56,9 @@ pub struct PastTransfer {
     /// The commit of its last completed revision, for new clusters; empty if there is none. From level 12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     other_commit: String,
+    /// The clusters whose previous assignment was from a later, unfinished rollout. From level 12.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    ahead: Bits,
 }
 
 impl PastTransfer {
@@ -101,6 +104,7 @@ pub(in crate::state::delivery) fn record_transfer(
             other_guard: other.deletions.guard.clone(),
             other_path: other.declaration.path.clone(),
             other_commit: String::new(),
+            ahead: Bits::default(),
         });
         bundle.past.transfers =
             bundle.past.transfers.skip(bundle.past.transfers.len().saturating_sub(limits::RELEASES_KEPT));
@@ -337,6 +341,13 @@ impl Past {
         self.transfers.iter().find_map(|transfer| self.revisions.get(transfer.origin.as_ref()?))
     }
 
+    /// If `revision` stands for the time before a transfer: the clusters that then ran something newer than its commit.
+    #[must_use]
+    pub fn clusters_ahead_of_origin(&self, revision: &Digest) -> RoaringBitmap {
+        let transfers = self.transfers.iter().filter(|transfer| transfer.origin.as_ref() == Some(revision));
+        transfers.fold(RoaringBitmap::new(), |all, transfer| all | (&transfer.ahead.0 & &transfer.clusters.0))
+    }
+
     /// A rollback has moved the objects back in `clusters`.
     pub(in crate::state::delivery) fn undo_transfer(&mut self, other_name: &str, clusters: &RoaringBitmap) {
         let mut remaining = clusters.clone();
@@ -374,6 +385,15 @@ pub(in crate::state::delivery) fn keep_proofs_of_previous_owners(
                 let recorded =
                     Vec::from_iter(good.iter().filter(|(cluster, _)| transfer.other_pairs.contains_key(cluster)));
                 transfer.other_pairs.extend(recorded.into_iter().copied());
+                let is_ahead = |cluster: &ClusterId| {
+                    let (previous, proven) = (transfer.other_pairs.get(cluster), old.proofs.proven.get(cluster));
+                    previous.is_some()
+                        && proven.is_some()
+                        && previous != proven
+                        && !old.proofs.missed.contains(*cluster)
+                };
+                let ahead: RoaringBitmap = clusters.0.iter().filter(is_ahead).collect();
+                transfer.ahead.0 |= ahead;
             }
         });
     }

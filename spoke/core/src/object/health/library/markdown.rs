@@ -73,7 +73,7 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
             "it is paused, and the newest revision is stable",
         ],
         "Canary" => [
-            "`phase` is Initialized or Succeeded, or its workload is [back at the promoted revision](../guides/canaries.md#flagger)",
+            "`phase` is Initialized or Succeeded, or its workload is [back at the promoted revision](canaries.md#flagger)",
             "`phase` is Failed otherwise",
             "",
         ],
