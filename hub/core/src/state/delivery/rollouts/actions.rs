@@ -210,12 +210,7 @@ fn change_current_rollout(
         .apply_action(name, action, &clusters, by, groups, handler.header.clock_millis())
         .map_err(Refused::Invalid)?;
     match action {
-        RolloutAction::Abort => {
-            let aborted = bundle.goals.in_force.clone();
-            reject(handler.delivery, &mut bundle, &aborted, &rollout);
-            // A fix for another bundle must not restart a release that an operator has stopped.
-            bundle.proofs.joint_failure = None;
-        }
+        RolloutAction::Abort => withdraw_aborted(handler.delivery, &mut bundle, &rollout),
         // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
         RolloutAction::Retry { cluster: None } if !rollout.is_rollback => clear_rejected(&mut bundle),
         RolloutAction::Supersede if bundle.goals.pinned.is_some() => {
@@ -240,6 +235,13 @@ fn change_current_rollout(
         accept_reverted(handler, name);
     }
     Ok(if *action == RolloutAction::Supersede { results::superseded(name) } else { message })
+}
+
+fn withdraw_aborted(delivery: &Delivery, bundle: &mut Bundle, rollout: &Rollout) {
+    let aborted = bundle.goals.in_force.clone();
+    reject(delivery, bundle, &aborted, rollout);
+    // A fix for another bundle must not restart a release that an operator has stopped.
+    bundle.proofs.joint_failure = None;
 }
 
 /// Allows rolled-back content to be deployed again.
