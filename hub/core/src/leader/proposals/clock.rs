@@ -63,7 +63,10 @@ impl ProposalQueue {
             | (&old.offline ^ &now.offline)
             | (&old.unenrolled ^ &now.unenrolled);
         let is_affected = |bundle: &Bundle| {
-            let Some(rollout) = &bundle.rollout else { return false };
+            let Some(rollout) = &bundle.rollout else {
+                // A held cluster that disconnects may have an assignment that Git has taken back.
+                return changed.iter().any(|cluster| !bundle.has_goal(cluster));
+            };
             calendar_changed && self.inputs.window_changed_since(&before, &rollout.policy)
                 || old.is_impaired != now.is_impaired
                 || !changed.is_empty() && !bundle.declaration.site_dependencies().is_empty()

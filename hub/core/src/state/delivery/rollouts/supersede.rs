@@ -391,13 +391,14 @@ pub(in crate::state::delivery) fn digest_of(goal: impl Iterator<Item = (ClusterI
 
 impl Bundle {
     /// Whether connectivity or time can still affect the rollout. This continues after the last wave, for clusters that
-    /// missed their wave or wait for a maintenance window.
+    /// missed their wave or wait for a maintenance window. Without waves, it matters only for clusters that are held.
     #[must_use]
     pub fn rollout_needs_monitoring(&self) -> bool {
-        self.rollout.as_ref().is_some_and(|rollout| {
+        let is_active = self.rollout.as_ref().is_some_and(|rollout| {
             let has_ended = rollout.state == State::Done && rollout.unhealthy.is_empty() && rollout.deferred.is_empty();
-            !has_ended || rollout.catch_up_deadlines().next().is_some() || !self.is_at_goal()
-        })
+            !has_ended || rollout.catch_up_deadlines().next().is_some()
+        });
+        is_active || !self.is_at_goal()
     }
 
     /// Whether the goal is a rollback target instead of the goal from Git.
