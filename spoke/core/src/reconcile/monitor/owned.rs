@@ -73,6 +73,9 @@ impl Monitor<'_> {
 
     fn continue_scan(&mut self, mut scan: Box<OwnerScan>) {
         let Some(op) = scan.next_request() else { return self.finish_scan_of_owners(*scan, true) };
+        if !self.may_act() {
+            return self.finish_scan_of_owners(*scan, false);
+        }
         self.bundle.release.is_scanning = true;
         self.send(Request::Owned { bundle: self.name.to_owned(), scan }, op);
     }
