@@ -136,7 +136,7 @@ fn late_entry() {
 
 #[test]
 fn session_ignored() {
-    assert_detected(254, Bug::SessionIgnored, "liveness");
+    assert_detected(554, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn clock_too_fast() {
 
 #[test]
 fn slots_ignored() {
-    assert_detected(1, Bug::SlotsIgnored, "pacing");
+    assert_detected(1, Bug::SlotsIgnored, "slots");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn render_gap_hidden() {
 
 #[test]
 fn transfers_forgotten() {
-    assert_detected(904, Bug::TransfersForgotten, "guard");
+    assert_detected(1239, Bug::TransfersForgotten, "guard");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Amount;
-use hub_desired::waves::at_least_one;
+use hub_desired::waves::{WaveGroup, at_least_one};
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Occurrence, pacing};
@@ -88,14 +88,21 @@ impl Moves<'_> {
         }
         updating -= pacing::standing_still(fleet, &moves.bundle) | &idle;
         starting -= idle;
-        for (group, members) in wave_groups(fleet, bundle, &rollout.policy) {
-            if members.is_disjoint(&starting) {
-                continue;
-            }
-            // Clusters that match no wave are updated last, 25% at a time.
-            let limit =
-                rollout.policy.waves.get(group.wave as usize).map_or(Amount::Percent(25), |wave| wave.max_concurrent);
-            let counted = if limit == Amount::Percent(100) { &updating & &members } else { updating.clone() };
+        let groups = wave_groups(fleet, bundle, &rollout.policy).into_iter();
+        let mut groups = Vec::from_iter(groups.filter(|(_, members)| !members.is_disjoint(&starting)));
+        // Clusters that match no wave are updated last, 25% at a time.
+        let limit_of = |group: &WaveGroup| {
+            rollout.policy.waves.get(group.wave as usize).map_or(Amount::Percent(25), |wave| wave.max_concurrent)
+        };
+        // One entry can start clusters of several waves. That is right if they can start in some order, strictest first.
+        groups.sort_by_key(|(group, members)| {
+            (limit_of(group) == Amount::Percent(100), at_least_one(limit_of(group), members.len()))
+        });
+        let mut later = starting;
+        for (group, members) in groups {
+            later -= &members;
+            let limit = limit_of(&group);
+            let counted = if limit == Amount::Percent(100) { &updating & &members } else { &updating - &later };
             let slots = at_least_one(limit, members.len());
             if counted.len() > slots {
                 return Err(format!(
