@@ -300,6 +300,11 @@ fn an_empty_repository_is_held(run: &mut Run) -> Result<()> {
 fn approved_deletion_is_executed(run: &mut Run) -> Result<()> {
     let storefront_count =
         |owned: &BTreeMap<String, String>| owned.keys().filter(|name| name.ends_with(" shop/storefront")).count();
+    // The storefront stays until the bundles that depend on it are gone.
+    for dependent in ["main/checkout", "main/reindex"] {
+        run.fleet.drover(&["rollout", "approve", dependent, "--deletions", "--reason", "meant"])?;
+        run.fleet.wait("the dependent to go", |status| fleet::bundle(status, "store-berlin", dependent).is_none())?;
+    }
     let before = run.owned("store-berlin")?;
     ensure!(storefront_count(&before) > 0);
     run.fleet.drover(&["rollout", "approve", "main/storefront", "--deletions", "--reason", "meant"])?;

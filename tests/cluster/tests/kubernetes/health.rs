@@ -109,8 +109,12 @@ fn assesses_kubectl_output(site: &Site) -> Result<()> {
         OTHERS.to_owned(),
     ];
     site.cluster.kubectl_text(["create", "-n", "judged", "-f", "-"], &manifests.concat())?;
-    let certificate = json!({"conditions": [{"type": "Ready", "status": "False", "reason": "Failed",
-        "message": "Failed to verify ACME account", "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
+    // cert-manager sets Issuing to False when an attempt has failed.
+    let conditions = ["Ready", "Issuing"].map(|name| {
+        json!({"type": name, "status": "False", "reason": "Failed",
+            "message": "Failed to verify ACME account", "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    });
+    let certificate = json!({"conditions": conditions});
     write_status(site, ("certificates.cert-manager.io", "tls", "judged"), &certificate)?;
     // Wait until the controllers have finished with these objects.
     let waited = [

@@ -123,7 +123,9 @@ fn compare(site: &Site, arguments: &[&str]) -> Result<String> {
     let mut command = site.fleet.command("drover");
     command.arg("compare").args(arguments).env("DROVER_CONTEXT", site.fleet.context());
     let output = process::output(command)?;
-    ensure!(output.status.code() == Some(1) && output.stderr.is_empty(), "{output:?}");
+    let warning = "warning: no cluster has the label \"absent\"; `drover get clusters` lists the labels\n";
+    let expected = if arguments.contains(&"!absent") { warning } else { "" };
+    ensure!(output.status.code() == Some(1) && output.stderr == expected.as_bytes(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
