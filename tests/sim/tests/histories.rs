@@ -54,6 +54,16 @@ fn a_rollback_leaves_clusters_alone_that_the_failure_never_reached() {
 }
 
 #[test]
+fn a_pin_names_the_commit_of_a_cluster_that_stays_behind_it() {
+    let actions = [GOOD, Action::Settle, release(Quality::Bad), Action::Settle, steer(Verb::RollBack(None))];
+    let events = play(Setup { approves_rest: true, ..plain() }, &actions);
+    let views = events.iter().rev().find_map(|event| if let Event::Viewed(views) = event { Some(views) } else { None });
+    let message = |cluster| &views.unwrap().deployments.iter().find(|row| row.cluster == cluster).unwrap().message;
+    assert!(message("store2").contains("this cluster has its content of commit c000"), "{}", message("store2"));
+    assert!(message("dev").contains("of commit c001") && !message("dev").contains("its content"), "{}", message("dev"));
+}
+
+#[test]
 fn a_rollback_spares_the_site_that_its_target_cut_off() {
     let setup = Setup { reverts_at_site: true, ..plain() };
     let cuts_off = release(Quality::CutsOff);

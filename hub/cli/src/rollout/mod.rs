@@ -60,7 +60,7 @@ pub enum Action {
     /// Stop a rollout and block its release
     ///
     /// Clusters keep the release that they have; use `drover rollback` to revert them. The release is not deployed
-    /// again, even by a later commit, until you run `drover rollout retry`.
+    /// again until you run `drover rollout retry`. A commit that fixes it starts a new rollout.
     Abort(actions::Arguments),
     /// Stop the current rollout and start the queued one
     Supersede(actions::Arguments),

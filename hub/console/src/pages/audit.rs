@@ -118,7 +118,7 @@ fn header(at: &Location) -> Markup {
 
 fn filters(at: &Location) -> Markup {
     let fields = html! {
-        (view::text_field(at, "q", "Search", "commit, cluster, reason"))
+        (view::text_field(at, "q", "Search", "commit or cluster"))
         (view::text_field(at, "actor", "Who", "operator or Git author"))
         (view::select_field("kind", "Show", kind(at), &KINDS))
         // From replaces the period.

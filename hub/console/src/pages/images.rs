@@ -16,7 +16,7 @@ const MARKERS_SHOWN: usize = 3;
 
 pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
     page.title = "Images".into();
-    page.add(Slot::Top, "header", view::header("Images", "The images in Git and the newest in each registry", ""));
+    page.add(Slot::Top, "header", view::header("Images", "The images that image policies keep up to date in Git", ""));
     let request = ListImagePoliciesRequest { page_size: ALL, page_token: at.get("page").into() };
     let mut found = client.list_image_policies(request).await?;
     found.image_policies.sort_by_key(|policy| Reverse(policy.state));

@@ -462,7 +462,7 @@ impl<'a> RolloutHolds<'a> {
     /// The next step for an operator when this bundle waits for the update of its dependency `other`. The dependency's own
     /// hold would suggest an unpin that changes nothing, or a retry that ships a withdrawn release.
     pub(super) fn dependency_step(&self, target: &ClusterBundle<'_>, other: &str) -> Message {
-        let explain = || advice("run ", format!("drover explain {} {other}", target.cluster), " to see why it is not");
+        let explain = || advice("run ", format!("drover explain {} {other}", target.cluster), " to see what holds it");
         let Some(bundle) = self.fleet.bundles().get(other) else { return explain() };
         let is_withdrawn =
             *self.waits_for_fix.borrow_mut().entry(other.to_owned()).or_insert_with(|| waits_for_fix(bundle));
@@ -606,7 +606,15 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
 pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
     let (release, attribution) = target.bundle.goals.pinned().as_ref()?;
     let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
-    let message = Message::new(format!("pinned to {release} {by}")).advise(advice(
+    // A rollback gives a cluster an earlier release if the pinned one was not cleared for it, or has failed there.
+    let pinned_commit = target.bundle.current_revision().map(|revision| &revision.commit);
+    let own = match target.bundle.assignments.commits().get(target.record.number) {
+        Some(own) if !own.is_empty() && pinned_commit.is_some_and(|pinned| pinned != own) => {
+            format!("; this cluster has its content of commit {own:.8}")
+        }
+        _ => String::new(),
+    };
+    let message = Message::new(format!("pinned to {release} {by}{own}")).advise(advice(
         "run ",
         format!("drover rollback {bundle} --unpin"),
         " to follow Git again",
