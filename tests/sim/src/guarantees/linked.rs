@@ -6,7 +6,7 @@ use super::command::Verb;
 use super::event::Views;
 use super::git::{App, Env, Quality};
 use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Push, Run};
-use super::setup::{Bundle, SOAK_MILLIS};
+use super::setup::{Bundle, DEADLINE_MILLIS, SOAK_MILLIS};
 use super::{Verdict, gates};
 use crate::exemptions::Exemption;
 
@@ -77,10 +77,19 @@ impl Past {
         let is_joint = runs().any(|run| self.has_shared_commit(run, 0..=withdrawn.number))
             || bundle.app == App::Web && self.runs_of(other).any(|run| run.undoes.is_some() && run.from > withdrawn.at);
         let is_retried = self.was_ordered(other, withdrawn.at, |verb| matches!(verb, Verb::Retry(_) | Verb::Resume));
+        // The same commit can be the fix for `web`, and reach a cluster only after `db` has failed there.
+        let repairs = |run: &Run| {
+            let is_own = self.commits_of(run).any(|push| push.number == withdrawn.number);
+            let is_after_db = runs().any(|db| db.cluster == run.cluster && db.from + DEADLINE_MILLIS <= run.from);
+            let was_broken =
+                self.runs_in(run.cluster, App::Web).any(|left| left.until == run.from && !left.is_healthy());
+            is_own && is_after_db && was_broken
+        };
+        let has_arrived = bundle.app == App::Db && self.runs_of(other).any(repairs);
         self.setup.is_linked()
             && is_joint
             && (bundle.app == App::Web || runs().all(Run::is_healthy))
-            && (is_changed || is_retried)
+            && (is_changed || is_retried || has_arrived)
     }
 
     /// Whether a run of `db` broke a `web` that had worked, where its rollout watches that.
