@@ -118,7 +118,7 @@ fn with_slots(plan: &BundlePlan<'_>, rollout: &Rollout, slots: &mut Slots, waiti
 #[derive(Default)]
 struct Disproven {
     variants: BTreeSet<Digest>,
-    /// Those that were withdrawn only together with new variables. A backfill renders the proven commit anew, so after an
+    /// Those that were withdrawn only together with new variables. A backfill renders the proven commit again, so after an
     /// upgrade of the hub it can yield such a variant, although the peers are healthy on that commit.
     with_new_variables: BTreeSet<Digest>,
 }
