@@ -28,6 +28,7 @@ mod offline;
 mod operators;
 mod permit;
 mod pods;
+mod port_numbers;
 mod preflight;
 mod preflight_off;
 mod races;

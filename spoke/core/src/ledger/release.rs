@@ -9,6 +9,8 @@ use proto_model::verdict::Rollback;
 use proto_model::{Digest, Identity, ProblemReason};
 use serde::{Deserialize, Serialize};
 
+use crate::object::ports::PortTargets;
+
 const VERSION: u32 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +76,9 @@ pub struct Baseline {
     /// For a Service that had ready endpoints, the names of their ports.
     #[serde(skip_serializing_if = "is_default")]
     pub served_ports: Option<BTreeSet<String>>,
+    /// For such a Service, where those ports led.
+    #[serde(skip_serializing_if = "is_default")]
+    pub port_targets: Option<Box<PortTargets>>,
     /// It is new, and the release removes a workload that worked.
     #[serde(skip_serializing_if = "is_default")]
     pub is_successor: bool,

@@ -24,6 +24,7 @@ pub(crate) mod overridden_values;
 pub mod owner;
 pub(crate) mod platform_entries;
 pub mod pod;
+pub mod ports;
 pub(crate) mod problem;
 pub mod progressive;
 pub mod prune;

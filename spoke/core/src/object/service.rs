@@ -13,6 +13,8 @@ pub struct Service {
     selector: BTreeMap<String, String>,
     /// Their names. That of a single port may be empty.
     ports: BTreeSet<String>,
+    /// Those whose `targetPort` is a name, which Kubernetes checks against the Pods.
+    named_targets: BTreeSet<String>,
     /// Digest of the selector and the whole ports.
     pub(crate) routing: Digest,
 }
@@ -23,7 +25,13 @@ impl Service {
         let spec = manifest.get("spec").filter(|spec| kind.is("", "Service") && spec["type"] != "ExternalName")?;
         let selector: BTreeMap<String, String> = serde_json::from_value(spec["selector"].clone()).ok()?;
         let routing = Digest::of_json(&serde_json::json!([spec["selector"], spec["ports"]]));
-        (!selector.is_empty()).then(|| Self { selector, routing, ports: port_names(spec).collect() })
+        let named = ports(spec).filter(|port| port["targetPort"].is_string());
+        let named_targets = named.map(port_name).collect();
+        (!selector.is_empty()).then(|| Self { selector, routing, named_targets, ports: port_names(spec).collect() })
+    }
+
+    pub(crate) fn has_named_target(&self, port: &str) -> bool {
+        self.named_targets.contains(port)
     }
 
     pub(crate) fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
@@ -45,5 +53,13 @@ pub(crate) fn served_ports(slices: &[Arc<Json>]) -> Option<BTreeSet<String>> {
 }
 
 fn port_names(parent: &Json) -> impl Iterator<Item = String> {
-    parent["ports"].as_array().into_iter().flatten().map(|port| port["name"].as_str().unwrap_or_default().to_owned())
+    ports(parent).map(port_name)
+}
+
+fn ports(parent: &Json) -> impl Iterator<Item = &Json> {
+    parent["ports"].as_array().into_iter().flatten()
+}
+
+fn port_name(port: &Json) -> String {
+    port["name"].as_str().unwrap_or_default().to_owned()
 }

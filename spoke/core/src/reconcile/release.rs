@@ -153,6 +153,7 @@ impl Bundle {
             object.readiness.endpoints = None;
             object.readiness.exposure = None;
             object.readiness.job_note = None;
+            object.readiness.has_unknown_port = false;
             if let Some(monitor) = &mut object.readiness.pods {
                 monitor.is_stale = notice.is_some_and(|notice| notice.is_soaking);
             }
@@ -171,6 +172,7 @@ impl Bundle {
                 object.readiness.owned = None;
                 // Otherwise the release after a failed one could leave the Service down, and pass.
                 baseline.served_ports.take_if(|_| !is_unserved);
+                baseline.port_targets.take_if(|_| !is_unserved);
             }
         }
         self.mark_release_unsaved(now);

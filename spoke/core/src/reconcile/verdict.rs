@@ -229,6 +229,9 @@ fn describe_leftover(object: &ObjectState) -> Option<String> {
 }
 
 fn remark(object: &ObjectState) -> Option<String> {
+    if object.readiness.has_unknown_port {
+        return Some("has a targetPort that its Pods neither declare nor probe; check that it still answers".into());
+    }
     let assessment = &object.live()?.assessment;
     if assessment.is_routine && assessment.health == Health::Healthy {
         return Some("is valid, and its renewal has not finished; `kubectl describe` shows why".into());

@@ -123,14 +123,12 @@
   change:
     edge: {agent: {flags: --collector.all}}
 
-# Bad releases that only a smoke test finds.
-
 - name: bad-target-port
   expect: undone
-  before:
-    app: {smokeTest: true}
   change:
     app: {web: {targetPort: 8000}}
+
+# A bad release that only a smoke test finds.
 
 - name: bad-network-policy
   expect: undone

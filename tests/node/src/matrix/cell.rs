@@ -67,6 +67,7 @@ pub(super) enum Fault {
     LivenessLoop,
     Selector,
     TargetPort,
+    PortNumber,
     NoNodes,
     NewClaim,
     GrownClaim,
@@ -99,7 +100,7 @@ pub(super) fn all() -> Vec<Cell> {
     use Disturbance::{DeadNode, Drain, None, PowerCut};
     use Kind::{Bad, Good};
     let unscaled = &[None, Drain, DeadNode, PowerCut];
-    let rows: [(&str, Kind, &[Disturbance]); 15] = [
+    let rows: [(&str, Kind, &[Disturbance]); 16] = [
         ("good-deployment", Good(Workload::Deployment), &Disturbance::ALL),
         ("good-slow-starter", Good(Workload::SlowStarter), &Disturbance::ALL),
         ("good-daemonset", Good(Workload::DaemonSet), unscaled),
@@ -112,6 +113,7 @@ pub(super) fn all() -> Vec<Cell> {
         ("bad-liveness-loop", Bad(Fault::LivenessLoop), &Disturbance::ALL),
         ("bad-selector", Bad(Fault::Selector), &Disturbance::ALL),
         ("bad-target-port", Bad(Fault::TargetPort), unscaled),
+        ("bad-port-number", Bad(Fault::PortNumber), &[None, PowerCut]),
         ("bad-daemonset-without-nodes", Bad(Fault::NoNodes), unscaled),
         ("bad-new-claim", Bad(Fault::NewClaim), &[None, PowerCut]),
         ("bad-grown-claim", Bad(Fault::GrownClaim), &[None, PowerCut]),

@@ -21,7 +21,7 @@ pub(super) fn settings_name(release: &str) -> String {
 }
 
 pub(super) fn build(cluster: &Cluster, cell: &Cell, release: &str) -> Release {
-    let keeps_pods = matches!(cell.kind, Kind::Bad(Fault::Selector | Fault::TargetPort));
+    let keeps_pods = matches!(cell.kind, Kind::Bad(Fault::Selector | Fault::TargetPort | Fault::PortNumber));
     let mut app = App::new(cluster, &cell.name, if keeps_pods { GOOD } else { release });
     app.container()["ports"] = json!([{"name": "http", "containerPort": 8080}]);
     app.service["spec"]["ports"][0]["targetPort"] = "http".into();
@@ -109,7 +109,7 @@ fn shape_good(cluster: &Cluster, app: &mut App, workload: Workload, release: &st
 /// Returns a further object of the release. No old Pod outlasts a crashing update, so only a rollback restores the Service.
 fn shape_bad(app: &mut App, cell: &Cell, fault: Fault, release: &str) -> Option<Json> {
     match fault {
-        Fault::LivenessLoop | Fault::Selector | Fault::TargetPort => {}
+        Fault::LivenessLoop | Fault::Selector | Fault::TargetPort | Fault::PortNumber => {}
         Fault::NoNodes => make_daemon_set(app),
         // Recreate would wait for the Pod on a dead node.
         Fault::Crash => app.workload["spec"]["strategy"] = json!({"rollingUpdate": {"maxUnavailable": "100%"}}),
@@ -136,6 +136,7 @@ fn inject(app: &mut App, fault: Fault) {
         }
         Fault::Selector => app.service["spec"]["selector"]["app"] = "misspelt".into(),
         Fault::TargetPort => app.service["spec"]["ports"][0]["targetPort"] = "htpp".into(),
+        Fault::PortNumber => app.service["spec"]["ports"][0]["targetPort"] = 8081.into(),
         Fault::NoNodes => app.pod()["nodeSelector"] = json!({"kubernetes.io/os": "Linux"}),
     }
 }

@@ -169,6 +169,15 @@ impl Shop {
         self
     }
 
+    /// Ready endpoints, with each port's name and number.
+    pub(super) fn serves(&mut self, ports: &[(&str, u16)]) -> &mut Self {
+        let ports = Vec::from_iter(ports.iter().map(|(name, number)| json!({"name": name, "port": number})));
+        self.world.put(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            "metadata": {"name": "slice", "namespace": "shop"}, "ports": ports,
+            "endpoints": [{"conditions": {"ready": true}}]}));
+        self
+    }
+
     pub(super) fn lose_node(&mut self, name: &str) -> &mut Self {
         self.world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
             "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}));

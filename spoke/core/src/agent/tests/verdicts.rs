@@ -189,15 +189,6 @@ fn service_must_keep_its_endpoints_unless_that_is_declared() {
     }
 }
 
-/// Kubernetes lists an endpoint for any port number, whether or not a process listens on it.
-#[test]
-fn known_fault_wrong_number_in_target_port_passes() {
-    let mut wrong = service("web");
-    wrong["spec"]["ports"][0]["targetPort"] = 8081.into();
-    let mut shop = Shop::new(&[deployment("web", 1), service("web")]);
-    shop.release(&[deployment("web", 1), wrong]).after(60).is(Passing, "");
-}
-
 #[test]
 fn renamed_service_must_have_endpoints_too() {
     let mut renamed = service("wbe");

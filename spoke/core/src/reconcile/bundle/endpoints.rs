@@ -1,12 +1,15 @@
 //! Reads the endpoints of a bundle's Services: once before a release, once after it, and throughout its soak.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use proto_model::{Digest, GroupKind, Identity};
+use serde_json::Value as Json;
 
 use super::BundleReconciler;
 use crate::limits;
 use crate::object::health::Workload;
+use crate::object::ports::{self, Mismatch, PortTargets};
 use crate::object::service;
 use crate::port::{Kind, Op, Outcome};
 use crate::reconcile::bundle_state::Bundle;
@@ -48,6 +51,10 @@ impl BundleReconciler<'_> {
         let Some(bundle) = self.bundles.get_mut(self.name).filter(|bundle| bundle.release.state.id == release) else {
             return;
         };
+        let (targets, mismatch) = match &outcome {
+            Outcome::Listed(slices) => compare_ports(bundle, identity, slices),
+            _ => Default::default(),
+        };
         let served = match outcome {
             Outcome::Listed(slices) => Ok(service::served_ports(&slices)),
             other => Err(into_failure(other)),
@@ -57,6 +64,7 @@ impl BundleReconciler<'_> {
         }
         let loss = match served.as_ref().ok().and_then(|served| find_loss(bundle, identity, served.as_ref())) {
             Some(Loss::Selection) if has_foreign_pods => Some(Loss::Endpoints),
+            None if mismatch == Some(Mismatch::Clear) => Some(Loss::PortNumber),
             loss => loss,
         };
         let Some(object) = bundle.objects.get_mut(identity) else { return };
@@ -71,13 +79,17 @@ impl BundleReconciler<'_> {
             Ok(served) if bundle.release.state.needs_baseline => {
                 if let Some(served) = served {
                     object.baseline.served_ports.get_or_insert_default().extend(served);
+                    object.baseline.port_targets.get_or_insert(Box::new(targets));
                 }
                 check.has_result = true;
             }
             Ok(_) if loss.is_some() && !check.is_suspect => {
                 (check.is_suspect, check.due_at) = (true, Some(self.now + limits::ENDPOINTS_SETTLE_MILLIS));
             }
-            Ok(_) => (check.has_result, check.is_suspect, object.readiness.loss) = (true, loss.is_some(), loss),
+            Ok(_) => {
+                (check.has_result, check.is_suspect, object.readiness.loss) = (true, loss.is_some(), loss);
+                object.readiness.has_unknown_port = mismatch == Some(Mismatch::Possible);
+            }
         }
     }
 
@@ -169,6 +181,19 @@ fn has_moved_to_idle_workloads(bundle: &Bundle, identity: &Identity, object: &Ob
         }
         _ => true,
     })
+}
+
+/// Where a Service's ports lead, and how that differs from before the release.
+fn compare_ports(bundle: &Bundle, identity: &Identity, slices: &[Arc<Json>]) -> (PortTargets, Option<Mismatch>) {
+    let object = bundle.objects.get(identity);
+    let Some((object, service)) = object.zip(object.and_then(service_of)) else { return Default::default() };
+    let selected = neighbours(bundle, identity).filter(|workload| service.selects(&workload.template.labels));
+    let pods = Vec::from_iter(selected.map(|workload| &workload.template.ports));
+    let targets = ports::targets(slices, &pods);
+    let mut numeric = targets.clone();
+    numeric.retain(|name, _| !service.has_named_target(name));
+    let mismatch = object.baseline.port_targets.as_ref().and_then(|before| ports::mismatch(before, &numeric, &pods));
+    (targets, mismatch)
 }
 
 fn find_loss(bundle: &Bundle, identity: &Identity, served: Option<&BTreeSet<String>>) -> Option<Loss> {

@@ -50,7 +50,7 @@ impl Judgement<'_> {
     fn has_own_fault(self) -> bool {
         match (self.object.readiness.loss, self.finding()) {
             (Some(Loss::Nodes), _) => true,
-            (Some(Loss::Selection | Loss::Port), _) => self.object.baseline.is_changed,
+            (Some(Loss::Selection | Loss::Port | Loss::PortNumber), _) => self.object.baseline.is_changed,
             (_, Some(finding)) if finding.cause == Cause::ImagePull => {
                 self.object.baseline.is_changed && self.has_new_image() && !self.object.readiness.has_run
             }

@@ -40,6 +40,8 @@ pub(in crate::reconcile) struct Readiness {
     /// Set for a Service whose endpoints are being read.
     pub(crate) endpoints: Option<Box<EndpointCheck>>,
     pub(crate) loss: Option<Loss>,
+    /// The release may have sent a port of this Service to a wrong number. It outlasts the rollout, for a note.
+    pub(crate) has_unknown_port: bool,
     /// Set for a workload.
     pub(crate) exposure: Option<Exposure>,
     /// Set for a custom resource or CronJob whose workloads are being followed.

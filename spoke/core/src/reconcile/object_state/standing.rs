@@ -64,6 +64,8 @@ pub(crate) enum Loss {
     /// The Service's selector matches none of the bundle's Pod templates.
     Selection,
     Port,
+    /// A port still has endpoints, but at a number that the Pods neither declare nor probe.
+    PortNumber,
     /// The Pods may be another controller's, and only restarting.
     Endpoints,
 }
@@ -95,6 +97,12 @@ impl<'a> Judgement<'a> {
                 Health::Degraded,
                 ProblemReason::NoEndpoints,
                 "has lost the endpoints of a port: no Pod has a container port with the name in its targetPort",
+            ),
+            Loss::PortNumber => (
+                Health::Degraded,
+                ProblemReason::NoEndpoints,
+                "has a targetPort that its Pods neither declare nor probe, unlike before the release; correct it, or \
+                 declare it as a containerPort",
             ),
             Loss::Endpoints => (
                 Health::Progressing,

@@ -13,6 +13,7 @@ use crate::object::health::conditions::Conditions;
 use crate::object::health::{Checks, number, text};
 use crate::object::live::Kind;
 use crate::object::pod::{Pod, REVISION_LABEL};
+use crate::object::ports::PodPorts;
 use crate::object::progressive;
 
 const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
@@ -86,6 +87,7 @@ pub(crate) struct Template {
     pub(crate) placement: Digest,
     /// Without those that depend on a secret.
     pub(crate) images: BTreeSet<String>,
+    pub(crate) ports: PodPorts,
     pub(crate) declares_planned_exits: bool,
     /// See [`progressive::promoted_form`].
     pub(crate) promoted_form: Digest,
@@ -123,6 +125,7 @@ impl Template {
             labels: serde_json::from_value(template["metadata"]["labels"].clone()).unwrap_or_default(),
             placement: Digest::of_json(&placement.cloned().collect()),
             images: images.map(str::to_owned).collect(),
+            ports: PodPorts::of(containers()),
             declares_planned_exits: object::annotation(template, PLANNED_EXITS) == Some("true"),
             promoted_form: progressive::promoted_form(template),
             configuration: Pod::read(template).map(|pod| pod.configuration()).unwrap_or_default(),
