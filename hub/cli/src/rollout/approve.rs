@@ -142,6 +142,15 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         if let Some(pause) = pause.filter(|_| requested.is_none()) {
             return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave NAME")).into());
         }
+        if matches!(&*rollout.state, "aborted" | "failed") && !rollout.is_rollback {
+            let (bundle, state) =
+                (&rollout.bundle, if rollout.state == "failed" { "has failed" } else { "was aborted" });
+            return Err(Error::Refused(format!(
+                "the rollout of {bundle} {state}, so no wave is waiting for approval; push a fix, or run `drover rollout \
+                 retry {bundle}`"
+            ))
+            .into());
+        }
         let message = format!(
             "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
              --deletions to approve blocked deletions",
