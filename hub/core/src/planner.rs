@@ -82,7 +82,7 @@ pub fn plan<'a>(
     if fleet.recovery().is_some() {
         return Moves { parent: fleet.revision(), ..Moves::default() };
     }
-    let mut plans = bundle_plans(index, fleet, facts, hub, &inputs.connectivity, dirty);
+    let mut plans = bundle_plans(index, fleet, facts, hub, inputs, dirty);
     handover::leave_behind(fleet, &mut plans);
     handover::delay_until_owners_move(&mut plans);
     let mut again_at_millis = schedule_moves(fleet, (facts, hub), (inputs, &index.clusters), &mut plans);
@@ -131,9 +131,10 @@ fn bundle_plans<'a, 'b>(
     fleet: &'a Fleet,
     facts: &dyn Facts,
     hub: &Guard,
-    connectivity: &Connectivity,
+    inputs: &PlannerInputs,
     dirty: impl IntoIterator<Item = &'b String>,
 ) -> Vec<BundlePlan<'a>> {
+    let connectivity = &inputs.connectivity;
     let offline = &connectivity.offline;
     let mut plans = Vec::new();
     let mut cache = RemovalCache::new(fleet, facts);
@@ -167,7 +168,7 @@ fn bundle_plans<'a, 'b>(
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
         decision.holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
         let mut plan = BundlePlan::new(name, bundle, members, decision);
-        plan.findings = application::new_findings(fleet, &links, name, bundle, offline);
+        plan.findings = application::new_findings(fleet, &links, name, bundle, inputs);
         withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);
         plan.find_taken_back(&connectivity.disconnected);
         legacy::restrict_to_level(fleet, &mut plan);

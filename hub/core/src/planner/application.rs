@@ -12,10 +12,13 @@
 //! | `data`, and `app` after that wave had ended | `app` | nothing | its own verdict |
 //! | `data`, after the rollout of `app` had ended | `app` | `Breaks` | `BrokenBy` |
 //!
+//! A release of `app` that is only starting counts as not working once it has reached its deadline.
+//!
 //! A sibling, a dependent in another source and any bundle under `watch: all` is a *neighbour*: it holds a release, and never
 //! fails it.
 //!
-//! **Invariant:** findings depend on no other rollout's findings, so two rollouts cannot wait for each other.
+//! **Invariant:** findings depend on no other rollout's findings, so two rollouts cannot wait for each other. The exception is
+//! `TwoCommits` for an overdue start, which `data` takes over from `app`.
 
 mod suspects;
 
@@ -28,6 +31,7 @@ use roaring::RoaringBitmap;
 use suspects::{Blame, Suspects};
 
 use super::decision::{Holds, Reason};
+use super::inputs::PlannerInputs;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId, Effect, Finding, Fleet, Links, is_same_source};
 
@@ -45,7 +49,7 @@ pub(super) fn new_findings<'a>(
     links: &'a Links<'a>,
     name: &'a str,
     bundle: &'a Bundle,
-    offline: &RoaringBitmap,
+    inputs: &PlannerInputs,
 ) -> Option<Vec<Finding>> {
     let rollout = bundle.rollout.as_deref().filter(|_| !bundle.goals.stale())?;
     if !links.is_linked(name, bundle) && bundle.findings().is_empty() {
@@ -59,14 +63,16 @@ pub(super) fn new_findings<'a>(
     } else {
         RoaringBitmap::new()
     };
-    let mut judge = Judge { fleet, links, name, bundle, rollout, scope, found: BTreeMap::new() };
+    let mut judge =
+        Judge { fleet, links, name, bundle, rollout, scope, now_millis: inputs.now_millis, found: BTreeMap::new() };
     if is_finished {
         judge.excuse_finished();
         return Some(judge.finish()).filter(|findings| findings != bundle.findings());
     }
     judge.keep_earlier(|_| true);
     // The last report of an offline site may be a moment of its shutdown.
-    judge.scope -= offline - bundle.with_effect(|effect| *effect == Effect::Breaks || effect.is_unresolved());
+    judge.scope -=
+        &inputs.connectivity.offline - bundle.with_effect(|effect| *effect == Effect::Breaks || effect.is_unresolved());
     if bundle.is_soaking() {
         judge.excuse();
     }
@@ -105,6 +111,11 @@ fn starting_after_reinstall(bundle: &Bundle) -> RoaringBitmap {
     (starting - exempt).into_iter().filter(|cluster| bundle.proofs.proven().contains_key(cluster)).collect()
 }
 
+/// Those of `clusters` in which the bundle's release has missed its deadline, and two commits may be the cause.
+fn stalled_after_two_commits(bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
+    bundle.updating(&(bundle.with_effect(|effect| matches!(effect, Effect::TwoCommits { .. })) & clusters))
+}
+
 struct Judge<'a> {
     fleet: &'a Fleet,
     links: &'a Links<'a>,
@@ -113,6 +124,7 @@ struct Judge<'a> {
     rollout: &'a Rollout,
     /// The clusters in which the rollout's goal is being judged.
     scope: RoaringBitmap,
+    now_millis: u64,
     found: BTreeMap<(Effect, &'a str), RoaringBitmap>,
 }
 
@@ -161,6 +173,7 @@ impl<'a> Judge<'a> {
             self.add(Effect::DependencyDown, other_name, down);
         }
         let suspects = Suspects::of(fleet, links.watchers_of(bundle), name, bundle);
+        let failing = failing | self.overdue(&troubled);
         let starting =
             bundle.updating(&troubled) - &failing - &*bundle.reports.with_health(Health::Degraded) - reinstalled;
         for cluster in if suspects.has_general_suspect() { troubled } else { troubled - starting } {
@@ -172,6 +185,13 @@ impl<'a> Judge<'a> {
             };
             self.add(effect, name, [cluster].into());
         }
+    }
+
+    /// Those of `clusters` in which the release is still starting at its deadline. `TwoCommits` then stops that deadline.
+    fn overdue(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+        let is_due = |cluster: &ClusterId| self.rollout.deadline_of(*cluster).is_some_and(|at| at <= self.now_millis);
+        let due: RoaringBitmap = self.bundle.updating(clusters).into_iter().filter(is_due).collect();
+        due | stalled_after_two_commits(self.bundle, clusters)
     }
 
     /// A finished rollout can still fail a cluster. It must not while a dependency is down there, or has a later release on
@@ -227,10 +247,11 @@ impl<'a> Judge<'a> {
             }
             false => RoaringBitmap::new(),
         };
-        let troubled = Some((unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
+        let troubled = Some((&unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
         let baseline = self.rollout.application.baseline(name);
         let troubled = self.rollout.without_exempt(&troubled) - &baseline.broken.0;
-        let broken = &troubled & ((other.reports.failing_alone() - &undecided) | (hidden & degraded));
+        let failing = other.reports.failing_alone() | stalled_after_two_commits(other, &unready);
+        let broken = &troubled & ((failing - &undecided) | (hidden & degraded));
         let others = troubled - &broken - &baseline.unready.0;
         Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
     }

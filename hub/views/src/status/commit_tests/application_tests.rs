@@ -231,6 +231,36 @@ fn two_commits_are_named_and_the_innocent_one_goes_on_after_a_rollback_of_the_ot
     assert!(hub.roll_back().fails(WEB).advance(5).works(WEB).advance(10).assigns_db(["db2"; 3]));
 }
 
+/// The release of `web` is still starting when one of `db` arrives, and never becomes ready.
+fn stall_after_two_commits(hub: &mut Hub) -> &mut Hub {
+    hub.commit(3, "two").says(WEB, Verdict::Pending).advance(1).commit_db(4, "db2").works(DB).advance(60)
+}
+
+#[test]
+fn start_that_misses_its_deadline_after_two_commits_holds_both() {
+    let mut hub = linked();
+    stall_after_two_commits(&mut hub)
+        .shows(WEB, RolloutState::Blocked, "33333333 in main/web and 44444444 in main/db")
+        .shows(DB, RolloutState::Blocked, "44444444 in main/db and 33333333 in main/web");
+    assert!(hub.advance(60).assigns(AT_CANARY) && hub.assigns_db(["db2", "db1", "db1"]));
+    assert!(hub.roll_back().advance(1).works(WEB).advance(10).assigns_db(["db2"; 3]));
+}
+
+#[test]
+fn stalled_start_goes_on_after_a_fix_of_its_dependency() {
+    let mut hub = linked();
+    stall_after_two_commits(&mut hub).commit_db(5, "db3");
+    assert!(hub.assigns_db(["db3", "db1", "db1"]));
+    assert!(hub.works(DB).advance(1).works(WEB).advance(10).assigns(["two"; 3]));
+}
+
+#[test]
+fn start_that_misses_its_deadline_alone_is_rolled_back() {
+    let mut hub = linked();
+    hub.commit_db(3, "db2").settle().advance(11).settle();
+    assert!(hub.commit(4, "two").says(WEB, Verdict::Pending).advance(15).assigns(["one"; 3]));
+}
+
 #[test]
 fn release_whose_wave_has_ended_is_no_suspect_for_a_later_one() {
     let mut hub = linked();
