@@ -222,8 +222,8 @@ decision_table! {
     Suspected: Waits, Runs, [Rollback, FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
     /// The maintenance window is closed, and the change is no step back
     Window: WaitsUnlessRollback, Runs, [EarlyTransfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
-    /// The nodes do not have the images yet
-    Images: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The nodes do not have the images yet, and the change is no step back
+    Images: WaitsUnlessRollback, Runs, [FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
     /// A dependency with `until: current` lacks a change up to the commit
     Dependency: Waits, Runs, [Rollback, FirstInstall, CatchUp, Transfer, Observe, Prepull];
     /// A dependency's part of the same commit has failed or is withdrawn or, after the first wave, is missing or failing there

@@ -224,7 +224,7 @@ fn for_reconnected_clusters(
             continue;
         }
         // Only the goal's images are pulled ahead.
-        if rollout.prepulls_in(group) {
+        if !rollout.prepulling(group, members).is_empty() {
             continue;
         }
         let is_wanted = |cluster: &ClusterId| {

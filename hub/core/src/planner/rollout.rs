@@ -9,6 +9,7 @@ mod witnesses;
 use std::borrow::Cow;
 use std::ops::Bound;
 
+pub(super) use gates::lacking_images;
 pub use gates::{GateInputs, add_gates, is_suspected};
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};

@@ -49,6 +49,7 @@ pub(super) fn evaluate_plan(
     if rollout.is_rollback {
         // The evaluation must know that its wave goes on without these.
         plan.holds.set(Reason::Window, &closed & &members.off_goal);
+        plan.holds.set(Reason::Images, rollout::lacking_images(rollout, members.groups()) & &members.off_goal);
     }
     let suspended = plan.holds.of(Reason::Suspended) | plan.holds.of(Reason::SuspendedOnSite);
     let absent = suspended | plan.holds.of(Reason::Recovery) | &inputs.connectivity.offline;

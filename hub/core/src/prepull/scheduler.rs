@@ -225,7 +225,8 @@ fn pulling_clusters(
     let is_behind = |wave: u32| rollout.current.as_ref().is_some_and(|current| wave < current.wave);
     let is_tested =
         groups.iter().any(|(group, members)| is_behind(group.wave) && !members.is_disjoint(&rollout.moved.0));
-    for (group, members) in groups.iter().filter(|(group, _)| rollout.prepulls_in(group)) {
+    for (group, members) in groups {
+        let members = &rollout.prepulling(group, members);
         let has_begun =
             rollout.has_passed(group) || rollout.current.as_ref() == Some(group) && !rollout.needs_approval(group);
         let awaits_approval = rollout.missing_approval(group).is_some()

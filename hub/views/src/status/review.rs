@@ -130,7 +130,7 @@ pub fn further_back_warnings(fleet: &Fleet, target: &RollbackTarget) -> impl Ite
 }
 
 /// Names the other bundles that a rollback to `to` would take back too, or leave with half a commit, and a target
-/// whose proof has lapsed.
+/// whose proof has lapsed or whose commit is gone.
 #[must_use]
 pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<String> {
     let after = fleet.after_action(name, &RolloutAction::RollBack { to: *to })?;
@@ -154,7 +154,13 @@ pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<St
         format!("warning: a newer, unfinished release had reached {clusters} before the move, and is restored there")
     });
     let lapsed = super::lapse::rollback_warning(bundle, to);
-    let notes = lapsed.into_iter().chain(partners).chain(ahead).chain(dependents).chain(split);
+    let removed = bundle.past.revisions().get(to).filter(|target| target.is_force_pushed).map(|target| {
+        format!(
+            "warning: a force-push has removed commit {:.8} from the branch; --to names another commit",
+            target.commit
+        )
+    });
+    let notes = removed.into_iter().chain(lapsed).chain(partners).chain(ahead).chain(dependents).chain(split);
     notes.reduce(|all, next| format!("{all}; {next}"))
 }
 

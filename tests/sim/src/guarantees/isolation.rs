@@ -168,6 +168,7 @@ fn freeze_holds_only_its_clusters(past: &Past, views: &Views) -> Verdict {
         && past.pushes.iter().all(|push| push.at < since)
         && past.orders.iter().all(|order| order.at < since)
         && past.periods.iter().all(|period| period.from < since)
+        && !past.was(Condition::MetricsDown, since)
         && past.runs.iter().all(|run| run.from < since && (run.is_healthy() || run.until < since));
     for row in views.rollouts.iter().filter(|row| is_calm && row.status == "running" && !row.is_rollback) {
         let rows = || views.deployments.iter().filter(|held| held.bundle == row.bundle);

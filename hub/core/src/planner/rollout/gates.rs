@@ -2,7 +2,7 @@
 
 use hub_desired::source::catalog::spec::OnFailure;
 use hub_desired::waves::{GroupMembers, WaveGroup};
-use roaring::RoaringBitmap;
+use roaring::{MultiOps as _, RoaringBitmap};
 
 use crate::planner::Connectivity;
 use crate::planner::decision::{Holds, Reason};
@@ -65,7 +65,12 @@ pub fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
     holds.set(Reason::Suspected, all_if(is_suspected(rollout, groups)));
     holds
         .set(Reason::Window, if rollout.expedited.is_none() { off_goal & window_closed } else { RoaringBitmap::new() });
-    holds.set(Reason::Images, in_groups(&|group| rollout.prepulls_in(group)) - &rollout.prepulls.ready.0);
+    holds.set(Reason::Images, lacking_images(rollout, groups) & off_goal);
+}
+
+/// The clusters that must pull the goal's images before their update, and have not.
+pub(in crate::planner) fn lacking_images(rollout: &Rollout, groups: &GroupMembers) -> RoaringBitmap {
+    groups.iter().map(|(group, members)| rollout.prepulling(group, members)).union() - &rollout.prepulls.ready.0
 }
 
 /// Whether the release may have broken another bundle in too many clusters to go on.

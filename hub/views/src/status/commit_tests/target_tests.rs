@@ -43,7 +43,7 @@ fn replicas_store_the_leaders_decision_and_only_on_the_state_that_it_was_made_on
 }
 
 #[test]
-fn a_new_cluster_gets_no_commit_that_a_force_push_has_removed() {
+fn a_force_pushed_commit_reaches_no_new_cluster_and_a_rollback_to_it_warns() {
     for (removed, expected) in [(vec![id(2)], "one"), (Vec::new(), "two")] {
         let mut hub = Hub::new();
         hub.offline(&["c"]).waves("", "", "").commit(2, "two").settle().waves("", APPROVAL, "").commit(3, "three");
@@ -54,6 +54,10 @@ fn a_new_cluster_gets_no_commit_that_a_force_push_has_removed() {
         publish::add_removed_commits(publish, &hub.fleet, &removed);
         let fleet = &hub.apply(commands.remove(0)).fleet;
         assert_eq!(fleet.pair_of(fleet.bundles()[WEB].proofs.proven().get(&2).copied()), Some(pair(expected)));
+        let bundle = &fleet.bundles()[WEB];
+        let to = fleet.find_rollback_target(bundle, &id(2)).unwrap();
+        let warning = action_warning(fleet, WEB, &RolloutAction::RollBack { to }).unwrap_or_default();
+        assert_eq!(warning.contains("a force-push has removed commit 22222222"), !removed.is_empty(), "{warning}");
     }
 }
 

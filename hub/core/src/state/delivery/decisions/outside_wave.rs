@@ -99,7 +99,7 @@ pub(in crate::state::delivery) fn partly_passed<'a>(
     let since_completed = revisions.iter().rev().take_while(|revision| Some(revision.id) != completed);
     let earlier = since_completed.skip_while(|revision| Some(revision.id) != current).skip(1);
     let is_in_git = |one: &PartlyPassed<'_>| {
-        !one.rollout.is_force_pushed && bundle.past.changes.was_taken_back(&one.revision.commit) != Some(true)
+        !one.revision.is_force_pushed && bundle.past.changes.was_taken_back(&one.revision.commit) != Some(true)
     };
     earlier.filter_map(|revision| PartlyPassed::of(bundle, &standings, revision)).filter(is_in_git).collect()
 }

@@ -32,9 +32,8 @@ use crate::state::delivery::rollouts::proven::withdraw_completed;
 use crate::state::delivery::rollouts::supersede::{handle_new_goal, start_queued};
 use crate::state::delivery::rollouts::withdrawal::follow_rendering;
 use crate::state::delivery::{DeliveryHandler, tidy_bundle};
-use crate::state::rollout::State;
 use crate::state::sources::staging::AcceptedPublish;
-use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Past, Refused, Staged, is_same_source};
+use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Refused, Staged, is_same_source};
 
 impl Bundle {
     /// The goal of the last publish; `None` if it is unknown, as after a hub recovery.
@@ -69,7 +68,7 @@ pub(in crate::state::delivery) fn publish(
     let AcceptedPublish { staged, is_rewritten } = accepted;
     let before = handler.delivery.bundles.clone();
     publish_goals(handler, publish, staged, *is_rewritten)?;
-    mark_removed_rollouts(handler, &publish.source, &publish.push.removed);
+    mark_removed_revisions(handler, &publish.source, &publish.push.removed);
     withdraw_removed_commits(handler, &publish.source, &publish.push.removed);
     for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
         before.get(&head.bundle).into_iter().for_each(|before| follow_relabels(handler, head, before));
@@ -297,18 +296,12 @@ pub(in crate::state::delivery) fn add_goals(
     Ok(())
 }
 
-/// Keeps the unfinished rollouts of these commits from reaching new and returning clusters.
-fn mark_removed_rollouts(handler: &mut DeliveryHandler<'_>, source: &str, commits: &BTreeSet<String>) {
+/// New and returning clusters get no unfinished revision of these commits, and a rollback to any of them warns.
+fn mark_removed_revisions(handler: &mut DeliveryHandler<'_>, source: &str, commits: &BTreeSet<String>) {
     for name in
         handler.delivery.bundles.clone().keys().filter(|name| !commits.is_empty() && is_same_source(name, source))
     {
-        handler.delivery.edit(name, |bundle| {
-            let Past { rollouts, revisions, .. } = &mut bundle.past;
-            for record in rollouts.iter_mut().filter(|record| record.state != State::Done) {
-                let revision = record.revision.and_then(|id| revisions.get(&id));
-                record.is_force_pushed |= revision.is_some_and(|revision| commits.contains(&revision.commit));
-            }
-        });
+        handler.delivery.edit(name, |bundle| bundle.past.mark_force_pushed(commits));
     }
 }
 

@@ -57,6 +57,15 @@ pub struct Revision {
     pub commit: String,
     pub release: Digest,
     undo: Undo,
+    /// Whether a force-push has removed its commit. From level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_force_pushed: bool,
+}
+
+impl Revision {
+    fn new(id: Digest, commit: &str, release: Digest, undo: Undo) -> Self {
+        Self { id, commit: commit.into(), release, undo, is_force_pushed: false }
+    }
 }
 
 impl Revisions {
@@ -125,7 +134,7 @@ impl Revisions {
         let first = Arc::make_mut(self.list.first_mut()?);
         first.undo.added.0 |= clusters;
         let id = Digest::of_parts([b"before".as_slice(), &first.id.0]);
-        self.list.insert(0, Arc::new(Revision { id, commit: commit.into(), release, undo: Undo::default() }));
+        self.list.insert(0, Arc::new(Revision::new(id, commit, release, Undo::default())));
         Some(id)
     }
 
@@ -355,7 +364,7 @@ pub(in crate::state::delivery) fn record_revision(
             let last = revisions.newest().map(|newest| newest.id).unwrap_or_default();
             let id = Digest::of_parts([&last.0, commit.as_bytes(), &handler.header.revision().to_be_bytes()]);
             let undo = if is_first { Undo::default() } else { undo };
-            revisions.list.push(Arc::new(Revision { id, commit: commit.into(), release: bundle.past.release, undo }));
+            revisions.list.push(Arc::new(Revision::new(id, commit, bundle.past.release, undo)));
         }
     }
 }
@@ -383,6 +392,15 @@ pub(in crate::state::delivery) fn record_behind(
 }
 
 impl Past {
+    pub(in crate::state::delivery) fn mark_force_pushed(&mut self, commits: &BTreeSet<String>) {
+        if self.revisions.iter().any(|revision| commits.contains(&revision.commit)) {
+            let list = &mut Arc::make_mut(&mut self.revisions).list;
+            for revision in list.iter_mut().filter(|revision| commits.contains(&revision.commit)) {
+                Arc::make_mut(revision).is_force_pushed = true;
+            }
+        }
+    }
+
     /// Makes a revision the default target of later rollbacks.
     pub(in crate::state::delivery) fn mark_completed(&mut self, id: Digest) {
         self.unmark_completed(id);

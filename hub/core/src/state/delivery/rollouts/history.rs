@@ -67,9 +67,6 @@ pub struct RolloutRecord {
     /// The clusters that an unfinished rollout updated, or whose wave it passed. From level 10.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub reached: Bits,
-    /// Whether a force-push has removed the commit of an unfinished rollout. From level 12.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_force_pushed: bool,
     /// As in [`Rollout`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<Attribution>,
@@ -180,7 +177,6 @@ impl DeliveryView<'_> {
             revision: rollout.revision,
             unrestored: if rollout.is_rollback { super::rollback::not_rolled_back(bundle).len() } else { 0 },
             reached: reached(rollout),
-            is_force_pushed: false,
             requested_by: rollout.requested_by.clone(),
             is_superseded: rollout.is_superseded,
         }

@@ -102,10 +102,18 @@ pub(in crate::state::delivery) fn record_prepulls(
 }
 
 impl Rollout {
-    /// Whether a group's clusters need their images before they are updated.
+    /// Those of a group's `members` that need their images before they are updated. A rollback asks that only of the working
+    /// clusters that had missed its target.
     #[must_use]
-    pub(crate) fn prepulls_in(&self, group: &WaveGroup) -> bool {
-        !self.skips_gates() && self.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.prepull)
+    pub(crate) fn prepulling(&self, group: &WaveGroup, members: &RoaringBitmap) -> RoaringBitmap {
+        let has_prepull = self.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.prepull);
+        if !has_prepull || self.expedited.is_some() {
+            RoaringBitmap::new()
+        } else if self.is_rollback {
+            (members & &self.updates.0) - &self.broken.0
+        } else {
+            members.clone()
+        }
     }
 
     /// The late clusters that their wave does not wait for. There are none while they outnumber the updated ones: after

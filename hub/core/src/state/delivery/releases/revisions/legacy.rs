@@ -29,7 +29,7 @@ fn prepend_revision(delivery: &Delivery, bundle: &mut Bundle, id: Digest, commit
     let release = Digest::of_parts(variants.iter().map(|digest| &digest.0[..]));
     let list = &mut Arc::make_mut(&mut bundle.past.revisions).list;
     list.first_mut().into_iter().for_each(|oldest| Arc::make_mut(oldest).undo = undo.clone());
-    list.insert(0, Arc::new(Revision { id, commit: commit.into(), release, undo: Undo::default() }));
+    list.insert(0, Arc::new(Revision::new(id, commit, release, Undo::default())));
 }
 
 /// The goal before the bundle's rollout, and the position of that goal's rollout in the history.
@@ -83,7 +83,7 @@ pub(in crate::state::delivery) fn seed_revisions(handler: &DeliveryHandler<'_>, 
     let rollout = old.rollout.as_deref();
     let commit = wanted_commit(handler, name, old);
     let goal = seeded_goal(handler.delivery, old, old.goals.wanted().0, commit);
-    let revision = Revision { id: newest, commit: commit.into(), release: old.past.release, undo: <_>::default() };
+    let revision = Revision::new(newest, commit, old.past.release, <_>::default());
     bundle.past.revisions = Arc::new(Revisions {
         list: vec![Arc::new(revision)],
         commits: Grouped::of(goal.iter().map(|(cluster, (_, commit))| (*cluster, *commit))),

@@ -38,7 +38,7 @@ impl Revisions {
         let newest = self.list.len().checked_sub(1)?;
         let at = self.list.iter().position(|one| Some(one.id) == after).map_or(newest, |at| newest.min(at + 1));
         let later = self.list.iter().skip(at).map(|one| one.id).collect();
-        self.list.insert(at, Arc::new(Revision { id, commit: commit.into(), release, undo: Undo::default() }));
+        self.list.insert(at, Arc::new(Revision::new(id, commit, release, Undo::default())));
         Some(later)
     }
 
