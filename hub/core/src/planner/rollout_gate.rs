@@ -76,15 +76,8 @@ pub(super) fn evaluate_plan(
         rollout::evaluate(rollout, &rollout_inputs);
     steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
-    let first_observed = first_observed(plan, &observing);
-    plan.requested = BTreeMap::from([
-        (holds.goal_route(), start),
-        (Route::Relabel, relabelled(plan)),
-        (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
-        // It is compared with what the old tool has already deployed from the same commit.
-        (Route::Observe, (observing & &members.off_goal) - (plan.recalls(fleet) - &members.targeted)),
-        (Route::FirstObserve, first_observed),
-    ]);
+    plan.requested = requests_outside_waves(fleet, clusters, plan, &observing);
+    plan.requested.insert(holds.goal_route(), start);
     plan.holds = holds;
     plan.busy_slots = busy_slots;
     plan.slots = slots;
@@ -92,6 +85,23 @@ pub(super) fn evaluate_plan(
     plan.steps = if bundle.goals.stale() || plan.withdrawn_in.is_some() { Vec::new() } else { steps };
     plan.in_window = open;
     again_at_millis
+}
+
+/// The clusters that ask for their goal without waiting for their turn, by route.
+fn requests_outside_waves(
+    fleet: &Fleet,
+    clusters: &ClusterIndex,
+    plan: &BundlePlan<'_>,
+    observing: &RoaringBitmap,
+) -> BTreeMap<Route, RoaringBitmap> {
+    let members = &*plan.members;
+    BTreeMap::from([
+        (Route::Relabel, relabelled(plan)),
+        (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
+        // It is compared with the objects that the old tool has already deployed from the same commit.
+        (Route::Observe, (observing & &members.off_goal) - (plan.recalls(fleet) - &members.targeted)),
+        (Route::FirstObserve, first_observed(plan, observing)),
+    ])
 }
 
 /// The observing clusters that get a bundle's first release.

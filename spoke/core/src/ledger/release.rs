@@ -2,14 +2,12 @@
 //!
 //! It decides no deletion, so an unreadable record counts as missing. Older spokes ignore it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::stored::is_default;
 use proto_model::verdict::Rollback;
 use proto_model::{Digest, Identity, ProblemReason};
 use serde::{Deserialize, Serialize};
-
-use crate::object::ports::PortTargets;
 
 const VERSION: u32 = 1;
 
@@ -98,6 +96,17 @@ pub struct Baseline {
     #[serde(skip_serializing_if = "is_default")]
     pub rejected: Option<Box<Digest>>,
 }
+
+/// Where one port of a Service leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortTarget {
+    pub number: u16,
+    /// A selected Pod template declares or probes that number.
+    pub is_known: bool,
+}
+
+/// By the name of the Service's port.
+pub type PortTargets = BTreeMap<String, PortTarget>;
 
 /// Why the workloads behind a resource have not all tried its change. It outlasts the rollout, for a note.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,12 @@
 //! Kubernetes lists an endpoint for any number in `targetPort`, whether or not a process listens on it. A container need not
 //! declare its ports either, so only a change is evidence.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::order::has_ready_endpoint;
+use crate::ledger::release::{PortTarget, PortTargets};
 
 const PROBES: [&str; 3] = ["readinessProbe", "livenessProbe", "startupProbe"];
 const NETWORK_HANDLERS: [&str; 3] = ["httpGet", "tcpSocket", "grpc"];
@@ -36,17 +35,6 @@ impl PodPorts {
         Self { numbers: declared.into_iter().chain(probed).filter_map(number).collect(), is_reliable }
     }
 }
-
-/// Where one port of a Service leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PortTarget {
-    number: u16,
-    /// A selected Pod template declares or probes that number.
-    is_known: bool,
-}
-
-/// By the name of the Service's port.
-pub type PortTargets = BTreeMap<String, PortTarget>;
 
 /// How a release has changed a port's target to a number that no selected Pod template mentions. Ordered best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

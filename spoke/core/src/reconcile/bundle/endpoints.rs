@@ -7,9 +7,10 @@ use proto_model::{Digest, GroupKind, Identity};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
+use crate::ledger::release::PortTargets;
 use crate::limits;
 use crate::object::health::Workload;
-use crate::object::ports::{self, Mismatch, PortTargets};
+use crate::object::ports::{self, Mismatch};
 use crate::object::service;
 use crate::port::{Kind, Op, Outcome};
 use crate::reconcile::bundle_state::Bundle;
