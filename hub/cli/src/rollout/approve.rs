@@ -107,15 +107,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let Arguments { bundle, reason, output, commit, wave: requested, .. } = arguments;
     let rollout = show::rollout(&mut client, &bundle).await?;
-    let deployed = rollout.commit.as_deref().unwrap_or_default();
-    let is_deployed =
-        |commit: &str| [deployed, rollout.shown_commit().unwrap_or_default()].iter().any(|id| id.starts_with(commit));
-    if let Some(commit) = commit.filter(|commit| commit.is_empty() || !is_deployed(commit)) {
-        let message = format!(
-            "the rollout of {0} is deploying commit {1}, not {commit}; review it with `drover rollout diff {0}`",
-            rollout.bundle,
-            short(deployed)
-        );
+    if let Some(message) = commit.and_then(|commit| commit_mismatch(&rollout, &commit)) {
         return Err(Error::Refused(message).into());
     }
     if let Some(choice @ WaveChoice::Name(_)) = &requested
@@ -134,22 +126,15 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         None => wave.status == "awaiting_approval",
     };
 
-    let pause = rollout.stopped_by.as_ref().filter(|_| rollout.state == "paused").map(|by| {
-        let (bundle, by) = (&rollout.bundle, show::attribution(by));
-        format!("the rollout of {bundle} is paused {by}; no wave starts before `drover rollout resume {bundle}`")
-    });
-    let Some(first) = rollout.waves.iter().find(is_selected) else {
-        if let Some(pause) = pause.filter(|_| requested.is_none()) {
-            return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave NAME")).into());
-        }
-        if matches!(&*rollout.state, "aborted" | "failed") && !rollout.is_rollback {
-            let (bundle, state) =
-                (&rollout.bundle, if rollout.state == "failed" { "has failed" } else { "was aborted" });
-            return Err(Error::Refused(format!(
-                "the rollout of {bundle} {state}, so no wave is waiting for approval; push a fix, or run `drover rollout \
-                 retry {bundle}`"
-            ))
-            .into());
+    let stop = describe_stop(&rollout);
+    // The hub accepts an approval in advance for a paused or failed rollout, but none for an aborted one.
+    let Some(first) = rollout.waves.iter().find(|wave| rollout.state != "aborted" && is_selected(wave)) else {
+        match (stop, &*rollout.state, &requested) {
+            (Some(stop), "paused", None) => {
+                return Err(Error::Refused(format!("{stop}. Approve after that, or now with --wave NAME")).into());
+            }
+            (Some(stop), state, _) if state != "paused" => return Err(Error::Refused(stop).into()),
+            _ => {}
         }
         let message = format!(
             "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
@@ -160,12 +145,60 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         return Err(Error::Refused(message).into());
     };
     announce(&mut client, &rollout, first, output).await?;
-    if let Some(pause) = pause {
-        output::write_stderr(&format!("warning: {pause}"));
+    if let Some(stop) = stop {
+        output::write_stderr(&format!("warning: {stop}"));
     }
     let (goal, wave) = (rollout.goal.into(), first.wave - 1);
     let request = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };
     actions::send(client, actions::Arguments::new(bundle, reason, output), request).await
+}
+
+/// Why the rollout is not the one that `--commit` names.
+fn commit_mismatch(rollout: &Rollout, commit: &str) -> Option<String> {
+    if commit.is_empty() || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Some(format!("{commit:?} is not a commit id; give --commit the id that `git rev-parse` prints"));
+    }
+    let (bundle, deployed) = (&rollout.bundle, rollout.commit.as_deref().unwrap_or_default());
+    if [deployed, rollout.shown_commit().unwrap_or_default()].iter().any(|id| id.starts_with(commit)) {
+        return None;
+    }
+    Some(describe_pin(rollout).unwrap_or_else(|| {
+        format!(
+            "the rollout of {bundle} is deploying commit {}, not {commit}; review it with `drover rollout diff {bundle}`",
+            short(deployed)
+        )
+    }))
+}
+
+/// Why an approval would start no wave now.
+fn describe_stop(rollout: &Rollout) -> Option<String> {
+    let bundle = &rollout.bundle;
+    match (&*rollout.state, &rollout.stopped_by) {
+        ("paused", Some(by)) => Some(format!(
+            "the rollout of {bundle} is paused {}; no wave starts before `drover rollout resume {bundle}`",
+            show::attribution(by)
+        )),
+        _ if rollout.is_rollback => describe_pin(rollout),
+        ("failed", _) => Some(format!(
+            "the rollout of {bundle} has failed, so no further wave starts; `drover rollout describe {bundle}` shows the \
+             cause and the next steps"
+        )),
+        ("aborted", _) => Some(format!(
+            "the rollout of {bundle} was aborted, so no wave is waiting for approval; push a fix, or run `drover rollout \
+             retry {bundle}`"
+        )),
+        _ => None,
+    }
+}
+
+fn describe_pin(rollout: &Rollout) -> Option<String> {
+    let bundle = &rollout.bundle;
+    rollout.pinned.as_ref().map(|_| {
+        format!(
+            "a rollback has pinned {bundle}, so no newer commit is waiting for approval; follow Git again with `drover \
+             rollback {bundle} --unpin`"
+        )
+    })
 }
 
 fn newly_approved<'a>(before: &Rollout, after: &'a Rollout) -> Option<&'a Wave> {

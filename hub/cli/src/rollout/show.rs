@@ -228,7 +228,7 @@ fn heading(rollout: &Rollout, painted_state: &str, display: DisplayOptions) -> S
     };
     let subject = format!("{target} {release}{commit}");
     let progress = match rollout.assessment.restored {
-        Some(restored) => format!("{restored} of {} clusters healthy on the restored release", rollout.clusters),
+        Some(restored) => format!("{restored} of {} clusters healthy without the undone release", rollout.clusters),
         None => format!("{} of {} clusters updated and healthy", rollout.healthy, rollout.clusters),
     };
     let length = [&*rollout.bundle, rollout.shown_state(), &subject, &progress].join("  ").len();

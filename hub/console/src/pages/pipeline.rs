@@ -33,7 +33,7 @@ pub(super) fn waves(overview: &Overview, next_window: Option<&Timestamp>) -> Mar
     };
     let total = html! {
         @if let Some(restored) = rollout.restored_clusters() {
-            (number(restored)) " of " (count(rollout.clusters, "cluster")) " healthy on the restored release"
+            (number(restored)) " of " (count(rollout.clusters, "cluster")) " healthy without the undone release"
         } @else {
             (number(rollout.healthy_clusters)) " of " (count(rollout.clusters, "cluster")) " updated and healthy"
         }

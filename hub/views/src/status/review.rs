@@ -156,7 +156,7 @@ pub fn linked_rollback_note(fleet: &Fleet, name: &str, to: &Digest) -> Option<St
     let lapsed = super::lapse::rollback_warning(bundle, to);
     let removed = bundle.past.revisions().get(to).filter(|target| target.is_force_pushed).map(|target| {
         format!(
-            "warning: a force-push has removed commit {:.8} from the branch; --to names another commit",
+            "warning: a force-push has removed commit {:.8} from the branch; if you did not mean it, choose another release with --to",
             target.commit
         )
     });

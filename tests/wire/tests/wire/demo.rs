@@ -178,7 +178,7 @@ fn after_the_four_stories_two_commands_find_and_undo_the_failure() -> Result<()>
     ensure!(stores.len() == 9 && !user.demo("release")?.contains("Waiting for the fleet"));
     user.runs(&stores, GOOD_IMAGE, 1)?;
     let broken = user.demo("break")?;
-    ensure!(broken.contains("10 of 10 clusters healthy on the restored release"), "{broken}");
+    ensure!(broken.contains("10 of 10 clusters healthy without the undone release"), "{broken}");
     user.runs(&stores, GOOD_IMAGE, 1)?;
     let rows = user.workspace.text(&["status", "storefront", "--no-headers"])?;
     ensure!(rows.lines().all(|row| row.contains("held: the release failed in store-berlin")), "{rows}");

@@ -45,6 +45,14 @@ pub(super) fn operate(hub: &Hub, args: &[&str]) -> Result<String> {
     hub.fleet.drover(&[args, &["web", "--reason", "a test"]].concat())
 }
 
+/// Checks that the CLI refuses an approval for `reason`, without announcing it first.
+fn refuses_approval(hub: &Hub, flags: &[&str], reason: &str) -> Result<()> {
+    let answer = operate(hub, &[&["rollout", "approve"], flags].concat());
+    let error = answer.err().context("the approval was accepted")?.to_string();
+    ensure!(error.contains(reason) && !error.contains("approving commit"), "{error}");
+    Ok(())
+}
+
 /// Waits until the canary runs a commit and the next wave needs approval.
 fn wait_for_approval_hold(hub: &Hub, commit: &str) -> Result<()> {
     wait_for("the second wave to wait for approval", || {
@@ -88,11 +96,19 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     operate(&hub, &["rollout", "abort"])?;
     ensure!(second.exit_code()? == Some(1));
     second.wait_for_output("the abort", |item| item["state"] == "aborted")?;
+    refuses_approval(&hub, &[], "was aborted")?;
+    refuses_approval(&hub, &["--wave", "rest"], "was aborted")?;
+    refuses_approval(&hub, &["--commit", "HEAD"], "is not a commit id")?;
 
     let invalid = hub.commit("web/server.yaml", &SERVER.replace("${size|json}", "many"))?;
     wait_for("the third rollout", || Ok(rollout(&hub, "web")?["commit"] == invalid.as_str()))?;
     let mut third = watch("third")?;
     ensure!(third.exit_code()? == Some(1));
+    refuses_approval(&hub, &[], "has failed")?;
+    let mut in_advance = hub.fleet.command("drover");
+    in_advance.args(["rollout", "approve", "web", "--wave", "rest"]).env("DROVER_CONTEXT", hub.fleet.context());
+    let warnings = String::from_utf8(tests_tools::process::output(in_advance)?.stderr)?;
+    ensure!(warnings.contains("warning: the rollout of main/web has failed"), "{warnings}");
     third.wait_for_output("the failed cluster", |item| {
         item["state"] == "failed" && item["waves"][0]["troubles"][0]["cluster"] == "a"
     })
@@ -147,6 +163,8 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     operate(&hub, &["rollback"])?;
     let back = wait(&hub, "web", "done", 3)?;
     ensure!(back["commit"] == first.as_str() && back["back"] == true, "{back:#}");
+    refuses_approval(&hub, &[], "--unpin")?;
+    refuses_approval(&hub, &["--commit", &third], "--unpin")?;
     let fourth = commit(&hub, "four")?;
     wait_for("the hub to read the commit", || Ok(hub.fleet.status()?["sources"][0]["commit"] == fourth.as_str()))?;
     ensure!(wait(&hub, "web", "done", 3)?["commit"] == first.as_str(), "the rollback must stay pinned");
