@@ -38,6 +38,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(5);
 pub(super) struct RolloutMonitor {
     tracker: LivenessTracker,
     sampled_at: Option<Instant>,
+    /// When it last looked for returned clusters while no rollout was active.
+    rechecked_at: Option<Instant>,
     departures_at: Option<Instant>,
     /// How long the last look at the absent clusters took.
     absences_cost: Duration,
@@ -77,9 +79,13 @@ impl RolloutMonitor {
         (status, replicas, bodies): (&StatusStore, &Replicas, &BodyCache),
         now_mono_millis: u64,
     ) -> bool {
-        // The views go on reading the last sample, so there is one more after a cluster's return has ended the last rollout.
+        // The views go on reading the last sample. So there is one more after the last rollout, and whenever a cluster returns.
         let is_active = self.has_active_rollout(fleet);
-        if !is_active && self.sampled_at.take().is_none() {
+        let disconnected = &queue.inputs().connectivity.disconnected;
+        if !is_active
+            && self.sampled_at.take().is_none()
+            && !self.has_any_returned(disconnected, fleet, status, now_mono_millis)
+        {
             return false;
         }
         // Until a sample has a newly declared cluster, the planner takes it for connected and waits for its update.
@@ -108,6 +114,23 @@ impl RolloutMonitor {
         let maintenance = self.maintenance.get_or_insert_with(|| Arc::new(planner::maintenance(fleet, catalogs)));
         queue.update_inputs(fleet, liveness, Arc::clone(maintenance), minute);
         is_active
+    }
+
+    /// Whether one of these clusters is no longer absent. It looks at most once in each interval.
+    fn has_any_returned(
+        &mut self,
+        clusters: &RoaringBitmap,
+        fleet: &Fleet,
+        status: &StatusStore,
+        mono_millis: u64,
+    ) -> bool {
+        if clusters.is_empty() || self.rechecked_at.is_some_and(|at| at.elapsed() < self.paced(INTERVAL)) {
+            return false;
+        }
+        self.rechecked_at = Some(Instant::now());
+        self.follow_clusters(fleet, status);
+        let absent: RoaringBitmap = self.absences(status, mono_millis).iter().map(|absence| absence.number).collect();
+        !clusters.is_subset(&(absent | &self.unenrolled))
     }
 
     /// No entry is proposed during a sample, and most of a large fleet is absent just when the log is busiest.

@@ -197,3 +197,26 @@ async fn watch_follows_sources_and_a_restart_is_no_outage() -> Result<()> {
     assert_eq!(watch.resources.clusters["eu-1"].hold, None);
     Ok(())
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn clusters_that_join_after_the_last_rollout_stop_counting_as_offline() -> Result<()> {
+    // The leader samples the connections for the rollout of `early`, while two clusters have yet to join.
+    let early = "---\napiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: slow}\n\
+        spec: {waves: [{name: all, soak: 2s}]}\n\
+        ---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: early}\n\
+        spec: {path: early, namespace: shop, rollout: slow, targets: [{selector: {matchLabels: {region: us}}}]}\n";
+    let mut hub = Hub::start_with(&[
+        ("drover.yaml", &(declarations() + early)),
+        ("web/web.yaml", &config_map("web", "one")),
+        ("early/early.yaml", &config_map("early", "one")),
+    ])?;
+    hub.fleet.join_all(&["us-1"])?;
+    super::policies::wait(&hub, "early", "done", 1)?;
+    hub.fleet.join_all(&["eu-1", "eu-2"])?;
+    tests_tools::fleet::wait_for("web to count three healthy clusters", || {
+        let list: serde_json::Value = serde_json::from_str(&hub.fleet.drover(&["rollout", "list", "-o", "json"])?)?;
+        let mut rollouts = list["rollouts"].as_array().into_iter().flatten();
+        Ok(rollouts.any(|rollout| rollout["bundle"] == "main/web" && rollout["healthy"] == 3))
+    })
+}
