@@ -224,7 +224,7 @@ fn hold_fleet_wide(fleet: &Fleet, facts: &dyn Facts, hub: &Guard, plans: &mut [B
     if counted == 0 {
         return false;
     }
-    let recent = guard::fleet_recently_deleted(fleet, fleet.at_unix_millis());
+    let recent = guard::fleet_recently_deleted(fleet);
     if recent + counted <= guard::fleet_allowance(fleet, hub, facts) {
         return false;
     }

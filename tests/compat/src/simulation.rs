@@ -292,6 +292,8 @@ fn unsimulated_commands(fleet: Fleet) -> Result<Log> {
         operator(OperatorAction::Backup),
         Command::BackedUp,
         Command::SetClock(fleet.at_unix_millis()),
+        Command::DoubtClock { since_unix_millis: fleet.at_unix_millis() },
+        Command::ConfirmClock,
         departure(fleet.clusters()[&cluster].number, session),
         Command::Restore(RestoreFinding::LostBodies([digest].into())),
         Command::Restore(RestoreFinding::RefusedRenewal { cluster: cluster.clone(), expired_unix_millis: 1 }),

@@ -210,7 +210,11 @@ impl ProposalQueue {
     fn clock_commands(&self, fleet: &Fleet, unix_millis: u64) -> Vec<Command> {
         let now = Reading { unix_millis, trust: self.trust };
         let correction = must_set_clock(fleet, now).then_some(Command::SetClock(unix_millis));
-        correction.into_iter().chain(freezes::transitions(fleet, now)).collect()
+        correction
+            .into_iter()
+            .chain(change_of_trust(fleet, now.trust))
+            .chain(freezes::transitions(fleet, now))
+            .collect()
     }
 
     /// Updates the timers of suspensions, freezes and rollouts, and returns the milliseconds until the next is due.
@@ -221,6 +225,7 @@ impl ProposalQueue {
         let rollout = self.poll_rollout_timers(fleet, now_mono_millis);
         let freeze = freezes::due_in(fleet, now);
         self.all_dirty |= freeze == Some(0) || must_set_clock(fleet, now);
+        self.all_dirty |= change_of_trust(fleet, now.trust) == Some(Command::ConfirmClock);
         expiry.into_iter().chain(freeze).chain(rollout).min()
     }
 
@@ -251,13 +256,13 @@ impl ProposalQueue {
         now_unix_millis: u64,
     ) -> Option<Proposal> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis());
+        let transitions = self.clock_commands(fleet, now_unix_millis);
         // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
         // the guard's counts from then have expired.
         let fleet = &fleet.at_time(at_unix_millis);
         let entry = |commands| Entry { parent: fleet.revision(), at_unix_millis, commands };
         let mut invalid_moves = Vec::new();
         // Before anything else, so that no move and no spoke's session gets ahead of a freeze that is due.
-        let transitions = self.clock_commands(fleet, now_unix_millis);
         if !transitions.is_empty() {
             self.all_dirty = true;
             return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, transitions)), invalid_moves });
@@ -563,6 +568,17 @@ impl ProposalQueue {
 
 fn must_set_clock(fleet: &Fleet, now: Reading) -> bool {
     now.trust == Trust::Confirmed && is_log_ahead(fleet, now.unix_millis) && fleet.supports(Feature::HubRecords)
+}
+
+/// Tells the log whether it can rely on the time of the entries that follow.
+fn change_of_trust(fleet: &Fleet, trust: Trust) -> Option<Command> {
+    match (trust == Trust::Confirmed, fleet.is_time_in_doubt()) {
+        (true, true) => Some(Command::ConfirmClock),
+        (false, false) if fleet.supports(Feature::Decisions) => {
+            Some(Command::DoubtClock { since_unix_millis: fleet.at_unix_millis() })
+        }
+        _ => None,
+    }
 }
 
 /// Whether trying it first would take long. However few parts amend a goal, applying them digests all of it.

@@ -135,7 +135,7 @@ impl<'a> BundlePlan<'a> {
         let mut removals = self.removals.clone();
         removals.retain(|cluster, _| available.contains(*cluster));
         let mut held: RoaringBitmap =
-            guard::guarded(bundle, hub, &removals, fleet.at_unix_millis()).into_iter().collect();
+            guard::guarded(bundle, hub, &removals, fleet.guard_window()).into_iter().collect();
         let mut awaiting_rendering = RoaringBitmap::new();
         for cluster in guard::possible_transfers(fleet, facts, (self.name, bundle), &removals) {
             let awaited = removals

@@ -27,7 +27,7 @@ pub(super) use sparing::{spare_in_rollback, still_kept};
 
 use crate::limits;
 use crate::state::command::BundleMoves;
-use crate::state::{Bundle, Cluster, ClusterId, Fleet, PairId};
+use crate::state::{Bundle, Cluster, ClusterId, Fleet, GuardWindow, PairId};
 pub use crate::state::{held, held_digest};
 
 /// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
@@ -161,19 +161,19 @@ pub(super) fn guarded(
     bundle: &Bundle,
     hub: &Guard,
     all_removals: &BTreeMap<u32, Arc<Removals>>,
-    now_unix_millis: u64,
+    window: GuardWindow,
 ) -> BTreeSet<u32> {
     let unapproved = all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
     let moves = unapproved.map(|(&cluster, removals)| UnapprovedMove {
         cluster,
         removals,
-        recently_deleted: bundle.deletions.recently_deleted(cluster, now_unix_millis),
+        recently_deleted: bundle.deletions.recently_deleted(cluster, window),
     });
     let guard = BundleGuard {
         own: bundle.deletions.guard(),
         hub,
         clusters: bundle.assigned().len() as u64,
-        recently_emptied: bundle.deletions.recently_emptied(now_unix_millis),
+        recently_emptied: bundle.deletions.recently_emptied(window),
         is_rolling_back: bundle.is_rolling_back(),
     };
     guard.held(&moves.collect::<Vec<_>>())
@@ -199,15 +199,12 @@ pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> 
 }
 
 /// The number of unapproved deletions fleet-wide within the guard's time window.
-pub(super) fn fleet_recently_deleted(fleet: &Fleet, now_unix_millis: u64) -> u64 {
+pub(super) fn fleet_recently_deleted(fleet: &Fleet) -> u64 {
+    let window = fleet.guard_window();
     let bundles = fleet.bundles().values();
     bundles
         .flat_map(|bundle| {
-            bundle
-                .deletions
-                .deleted()
-                .keys()
-                .map(|cluster| bundle.deletions.recently_deleted(*cluster, now_unix_millis))
+            bundle.deletions.deleted().keys().map(|cluster| bundle.deletions.recently_deleted(*cluster, window))
         })
         .sum()
 }
@@ -301,7 +298,7 @@ fn validate_bundle(
         let early = removals.pending_owners.iter().find(|to| !moves_too(to));
         errors.extend(early.map(|to| InvalidMove::BeforeNewOwner { bundle: name(), cluster, to: to.clone() }));
     }
-    let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis());
+    let mut held = guarded(bundle, hub, &all_removals, fleet.guard_window());
     held.extend(possible_transfers(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
     let held = held.into_iter().chain(unsafe_fallbacks(fleet, cache.facts(), hub, moves, bundle));
     errors.extend(held.map(|cluster| InvalidMove::Guarded { bundle: name(), cluster }));

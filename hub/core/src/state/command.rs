@@ -276,6 +276,13 @@ pub enum Command {
     },
     /// The answers to the questions that the entry's other commands ask. From level 12.
     Decided(Vec<Decision>),
+    /// Says that the leader cannot confirm its clock, so the log's time may be wrong. From level 12.
+    DoubtClock {
+        /// The log's time before this entry.
+        since_unix_millis: u64,
+    },
+    /// Ends that doubt. From level 12.
+    ConfirmClock,
 }
 
 /// The end of a session. It is ignored once the spoke has opened another.
@@ -305,6 +312,8 @@ impl Command {
             Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
             Self::Freeze(FreezeCommand::Enter { .. } | FreezeCommand::Unpark)
             | Self::Review { .. }
+            | Self::DoubtClock { .. }
+            | Self::ConfirmClock
             | Self::Decided(_) => true,
             _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_) | Self::SetClock(_)),
         }

@@ -99,6 +99,7 @@ pub use delivery::rollouts::withdrawal::{Withdrawal, WithdrawnPair};
 pub(crate) use delivery::verdict_flags;
 pub use delivery::{Delivery, Since};
 pub use fleet::{FORMAT, Fleet, FleetDecodeError, held};
+pub(crate) use header::GuardWindow;
 pub use header::{next_common_level, unsupported_level};
 pub use holds::HubHolds;
 pub use holds::freezes::Freeze;

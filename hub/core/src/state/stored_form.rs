@@ -72,6 +72,8 @@ pub struct StoredFleet {
     pub expired_freezes: Vector<Arc<Freeze>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_unix_millis: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubted_since: Option<u64>,
 }
 
 impl StoredFleet {
@@ -83,6 +85,7 @@ impl StoredFleet {
             epoch: 1,
             revision: 0,
             at_unix_millis: 0,
+            doubted_since: None,
             clock_millis: 0,
             impairment_ignored_until: 0,
             sources: OrdMap::new(),

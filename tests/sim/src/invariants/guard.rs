@@ -37,7 +37,9 @@ struct GuardState {
     published_guards: BTreeMap<String, Vec<Guard>>,
     in_force: BTreeMap<String, Guard>,
     approved: BTreeSet<Approval>,
-    /// By bundle and cluster: the hour and number of unapproved deletions.
+    /// The hour since 1970 that a majority of the replicas last agreed on.
+    hour: u64,
+    /// By bundle and cluster: the hour and number of the last day's unapproved deletions.
     deletions: BTreeMap<(String, u32), Vec<(u64, u64)>>,
     /// By commit: the bundle that failed to render, and its intended goal.
     unrendered: BTreeMap<String, (String, publish::DesiredBundle)>,
@@ -60,18 +62,28 @@ struct Change<'a> {
 }
 
 impl GuardState {
+    /// Forgets deletions that are a day old. Those that are dated in the future count from now.
+    fn set_hour(&mut self, hour: u64) {
+        if std::mem::replace(&mut self.hour, hour) == hour {
+            return;
+        }
+        for list in self.deletions.values_mut() {
+            list.retain(|(at, _)| at + limits::GUARD_WINDOW_SECS / 3600 > hour);
+            list.iter_mut().for_each(|(at, _)| *at = hour.min(*at));
+        }
+    }
+
     fn applied(&mut self, entry: &Entry, before: &Fleet, after: &Fleet, bodies: &Bodies) -> Result<(), String> {
-        let hour = after.at_unix_millis() / 3_600_000;
         let mut has_new_deletions = false;
         for change in changes(before, after, &recounted(entry), bodies) {
             check_not_transferable(&change, before, bodies)?;
             self.check_undeclared_at_head(&change, before, bodies)?;
-            has_new_deletions |= self.check_change(&change, hour)?;
+            has_new_deletions |= self.check_change(&change)?;
             self.track_transfers(change, bodies);
         }
         // Check only after a new deletion: earlier ones may have been allowed when the fleet was larger.
         if has_new_deletions {
-            self.check_fleet_total(before, hour, bodies)?;
+            self.check_fleet_total(before, bodies)?;
         }
         for command in &entry.commands {
             let Command::Publish(publish) = command else { continue };
@@ -143,7 +155,7 @@ impl GuardState {
     }
 
     /// Checks a change against the guard, and returns whether it deletes anything without approval.
-    fn check_change(&mut self, change: &Change<'_>, hour: u64) -> Result<bool, String> {
+    fn check_change(&mut self, change: &Change<'_>) -> Result<bool, String> {
         let lost: Vec<&Identity> = change.before.difference(&change.after).collect();
         if lost.is_empty() || self.approved.remove(&(change.bundle.to_owned(), change.cluster, change.goal)) {
             return Ok(false);
@@ -171,16 +183,16 @@ impl GuardState {
         let total = change.before.len() as u64;
         let allowed = own.deletions_allowed(total).min(hub.deletions_allowed(total));
         let deleted = self.deletions.entry((change.bundle.to_owned(), change.cluster)).or_default();
-        deleted.push((hour, lost.len() as u64));
-        let recent = recent_deletions(deleted, hour);
+        deleted.push((self.hour, lost.len() as u64));
+        let recent = sum_of(deleted);
         if recent > allowed {
             return Err(format!("{summary}: {recent} deletions within a day, but the guard allows {allowed}"));
         }
         Ok(true)
     }
 
-    fn check_fleet_total(&self, before: &Fleet, hour: u64, bodies: &Bodies) -> Result<(), String> {
-        let deleted: u64 = self.deletions.values().map(|list| recent_deletions(list, hour)).sum();
+    fn check_fleet_total(&self, before: &Fleet, bodies: &Bodies) -> Result<(), String> {
+        let deleted: u64 = self.deletions.values().map(|list| sum_of(list)).sum();
         let mut total = 0;
         let mut clusters = BTreeSet::new();
         for bundle in before.bundles().values() {
@@ -224,9 +236,8 @@ fn is_rolling_back(fleet: &Fleet, bundle: &str) -> bool {
     fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_rollback)
 }
 
-fn recent_deletions(list: &[(u64, u64)], hour: u64) -> u64 {
-    let first = hour.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
-    list.iter().filter(|(at, _)| *at > first).map(|(_, count)| count).sum()
+fn sum_of(deletions: &[(u64, u64)]) -> u64 {
+    deletions.iter().map(|(_, count)| count).sum()
 }
 
 /// Bundles whose deletions this entry approves.
@@ -332,6 +343,10 @@ impl Invariant for GuardHolds {
             Occurrence::Published { commit, guards, unrendered } => {
                 self.now.unrendered.extend(unrendered.map(|bundle| ((*commit).to_owned(), bundle.clone())));
                 self.now.heads.insert((*commit).to_owned(), (*guards).clone());
+                Ok(())
+            }
+            Occurrence::TimeConfirmed { unix_millis } => {
+                self.now.set_hour(unix_millis / 3_600_000);
                 Ok(())
             }
             Occurrence::BackedUp => {

@@ -89,6 +89,8 @@ pub enum Occurrence<'a> {
         /// The replayed state.
         after: &'a Fleet,
     },
+    /// A majority of the replicas has the time that the leader goes by. It can still be wrong.
+    TimeConfirmed { unix_millis: u64 },
     /// A backup of the hub was taken.
     BackedUp,
     /// The hub was restored from the last backup.

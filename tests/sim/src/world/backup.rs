@@ -65,6 +65,8 @@ impl World {
         self.hub.restore(fleet);
         self.forget_answers();
         self.check_invariants(&Occurrence::Recovered);
+        // A restored hub starts with one replica, which is its own majority.
+        self.check_invariants(&Occurrence::TimeConfirmed { unix_millis: self.hub_unix_millis(0) });
     }
 
     /// Receives a spoke's assignment of one bundle.

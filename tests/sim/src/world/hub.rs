@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use hub_core::leader::wall_clock::Trust;
 use hub_core::state::command::Entry;
 use hub_core::state::{CommandOutput, Fleet, Refused, SessionId};
 use proto_model::Report;
@@ -187,6 +188,13 @@ impl World {
     pub(super) fn hub_unix_millis(&self, replica: usize) -> u64 {
         let offset = self.hub.replicas.get(&replica).map_or(0, |machine| machine.clock_offset_millis);
         (START_UNIX_MILLIS + self.now).saturating_add_signed(offset)
+    }
+
+    /// Whether a majority of the replicas has this replica's time. If not, it still goes by its own clock, as a real replica
+    /// does that cannot reach two others that agree.
+    pub(super) fn clock_trust(&self, replica: usize) -> Trust {
+        let agreeing = (0..REPLICAS).filter(|other| self.hub_unix_millis(*other) == self.hub_unix_millis(replica));
+        if agreeing.count() * 2 > REPLICAS { Trust::Confirmed } else { Trust::Skewed }
     }
 
     pub(super) fn start_hub(&mut self) {
@@ -432,19 +440,21 @@ impl World {
         }
     }
 
-    /// Moves the wall clock of a random replica.
+    /// Moves the wall clock of a random replica, or of all.
     pub(super) fn jump_clock(&mut self) {
         self.counts.fault(Fault::ClockJump);
         let hours = i64::try_from(self.rng.below(30)).unwrap_or_default() - 4;
         let replica = self.rng.index(REPLICAS);
-        if let Some(machine) = self.hub.replicas.get_mut(&replica) {
+        let jumping = if hours % 4 == 0 { 0..REPLICAS } else { replica..replica + 1 };
+        for (_, machine) in self.hub.replicas.range_mut(jumping.clone()) {
             machine.clock_offset_millis += hours * 3_600_000;
         }
-        self.log(|| format!("hub {replica}: its clock jumps by {hours} h"));
+        self.log(|| format!("hub {jumping:?}: the clock jumps by {hours} h"));
     }
 
-    /// Heals all partitions and restarts all dead replicas.
+    /// Heals all partitions, corrects all clocks and restarts all dead replicas.
     pub(super) fn repair_hub(&mut self) {
+        self.hub.replicas.values_mut().for_each(|machine| machine.clock_offset_millis = 0);
         for replica in 0..REPLICAS {
             self.heal_partition(replica);
             if self.hub.node(replica).is_none() {

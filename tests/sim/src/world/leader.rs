@@ -4,6 +4,7 @@
 use hub_core::leader::callers::Callers;
 use hub_core::leader::liveness::LivenessTracker;
 use hub_core::leader::proposals::{ProposalQueue, changes_fleet};
+use hub_core::leader::wall_clock::Trust;
 use hub_core::planner;
 use hub_core::publish;
 use hub_core::state::command::{Command, Entry, OperatorRequest};
@@ -153,8 +154,13 @@ impl World {
             return;
         }
         self.update_planner_inputs(replica);
+        let trust = self.clock_trust(replica);
+        if trust == Trust::Confirmed {
+            self.check_invariants(&Occurrence::TimeConfirmed { unix_millis: now });
+        }
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = &mut node.leader_state else { return };
+        lead.queue.set_trust(trust);
         let _ = lead.queue.poll_timers(&node.fleet, now, mono);
         let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
         let known = thawed.as_ref().unwrap_or(&node.fleet);

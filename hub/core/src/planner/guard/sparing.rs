@@ -32,7 +32,7 @@ pub(crate) fn spare_in_rollback(
     }
     let original = all.clone();
     for spares_all in [false, true] {
-        let mut held = guarded(bundle, hub, all, fleet.at_unix_millis());
+        let mut held = guarded(bundle, hub, all, fleet.guard_window());
         if spares_all {
             held.extend(otherwise_held(fleet, facts, (name, bundle), hub, all));
         }
@@ -61,8 +61,7 @@ fn otherwise_held(
 ) -> Vec<u32> {
     let deleting = all.iter().filter(|(cluster, removals)| removals.counted > 0 && !is_approved(bundle, **cluster));
     let counted: u64 = deleting.clone().map(|(_, removals)| removals.counted).sum();
-    let is_over_limit = counted > 0
-        && fleet_recently_deleted(fleet, fleet.at_unix_millis()) + counted > fleet_allowance(fleet, hub, facts);
+    let is_over_limit = counted > 0 && fleet_recently_deleted(fleet) + counted > fleet_allowance(fleet, hub, facts);
     let held = deleting.filter(|(cluster, removals)| {
         match find_possible_transfer(fleet, facts, (name, bundle), **cluster, removals) {
             // Until a transfer is complete, its objects are not this bundle's to keep.

@@ -29,7 +29,7 @@ use crate::state::delivery::releases::commit_results::forget_passed;
 use crate::state::delivery::rollouts::catch_ups::end_catch_up;
 use crate::state::delivery::rollouts::rollback::update_unrestored;
 use crate::state::rollout::Rollout;
-use crate::state::{ClusterId, Column, Effect, PairId};
+use crate::state::{ClusterId, Column, Effect, GuardWindow, PairId};
 
 /// Only `delivery` can change a part. Others read it through its methods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -195,7 +195,7 @@ impl Bundle {
         permit: Option<(&Permit, u64)>,
         keeps_objects: bool,
         generation: u64,
-        at_unix_millis: u64,
+        window: GuardWindow,
     ) {
         // If the cluster never completed its previous assignment or removal, the deletions permitted for it are still
         // pending.
@@ -215,7 +215,7 @@ impl Bundle {
         }
         let approved = self.deletions.approved.get(&cluster) == Some(&goal);
         if let Some((_, counted)) = permit.filter(|(_, counted)| *counted > 0 && !approved) {
-            self.deletions.count_deleted(cluster, counted, at_unix_millis);
+            self.deletions.count_deleted(cluster, counted, window);
         }
         record_last_good(self, cluster);
         self.assignments.retain_applied(cluster);
@@ -224,7 +224,7 @@ impl Bundle {
             self.assignments.removing.0.remove(cluster);
         } else {
             if self.assignments.pairs.remove(&cluster).is_some() && !approved && !keeps_objects {
-                self.deletions.emptied.insert(cluster, at_unix_millis / 3_600_000);
+                self.deletions.emptied.insert(cluster, window.current_hour());
             }
             self.assignments.removing.0.insert(cluster);
         }

@@ -126,7 +126,7 @@ impl Delivery {
 impl DeliveryHandler<'_> {
     /// The guard would otherwise count these deletions until the wrong time has come.
     pub(in crate::state) fn redate_future_deletions(&mut self) {
-        let now = self.header.at_unix_millis() / 3_600_000;
+        let now = self.header.guard_window().current_hour();
         let redated =
             |counts: &[(u64, u64)]| Vec::from_iter(counts.iter().map(|(hour, count)| (now.min(*hour), *count)));
         for (name, mut bundle) in self.delivery.bundles.clone() {
@@ -156,7 +156,7 @@ fn tidy_bundle(handler: &mut DeliveryHandler<'_>, name: &str) {
     replace_outdated_rollout(handler, name, &mut bundle);
     drop_stale_approvals(&mut bundle);
     tidy_relabels(&mut bundle);
-    bundle.deletions.expire_deletion_counts(handler.header.at_unix_millis());
+    bundle.deletions.expire_deletion_counts(handler.header.guard_window());
     if adopt_guard(&mut bundle) {
         bundle.deletions.held.clear();
         bundle.deletions.approved.clear();

@@ -66,6 +66,16 @@ impl Fleet {
         self.header.clock_millis()
     }
 
+    /// Whether the log's time comes from a clock that the leader could not confirm.
+    #[must_use]
+    pub fn is_time_in_doubt(&self) -> bool {
+        self.header.doubted_since().is_some()
+    }
+
+    pub(crate) fn guard_window(&self) -> crate::state::GuardWindow {
+        self.header.guard_window()
+    }
+
     #[must_use]
     pub fn impairment_ignored_until(&self) -> u64 {
         self.delivery.impairment_ignored_until()

@@ -130,6 +130,8 @@ impl Fleet {
             Command::Level(level) => self.raise_level(*level)?,
             Command::Pass(millis) => self.header.advance_fleet_time(*millis),
             Command::SetClock(unix_millis) => self.set_clock(*unix_millis),
+            Command::DoubtClock { since_unix_millis } => self.header.set_doubt(Some(*since_unix_millis)),
+            Command::ConfirmClock => self.confirm_clock(),
             Command::Departed(departures) => self.membership_handler().record_departures(departures),
             Command::BackedUp => self.recovery.record_backup(&self.header),
             Command::Review { bundles } => self.delivery_handler().review(bundles),
@@ -172,6 +174,11 @@ impl Fleet {
         self.delivery_handler().redate_future_deletions();
         self.recovery.forget_future_backup(&self.header);
         self.audit.append(&self.header, stored_text::HUB, line, "");
+    }
+
+    fn confirm_clock(&mut self) {
+        self.header.set_doubt(None);
+        self.delivery_handler().redate_future_deletions();
     }
 
     fn permit_policies(&mut self, source: &str, policies: Option<&[RolloutPolicySpec]>) -> Result<(), Refused> {

@@ -66,6 +66,7 @@ impl Fleet {
             epoch: self.header.epoch(),
             revision: self.header.revision(),
             at_unix_millis: self.header.at_unix_millis(),
+            doubted_since: self.header.doubted_since(),
             clock_millis: self.header.clock_millis(),
             impairment_ignored_until: self.delivery.impairment_ignored_until(),
             sources: self.sources.by_name().clone(),

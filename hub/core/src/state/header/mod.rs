@@ -7,6 +7,7 @@
 //! | an entry after an hour without a leader | 1 | 43 | 13:00:05 | 905 s |
 //! | a restore at 14:00:00 | that time in Unix seconds | 44 | 14:00:00 | 905 s |
 
+mod guard_window;
 mod level;
 
 use proto_model::Fence;
@@ -15,6 +16,7 @@ use crate::state::command::Moment;
 use crate::state::stored_form::StoredFleet;
 use crate::state::{Cluster, Source};
 
+pub(crate) use guard_window::GuardWindow;
 pub use level::{next_common_level, unsupported_level};
 
 /// The epoch of a hub that was never recovered.
@@ -33,6 +35,8 @@ pub(super) struct Header {
     revision: u64,
     /// The latest wall-clock time in the log.
     at_unix_millis: u64,
+    /// The last confirmed time in the log, while the leader doubts its clock.
+    doubted_since: Option<u64>,
     /// Fleet time, which drives soaks and deadlines. It stops while there is no leader.
     clock_millis: u64,
 }
@@ -45,6 +49,7 @@ impl Header {
             epoch: stored.epoch,
             revision: stored.revision,
             at_unix_millis: stored.at_unix_millis,
+            doubted_since: stored.doubted_since,
             clock_millis: stored.clock_millis,
         }
     }
@@ -73,6 +78,10 @@ impl Header {
         self.at_unix_millis
     }
 
+    pub(super) fn doubted_since(&self) -> Option<u64> {
+        self.doubted_since
+    }
+
     pub(super) fn clock_millis(&self) -> u64 {
         self.clock_millis
     }
@@ -83,6 +92,10 @@ impl Header {
 
     pub(super) fn set_wall_clock(&mut self, at_unix_millis: u64) {
         self.at_unix_millis = at_unix_millis;
+    }
+
+    pub(super) fn set_doubt(&mut self, since_unix_millis: Option<u64>) {
+        self.doubted_since = since_unix_millis;
     }
 
     pub(super) fn advance_fleet_time(&mut self, millis: u64) {

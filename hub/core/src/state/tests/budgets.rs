@@ -2,6 +2,7 @@
 
 use super::rollout::RolloutFixture;
 use super::*;
+use crate::leader::wall_clock::Trust;
 use crate::state::command::RolloutAction;
 
 const HOUR: u64 = 3_600_000;
@@ -20,6 +21,54 @@ fn deletions_are_summed_over_the_fleet_and_a_day() {
         hub.queue.plan_all();
         hub.run();
         assert_eq!(hub.bundle("y").is_at_goal(), is_allowed, "{hours} hours later");
+    }
+}
+
+/// Four deletions have passed the guard, and four more wait. `during` is the leader's time and trust for the first four.
+fn hub_with_held_deletions(during: (i64, Trust)) -> Hub {
+    let mut hub = Hub::new(&["a"]);
+    let [ten, six] = [10, 6].map(|count| ["ConfigMap", "Secret"].map(|kind| hub.facts.variant(kind, &names(count))));
+    hub.publish("c1", &[("x", ten[0]), ("y", ten[1])]);
+    set_clock(&mut hub, during);
+    hub.publish("c2", &[("x", six[0]), ("y", ten[1])]);
+    assert!(hub.bundle("x").is_at_goal(), "four deletions are allowed");
+    hub.publish("c3", &[("x", six[0]), ("y", six[1])]);
+    assert!(!hub.bundle("y").is_at_goal(), "four more are not");
+    hub
+}
+
+fn set_clock(hub: &mut Hub, (hours, trust): (i64, Trust)) {
+    hub.now = hub.now.saturating_add_signed(hours * HOUR.cast_signed());
+    hub.queue.set_trust(trust);
+    hub.queue.plan_all();
+    hub.run();
+}
+
+#[test]
+fn only_a_confirmed_time_makes_the_guard_forget_deletions() {
+    for doubt in [Trust::Skewed, Trust::Jumped] {
+        let mut hub = hub_with_held_deletions((0, Trust::Confirmed));
+        for (step, is_allowed) in [
+            ((48, doubt), false),
+            ((-47, Trust::Confirmed), false),
+            ((22, Trust::Confirmed), false),
+            ((1, Trust::Confirmed), true),
+        ] {
+            set_clock(&mut hub, step);
+            assert_eq!(hub.bundle("y").is_at_goal(), is_allowed, "{doubt:?} {step:?}");
+        }
+    }
+}
+
+#[test]
+fn deletions_under_a_doubted_clock_count_from_its_correction() {
+    // The hub has been idle for three days, and the leader's clock is wrong by `error` hours.
+    for error in [-48, 48] {
+        let mut hub = hub_with_held_deletions((72 + error, Trust::Skewed));
+        for (hours, is_allowed) in [(-error, false), (23, false), (1, true)] {
+            set_clock(&mut hub, (hours, Trust::Confirmed));
+            assert_eq!(hub.bundle("y").is_at_goal(), is_allowed, "{error} {hours}");
+        }
     }
 }
 

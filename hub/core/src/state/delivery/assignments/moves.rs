@@ -199,7 +199,7 @@ fn assign_goal(
     permits: &BTreeMap<u32, (&Permit, u64)>,
     moved: &mut BTreeSet<u32>,
 ) -> Result<(), Refused> {
-    let at = handler.header.at_unix_millis();
+    let window = handler.header.guard_window();
     for number in &moves.clusters.0 {
         let (_, cluster) =
             handler.membership.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
@@ -208,7 +208,7 @@ fn assign_goal(
         if bundle.deletions.approved.get(&number) == Some(&goal) {
             bundle.assignments.deleting.0.insert(number);
         }
-        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
+        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, window);
         grant_revert(handler, bundle, number, cluster.generation + 1);
         if catches_up_in_rollback(known, number) {
             grant_revert_in_rollback(bundle, cluster);
@@ -248,7 +248,7 @@ fn apply_fallbacks(
                     Some((&permit, counted)),
                     false,
                     generation,
-                    handler.header.at_unix_millis(),
+                    handler.header.guard_window(),
                 );
             } else {
                 continue;
@@ -281,7 +281,7 @@ pub(in crate::state::delivery) fn apply_head_starts(
             Some((&permit, 0)),
             false,
             cluster.generation + 1,
-            handler.header.at_unix_millis(),
+            handler.header.guard_window(),
         );
         grant_revert(handler, bundle, number, cluster.generation + 1);
         record_head_start(bundle, number);

@@ -4,8 +4,7 @@ use hub_desired::source::catalog::Guard;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
-use crate::state::{ClusterId, PairId};
+use crate::state::{ClusterId, GuardWindow, PairId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Deletions {
@@ -44,42 +43,36 @@ impl Deletions {
 
     /// The number of objects deleted from a cluster within the guard's time window.
     #[must_use]
-    pub(crate) fn recently_deleted(&self, cluster: ClusterId, now_unix_millis: u64) -> u64 {
-        let first = now_unix_millis / 3_600_000;
-        let first = first.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+    pub(crate) fn recently_deleted(&self, cluster: ClusterId, window: GuardWindow) -> u64 {
         let list = self.deleted.get(&cluster).map(Vec::as_slice).unwrap_or_default();
-        list.iter().filter(|(hour, _)| *hour > first).map(|(_, count)| count).sum()
+        list.iter().filter(|(hour, _)| window.contains(*hour)).map(|(_, count)| count).sum()
     }
 
     /// The number of clusters emptied within the guard's time window.
     #[must_use]
-    pub(crate) fn recently_emptied(&self, now_unix_millis: u64) -> u64 {
-        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
-        self.emptied.values().filter(|hour| **hour > first).count() as u64
+    pub(crate) fn recently_emptied(&self, window: GuardWindow) -> u64 {
+        self.emptied.values().filter(|hour| window.contains(**hour)).count() as u64
     }
 
-    pub(in crate::state::delivery) fn count_deleted(&mut self, cluster: ClusterId, count: u64, now_unix_millis: u64) {
-        let hour = now_unix_millis / 3_600_000;
-        let first = hour.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
+    pub(in crate::state::delivery) fn count_deleted(&mut self, cluster: ClusterId, count: u64, window: GuardWindow) {
         let mut list = self.deleted.get(&cluster).cloned().unwrap_or_default();
-        list.retain(|(at, _)| *at > first);
+        list.retain(|(hour, _)| window.contains(*hour));
         match list.last_mut() {
-            Some((at, sum)) if *at == hour => *sum += count,
-            _ => list.push((hour, count)),
+            Some((hour, sum)) if *hour == window.current_hour() => *sum += count,
+            _ => list.push((window.current_hour(), count)),
         }
         self.deleted.insert(cluster, list);
     }
 
     /// Drops deletion counts that are older than the guard's time window.
-    pub(in crate::state::delivery) fn expire_deletion_counts(&mut self, now_unix_millis: u64) {
-        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
-        let is_recent = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| *hour > first);
+    pub(in crate::state::delivery) fn expire_deletion_counts(&mut self, window: GuardWindow) {
+        let is_recent = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| window.contains(*hour));
         if !self.deleted.values().all(|list| is_recent(list)) {
             let recent = self.deleted.iter().filter(|(_, list)| is_recent(list));
             self.deleted = recent.map(|(cluster, list)| (*cluster, list.clone())).collect();
         }
-        if !self.emptied.values().all(|hour| *hour > first) {
-            let recent = self.emptied.iter().filter(|(_, hour)| **hour > first);
+        if !self.emptied.values().all(|hour| window.contains(*hour)) {
+            let recent = self.emptied.iter().filter(|(_, hour)| window.contains(**hour));
             self.emptied = recent.map(|(cluster, hour)| (*cluster, *hour)).collect();
         }
     }

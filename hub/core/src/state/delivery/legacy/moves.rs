@@ -89,6 +89,7 @@ pub(in crate::state::delivery) fn apply_moves(
     moved: &mut BTreeSet<u32>,
 ) -> Result<(), Refused> {
     let at = handler.header.at_unix_millis();
+    let window = handler.header.guard_window();
     let known = handler.delivery.bundles.get(&moves.bundle).ok_or_else(|| Refused::unknown("bundle", &moves.bundle))?;
     let known = Arc::clone(known);
     let mut bundle = Bundle::clone(&known);
@@ -108,7 +109,7 @@ pub(in crate::state::delivery) fn apply_moves(
         {
             bundle.assignments.deleting.0.insert(number);
         }
-        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
+        bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, window);
         grant_revert(handler, &mut bundle, number, cluster.generation + 1);
         if keeps_track_record(&known) && catches_up_in_rollback(&known, number) {
             grant_revert_in_rollback(&mut bundle, cluster);
@@ -211,7 +212,7 @@ fn apply_fallbacks(
                     Some((&permit, counted)),
                     false,
                     generation,
-                    handler.header.at_unix_millis(),
+                    handler.header.guard_window(),
                 );
             } else {
                 continue;

@@ -44,7 +44,7 @@ pub(super) fn tidy_bundle(handler: &mut DeliveryHandler<'_>, name: &str) {
     replace_outdated_rollout(handler, name, &mut bundle);
     drop_stale_approvals(&mut bundle);
 
-    bundle.deletions.expire_deletion_counts(handler.header.at_unix_millis());
+    bundle.deletions.expire_deletion_counts(handler.header.guard_window());
     if adopt_guard(&mut bundle) {
         bundle.deletions.held.clear();
         bundle.deletions.approved.clear();
