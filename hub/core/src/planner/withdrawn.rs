@@ -7,12 +7,14 @@
 //! | the Deployment to `front` | nothing | `front` is withdrawn, and `web` waits to hand it over |
 //! | the ConfigMap to `settings` | nothing | `web` stays withdrawn |
 //! | either | either | a fix, because the cluster would run something else |
+//!
+//! A recovered hub may have lost the withdrawn content. It then assumes that a bundle that takes objects over repeats it.
 
 use hub_desired::desired::Contents;
 
 use super::bundle_plan::BundlePlan;
 use super::decision::Reason;
-use super::guard::Facts;
+use super::guard::{Facts, identities};
 use crate::state::rollout::State;
 use crate::state::{Bundle, Fleet, PairId, WithdrawnPair};
 
@@ -84,7 +86,7 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
         None => Some(Contents::new()),
     };
     let goal = contents(bundle.goal().get(cluster))?;
-    let withdrawn = contents(Some(pair))?;
+    let Some(withdrawn) = contents(Some(pair)) else { return may_repeat_lost(fleet, facts, name, bundle, release) };
     let before = contents(earlier.as_ref())?;
     let mut changed = withdrawn.iter().filter(|(object, content)| before.get(object) != Some(content)).peekable();
     let has_change = match changed.peek() {
@@ -118,4 +120,23 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
         .iter()
         .all(|(object, content)| withdrawn.contains_key(object) || deployed.get(object) == Some(content));
     Some(keeps_all && adds_nothing)
+}
+
+/// Whether the bundle would take objects over from one whose withdrawn content is lost. Its next goal counts as a fix.
+fn may_repeat_lost(
+    fleet: &Fleet,
+    facts: &dyn Facts,
+    name: &str,
+    bundle: &Bundle,
+    release: &MovedRelease<'_>,
+) -> Option<bool> {
+    let (former, cluster) = (fleet.bundles().get(release.bundle)?, release.sample.cluster);
+    let is_lost = fleet.lost().contains_key(&fleet.pair_of(Some(release.sample.pair))?);
+    if !is_lost || !former.proofs.recalls_withdrawal() || name == release.bundle || bundle.proofs.withdrawal().is_some()
+    {
+        return None;
+    }
+    let held = identities(fleet, facts, &fleet.assigned(former, cluster)?)?;
+    let wanted = identities(fleet, facts, &fleet.goal(bundle, cluster)?)?;
+    Some(wanted.objects.keys().any(|object| held.objects.contains_key(object) && !object.kind.is_shared()))
 }

@@ -5,6 +5,7 @@ mod ca;
 mod old_disks;
 mod replicas;
 mod restore;
+mod restore_moved;
 
 const OPERATING: &str = "docs/guides/operating-the-hub.md";
 const DISASTER_RECOVERY: &str = "docs/guides/disaster-recovery.md";

@@ -48,7 +48,8 @@ pub struct BundleFacts {
     /// Whether any content is withdrawn. A retry ends all withdrawals of a bundle.
     #[serde(skip_serializing_if = "is_default")]
     pub has_withdrawals: bool,
-    /// If Git asks for a withdrawn release: one cluster that it was withdrawn from. That cluster may never report again.
+    /// The last withdrawn release, until another has passed: one cluster that it was withdrawn from.
+    /// That cluster may never report again.
     #[serde(skip_serializing_if = "is_default")]
     pub withdrawn_goal: Option<(String, Withdrawn)>,
 }

@@ -44,7 +44,7 @@ fn declarations(stores: &str) -> String {
 }
 
 /// The releases of a bundle that a cluster's own store has had, in order.
-fn trail(runbook: &Runbook, cluster: &str, bundle: &str) -> Result<Vec<u32>> {
+pub(super) fn trail(runbook: &Runbook, cluster: &str, bundle: &str) -> Result<Vec<u32>> {
     let journal = fs::read(runbook.hub.fleet.spoke_dir(cluster).join("cluster/cluster.journal"))?;
     let (text, prefix) = (String::from_utf8_lossy(&journal), format!("{bundle}-release-"));
     let mut numbers = Vec::from_iter(text.split(&prefix).skip(1).filter_map(|rest| rest.get(..1)?.parse().ok()));
@@ -52,7 +52,7 @@ fn trail(runbook: &Runbook, cluster: &str, bundle: &str) -> Result<Vec<u32>> {
     Ok(numbers)
 }
 
-fn wait_for_trail(runbook: &Runbook, clusters: &[&str], bundle: &str, wanted: &[u32]) -> Result<()> {
+pub(super) fn wait_for_trail(runbook: &Runbook, clusters: &[&str], bundle: &str, wanted: &[u32]) -> Result<()> {
     for cluster in clusters {
         let goal = format!("{bundle} to have had {wanted:?} in {cluster}");
         wait_for_value(&goal, || trail(runbook, cluster, bundle), |held| held == wanted)?;
@@ -60,7 +60,7 @@ fn wait_for_trail(runbook: &Runbook, clusters: &[&str], bundle: &str, wanted: &[
     Ok(())
 }
 
-fn push(runbook: &Runbook, bundle: &str, release: u32) -> Result<String> {
+pub(super) fn push(runbook: &Runbook, bundle: &str, release: u32) -> Result<String> {
     let repo = &runbook.hub.fleet.repo;
     repo.write(&format!("{bundle}/map.yaml"), &config_map(bundle, &format!("{bundle}-release-{release}")))?;
     repo.commit(bundle)
@@ -111,7 +111,7 @@ fn lose_the_hub() -> Result<Runbook> {
     Ok(runbook)
 }
 
-fn restore(runbook: &mut Runbook) -> Result<()> {
+pub(super) fn restore(runbook: &mut Runbook) -> Result<()> {
     runbook.at(1)?.follow(&commands(DISASTER_RECOVERY, "Restore a backup")?).map(drop)
 }
 

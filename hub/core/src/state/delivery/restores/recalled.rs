@@ -20,7 +20,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::{BundleFacts, ClusterFacts, Moment, PassedRelease, Receipt, Stop, Withdrawn};
-use crate::state::delivery::restores::{missed_rollback, passed_release};
+use crate::state::delivery::restores::{missed_rollback, moved_release, passed_release};
 use crate::state::delivery::rollouts::actions::clear_rejected;
 use crate::state::delivery::rollouts::rollback::replace_goal_for_rollback;
 use crate::state::delivery::rollouts::supersede::start_queued;
@@ -56,6 +56,9 @@ pub struct Recalled {
     pub(super) untold: Option<(u64, Bits)>,
     /// Whether an operator or a rollout has decided anything about the bundle since the recovery.
     is_outdated: bool,
+    /// That of the withdrawn goal in the newest receipt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::state::delivery) withdrawn_variant: Option<Digest>,
 }
 
 impl Recalled {
@@ -75,6 +78,11 @@ impl Proofs {
     /// `None` unless the hub was recovered, and has decided nothing about the bundle since.
     pub(in crate::state::delivery) fn recalled(&self) -> Option<&Recalled> {
         self.recalled.as_deref().filter(|recalled| !recalled.is_outdated)
+    }
+
+    /// Whether the newest word about the bundle is a receipt that names a withdrawn goal.
+    pub(crate) fn recalls_withdrawal(&self) -> bool {
+        self.recalled().is_some_and(|recalled| recalled.withdrawn_variant.is_some())
     }
 
     /// Whether a receipt may say something that the recovered state does not.
@@ -153,6 +161,7 @@ impl DeliveryHandler<'_> {
             }
             passed_release::place(self, name, known);
             missed_rollback::follow(self, name);
+            moved_release::follow(self.delivery, name);
             if let Some(state) = self.ask_state_after_recovery(known) {
                 self.delivery.edit(name, |bundle| set_state(bundle, state));
             }
@@ -226,6 +235,7 @@ impl Found<'_> {
                 recalled.newest = *issued;
                 recalled.stop.clone_from(&shared.stop);
                 recalled.release.clone_from(passed);
+                recalled.withdrawn_variant = shared.withdrawn_goal.as_ref().map(|(_, one)| one.pair.variant);
             });
         }
         if lifted < *issued {

@@ -17,10 +17,10 @@ const LISTED_MAX: usize = 4;
 impl DeliveryView<'_> {
     pub(in crate::state) fn bundle_facts(&self, bundle: &Bundle) -> BundleFacts {
         let wanted = bundle.goals.wanted().0;
-        let mut samples = bundle.proofs.withdrawal.iter().flat_map(|withdrawal| &withdrawal.samples);
-        let sample = samples.find(|one| {
-            wanted.get(&one.cluster) == Some(&one.pair) && bundle.proofs.rejected_in.contains(&(one.cluster, one.pair))
-        });
+        let samples = bundle.proofs.withdrawal.iter().flat_map(|withdrawal| &withdrawal.samples);
+        let rejected = samples.filter(|one| bundle.proofs.rejected_in.contains(&(one.cluster, one.pair)));
+        // A release that the bundle no longer wants may have moved to another bundle, which has no receipts yet.
+        let sample = rejected.min_by_key(|one| wanted.get(&one.cluster) != Some(&one.pair));
         let named = |cluster: ClusterId, pair| {
             Some((self.membership.names().get(&cluster)?.clone(), self.withdrawn(bundle, pair)?))
         };

@@ -161,6 +161,18 @@ pub(in crate::state::delivery) fn record_withdrawal(
     }));
 }
 
+/// The same for a release that Git no longer asks for in this bundle.
+pub(in crate::state::delivery) fn record_former_withdrawal(
+    delivery: &Delivery,
+    bundle: &mut Bundle,
+    pairs: &[(ClusterId, PairId)],
+) {
+    record_withdrawal(delivery, bundle, pairs);
+    if let Some(withdrawal) = &mut bundle.proofs.withdrawal {
+        Arc::make_mut(withdrawal).repeated_by = None;
+    }
+}
+
 /// Records the withdrawn release that Git asks for, if that is an earlier one than the record describes.
 pub(in crate::state::delivery) fn record_wanted_withdrawal(delivery: &Delivery, bundle: &mut Bundle) {
     let wanted = bundle.goals.wanted().0;
@@ -366,7 +378,10 @@ pub(in crate::state::delivery) fn forget_origin_of(handler: &mut DeliveryHandler
     let Some(origin) = withdrawal.and_then(|withdrawal| withdrawal.origin.as_ref()) else { return };
     for (name, bundle) in &handler.delivery.bundles.clone() {
         if bundle.proofs.withdrawal.as_ref().is_some_and(|own| name == origin || own.origin.as_ref() == Some(origin)) {
-            handler.delivery.edit(name, |bundle| bundle.proofs.withdrawal = None);
+            handler.delivery.edit(name, |bundle| {
+                bundle.proofs.withdrawal = None;
+                bundle.proofs.edit_recalled(|recalled| recalled.withdrawn_variant = None);
+            });
         }
     }
 }
