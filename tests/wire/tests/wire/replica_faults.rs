@@ -147,6 +147,40 @@ fn clock_skew_keeps_windows_closed() -> Result<()> {
     hub.fleet.wait_settled(&second).map(drop)
 }
 
+/// With one replica down, the other two have no majority for either time.
+#[test]
+#[ignore = "slow end-to-end test"]
+fn fast_clock_does_not_reset_the_deletion_guard() -> Result<()> {
+    let maps = |count| Vec::from_iter((0..count).map(|number| config_map(&format!("map-{number}"), "x"))).join("---\n");
+    let mut hub = Replicas::start_with_faults(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &maps(10))])?;
+    hub.fleet.join("a", Backend::Memory)?;
+    hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;
+    hub.fleet.repo.write("web/web.yaml", &maps(6))?;
+    hub.fleet.wait_settled(&hub.fleet.repo.commit("delete four")?)?;
+
+    let leader = hub.leader()?;
+    let follower = leader % 3 + 1;
+    hub.kill(follower % 3 + 1);
+    let set_clocks = |hours: i64| {
+        // The follower goes half the way, because TLS fails between clocks that differ by more than a day.
+        [(follower, hours / 2), (leader, hours)].into_iter().try_for_each(|(replica, hours)| {
+            hub.fault_injector()?
+                .set(replica, FaultConfig { clock_millis: hours * 3_600_000, ..FaultConfig::default() })
+        })
+    };
+    set_clocks(24)?;
+    hub.fleet.repo.write("web/web.yaml", &maps(2))?;
+    hub.fleet.repo.commit("delete four more")?;
+    let is_held = || Ok(hub.fleet.drover(&["explain", "a"]).is_ok_and(|text| text.contains("deletion guard")));
+    fleet::wait_for("the guard to hold the deletions", is_held)?;
+
+    set_clocks(0)?;
+    hub.fleet.repo.write("web/web.yaml", &maps(3))?;
+    hub.fleet.repo.commit("delete only three more")?;
+    let holds_three = || Ok(hub.fleet.drover(&["explain", "a"])?.contains("3 objects would be deleted"));
+    fleet::wait_for("the guard to remember the first four", holds_three)
+}
+
 /// Moves the leader's clock ten minutes ahead, then a follower's ten minutes back. Consensus does not depend on clocks.
 #[test]
 #[ignore = "slow end-to-end test"]
