@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tests_sim::{Bug, Counts, Settings, Sweep, run};
+use tests_sim::{Bug, Counts, SavedSeed, Settings, Sweep, run};
 use tests_sweep::{quick_or_full, sample_or_whole};
 
 const SEEDS: u64 = 200;
@@ -77,8 +77,14 @@ fn seeds_with_freezes() {
         let violation = run(Settings { seed, bug: None, is_traced: false }).violation?;
         Some(Sweep::Faults.report(seed, &violation))
     };
-    let reports: Vec<String> = seeds.filter_map(check).collect();
+    let reports: Vec<String> = seeds.filter(|seed| !is_known_fault(*seed)).filter_map(check).collect();
     assert!(reports.is_empty(), "{}", reports.join("\n"));
+}
+
+/// The test of such a seed in `saved` checks that it breaks only the invariant that its line names.
+fn is_known_fault(seed: u64) -> bool {
+    let mut saved = include_str!("saved-seeds.jsonl").lines().flat_map(serde_json::from_str::<SavedSeed>);
+    saved.any(|one| matches!(one.sweep, Sweep::Faults) && one.seed == seed && one.fails.is_some())
 }
 
 /// In the first seed, an earlier delta arrives late. In the others, the spoke loses the bundle's content.

@@ -13,7 +13,7 @@ use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use proto_model::Digest;
 
 use super::Fleet;
-use crate::state::command::{Command, Entry, FreezeCommand, Publish, RestoreFinding, ResyncedCluster};
+use crate::state::command::{Command, Entry, FreezeCommand, Publish, Quarantine, RestoreFinding, ResyncedCluster};
 use crate::state::delivery::decisions::Answers;
 use crate::state::{Cluster, CommandOutput, Refused, SessionId, stored_text};
 
@@ -101,10 +101,7 @@ impl Fleet {
                 self.membership.check_incarnation(cluster, *incarnation)?;
                 self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
             }
-            Command::Quarantine { cluster, reason, incarnation } => {
-                self.membership.check_incarnation(cluster, *incarnation)?;
-                self.membership_handler().quarantine(cluster, *reason)?;
-            }
+            Command::Quarantine { cluster, reason, incarnation } => self.quarantine(cluster, *reason, *incarnation)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.membership_handler().set_spoke_rules(cluster, id(incarnation, session), *apply_rules)?;
             }
@@ -151,6 +148,11 @@ impl Fleet {
         self.membership_handler().declare(source, declared, undeclared)?;
         self.delivery_handler().record_relabels(&before);
         Ok(())
+    }
+
+    fn quarantine(&mut self, cluster: &str, reason: Quarantine, incarnation: u64) -> Result<(), Refused> {
+        self.membership.check_incarnation(cluster, incarnation)?;
+        self.membership_handler().quarantine(cluster, reason)
     }
 
     /// The token can add labels.
